@@ -7,25 +7,25 @@ use std::time::Duration;
 
 use client::api::ErrorReason;
 
-use crate::support::raw::{self, Attached};
-use crate::support::{PATIENCE, TestCluster, people};
+use crate::support::raw::{self, RawConversationStream};
+use crate::support::{TIMEOUT, TestCluster, people};
 
-const SLOW: [&str; 4] = ["--speed", "16", "--concurrency", "20"];
+const SLOW_REPLAY_ARGS: [&str; 4] = ["--speed", "16", "--concurrency", "20"];
 /// The guaranteed maximum time from SIGTERM to exit.
-const DRAIN_WITHIN: Duration = Duration::from_secs(10);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sigterm_under_load_exits_cleanly_and_streams_resume_elsewhere() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start().await?;
-    let leader = cluster.leader(PATIENCE).await?;
+    let leader = cluster.leader(TIMEOUT).await?;
     let client = cluster.client_at((leader + 1) % 3)?;
     let id = people::open(&client, "stays", "Guten Tag").await?;
     let channel = raw::connect(&cluster.nodes[leader].api).await?;
-    let mut told = Attached::observe(channel, &id).await?;
-    let replay = cluster.replay(&SLOW)?;
-    cluster.busy().await?;
+    let mut observer = RawConversationStream::observe(channel, &id).await?;
+    let replay = cluster.replay(&SLOW_REPLAY_ARGS)?;
+    cluster.wait_until_busy().await?;
 
-    let (status, ended) = tokio::join!(cluster.terminate(leader, DRAIN_WITHIN), told.ended());
+    let (status, ended) = tokio::join!(cluster.terminate(leader, DRAIN_TIMEOUT), observer.ended());
     assert_eq!(status?.code(), Some(0));
     let ended = ended?;
     assert_eq!(ended.reason(), ErrorReason::NodeDraining, "{ended:?}");
@@ -37,7 +37,7 @@ async fn sigterm_under_load_exits_cleanly_and_streams_resume_elsewhere() -> anyh
 
     let channel = raw::connect(&ended.endpoints[0].address).await?;
     let begin = raw::begin(&id, ended.cursor, true);
-    Attached::open(channel, begin).await?;
-    replay.ends_exactly().await?;
+    RawConversationStream::open(channel, begin).await?;
+    replay.expect_exact_match().await?;
     Ok(())
 }

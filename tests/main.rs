@@ -12,7 +12,7 @@
 mod cluster;
 mod drain;
 mod frozen;
-mod hands;
+mod admin;
 mod metrics;
 mod offers;
 mod operate;

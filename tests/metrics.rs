@@ -10,42 +10,42 @@ use anyhow::{Context as _, ensure};
 use client::api::{OpenRequest, RateRequest};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::cluster::Setup;
-use crate::support::canaries::{CANARIES, sung};
-use crate::support::{TestCluster, data, people, until, within};
+use crate::cluster::ClusterSetup;
+use crate::support::canaries::{CANARIES, find_canaries};
+use crate::support::{TestCluster, data, people, wait_until, with_timeout};
 
 /// Fetches `path` from the admin port with a plain HTTP GET and returns the response body.
 #[allow(
     clippy::disallowed_types,
     reason = "simulates a scraper, which does not use the network abstraction"
 )]
-async fn fetched(address: &str, path: &str) -> anyhow::Result<String> {
-    let asking = async {
+async fn http_get(address: &str, path: &str) -> anyhow::Result<String> {
+    let request_future = async {
         let mut stream = tokio::net::TcpStream::connect(address).await?;
         let request =
             format!("GET {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await?;
-        anyhow::Ok(answer)
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await?;
+        anyhow::Ok(response)
     };
-    let answer = within("the admin port", asking).await??;
-    let (head, body) = answer.split_once("\r\n\r\n").context("no body")?;
+    let response = with_timeout("the admin port", request_future).await??;
+    let (head, body) = response.split_once("\r\n\r\n").context("no body")?;
     ensure!(head.starts_with("HTTP/1.1 200"), "{head}");
     Ok(body.to_owned())
 }
 
 /// Returns the type of each metric on the page, by name. Fails unless each metric has exactly one
 /// `HELP` line.
-fn kinds(page: &str) -> anyhow::Result<BTreeMap<&str, &str>> {
-    let mut kinds = BTreeMap::new();
+fn metric_types(page: &str) -> anyhow::Result<BTreeMap<&str, &str>> {
+    let mut metric_types = BTreeMap::new();
     for line in page.lines().filter_map(|line| line.strip_prefix("# TYPE ")) {
         let (name, kind) = line.split_once(' ').context("a TYPE line must have a name and a type")?;
-        ensure!(kinds.insert(name, kind).is_none(), "{name} is declared twice");
+        ensure!(metric_types.insert(name, kind).is_none(), "{name} is declared twice");
         let help = format!("# HELP {name} ");
         ensure!(page.matches(&help).count() == 1, "{name} must have exactly one HELP line");
     }
-    Ok(kinds)
+    Ok(metric_types)
 }
 
 /// Returns the sum of the samples of metric `name` that have all of `labels`.
@@ -64,9 +64,9 @@ async fn metrics_of_every_type_reflect_activity() -> anyhow::Result<()> {
     let cluster = TestCluster::start().await?;
     let client = cluster.client_at(1)?;
     people::open(&client, "measured", "Hallo").await?;
-    let leader = cluster.leader(crate::support::PATIENCE).await?;
-    let leading = fetched(&cluster.nodes[leader].admin, "/metrics").await?;
-    let kinds = kinds(&leading)?;
+    let leader = cluster.leader(crate::support::TIMEOUT).await?;
+    let leader_page = http_get(&cluster.nodes[leader].admin, "/metrics").await?;
+    let kinds = metric_types(&leader_page)?;
     for (name, kind) in [
         ("antiphon_build_info", "gauge"),
         ("antiphon_rpc_requests_total", "counter"),
@@ -84,22 +84,22 @@ async fn metrics_of_every_type_reflect_activity() -> anyhow::Result<()> {
             kinds.get(name)
         );
     }
-    ensure!(sum(&leading, "antiphon_conversations_offered_total", &[]) == 1.0);
+    ensure!(sum(&leader_page, "antiphon_conversations_offered_total", &[]) == 1.0);
     let status = cluster.status(leader).await?;
     let cell = format!("group=\"{}\"", status.groups[1].group);
-    ensure!(sum(&leading, "antiphon_raft_voters", &[&cell]) == 3.0);
-    ensure!(sum(&leading, "antiphon_store_fsync_seconds_count", &[]) > 0.0);
-    ensure!(sum(&leading, "process_open_fds", &[]) > 0.0);
-    let asked = fetched(&cluster.nodes[1].admin, "/metrics").await?;
+    ensure!(sum(&leader_page, "antiphon_raft_voters", &[&cell]) == 3.0);
+    ensure!(sum(&leader_page, "antiphon_store_fsync_seconds_count", &[]) > 0.0);
+    ensure!(sum(&leader_page, "process_open_fds", &[]) > 0.0);
+    let edge_page = http_get(&cluster.nodes[1].admin, "/metrics").await?;
     let opens = ["method=\"Open\"", "code=\"OK\""];
-    ensure!(sum(&asked, "antiphon_rpc_requests_total", &opens) == 1.0);
-    ensure!(sum(&asked, "antiphon_rpc_duration_seconds_count", &opens[..1]) == 1.0);
+    ensure!(sum(&edge_page, "antiphon_rpc_requests_total", &opens) == 1.0);
+    ensure!(sum(&edge_page, "antiphon_rpc_duration_seconds_count", &opens[..1]) == 1.0);
     let name = format!("node=\"{}\"", cluster.nodes[1].name);
-    ensure!(sum(&asked, "antiphon_build_info", &[&name]) == 1.0);
+    ensure!(sum(&edge_page, "antiphon_build_info", &[&name]) == 1.0);
     // A node reports ready once it knows that it has fully recovered, one heartbeat after it starts
     // serving.
-    until("the node to become ready", || async {
-        let page = fetched(&cluster.nodes[0].admin, "/readyz").await;
+    wait_until("the node to become ready", || async {
+        let page = http_get(&cluster.nodes[0].admin, "/readyz").await;
         page.is_ok_and(|page| page == "ready\n")
     })
     .await
@@ -109,28 +109,28 @@ async fn metrics_of_every_type_reflect_activity() -> anyhow::Result<()> {
 async fn metrics_and_logs_contain_no_user_data() -> anyhow::Result<()> {
     // The override reaches the joining processes, so at least two of the three nodes log at trace
     // level.
-    let setup = Setup {
-        floor: Some(data("floor.toml")),
-        set: vec!["log.level=trace,h2=trace,hyper=trace,tonic=trace,tower=trace".to_owned()],
-        ..Setup::default()
+    let setup = ClusterSetup {
+        routing_config: Some(data("floor.toml")),
+        overrides: vec!["log.level=trace,h2=trace,hyper=trace,tonic=trace,tower=trace".to_owned()],
+        ..ClusterSetup::default()
     };
     let cluster = TestCluster::start_with(setup).await?;
     let (customers, agents) = (cluster.client_at(1)?, cluster.client_at(2)?);
-    let [key, name, first, asks, says, note, reason, comment, ..] = CANARIES;
-    let (mut desk, _) = people::seat(&agents, "ana").await?;
+    let [key, name, first, customer_text, agent_text, note, reason, comment, ..] = CANARIES;
+    let (mut session, _) = people::sign_in(&agents, "ana").await?;
     let open = OpenRequest {
         display_name: name.to_owned(),
         ..people::opening(key, first)
     };
     let opened = customers.customer().open(open).await?;
     let id = opened.conversation_id;
-    let offered = people::offer(&mut desk).await?;
-    let epoch = desk.accept(&offered).await?.owner_epoch;
-    desk.reply(&id, epoch, says).await?;
+    let offered = people::offer(&mut session).await?;
+    let epoch = session.accept(&offered).await?.owner_epoch;
+    session.reply(&id, epoch, agent_text).await?;
     let customer = customers.customer();
-    customer.send(people::message(&id, asks)).await?;
-    desk.note(&id, epoch, note).await?;
-    desk.close(&id, epoch, reason).await?;
+    customer.send(people::message(&id, customer_text)).await?;
+    session.note(&id, epoch, note).await?;
+    session.close(&id, epoch, reason).await?;
     let rating = RateRequest {
         conversation_id: id.clone(),
         score: 4,
@@ -140,16 +140,16 @@ async fn metrics_and_logs_contain_no_user_data() -> anyhow::Result<()> {
     customer.rate(rating).await?;
     let read = customer.transcript_with_notes(&id).await?;
     ensure!(read.items.len() >= 3, "{read:?}");
-    until("trace output in the logs", || async {
-        (1..3).all(|at| cluster.said(at).contains("\"level\":\"TRACE\""))
+    wait_until("trace output in the logs", || async {
+        (1..3).all(|at| cluster.log_output(at).contains("\"level\":\"TRACE\""))
     })
     .await?;
     for at in 0..3 {
-        let said = cluster.said(at);
-        let found = sung(&said);
+        let log = cluster.log_output(at);
+        let found = find_canaries(&log);
         ensure!(found.is_empty(), "{found:#?}");
-        let page = fetched(&cluster.nodes[at].admin, "/metrics").await?;
-        let found = sung(&page);
+        let page = http_get(&cluster.nodes[at].admin, "/metrics").await?;
+        let found = find_canaries(&page);
         ensure!(found.is_empty(), "{found:#?}");
     }
     Ok(())

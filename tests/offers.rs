@@ -4,28 +4,28 @@
 //! can keep working. The `acd` crate tests the rules themselves, and `refusals` covers customers.
 
 use client::api::{self, ErrorReason};
-use client::{AgentDesk, Client, DeskEvent};
+use client::{AgentSession, Client, AgentSessionEvent};
 
-use crate::cluster::Setup;
+use crate::cluster::ClusterSetup;
 use crate::support::people::{self, opening, reason, refusal};
 use crate::support::{TestCluster, data};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn duplicate_late_and_stale_agent_actions_are_refused() -> anyhow::Result<()> {
-    let setup = Setup {
-        floor: Some(data("floor.toml")),
+    let setup = ClusterSetup {
+        routing_config: Some(data("floor.toml")),
         ..Default::default()
     };
     let cluster = TestCluster::start_with(setup).await?;
     // Customers and agents use different nodes, so any call may be forwarded to the leader.
     let client = cluster.client_at(0)?;
-    let (mut ana, session) = people::seat(&cluster.client_at(1)?, "ana").await?;
-    an_offer_is_accepted_once(&client, &mut ana, session).await?;
-    an_accept_after_the_offer_lapsed_is_refused(&client, &mut ana, session).await?;
-    an_act_with_an_old_epoch_is_refused(&client, &mut ana).await?;
-    let (mut ben, _) = people::seat(&cluster.client_at(2)?, "ben").await?;
+    let (mut ana, session) = people::sign_in(&cluster.client_at(1)?, "ana").await?;
+    accept_is_idempotent(&client, &mut ana, session).await?;
+    accept_of_expired_offer_is_refused(&client, &mut ana, session).await?;
+    action_with_stale_epoch_is_refused(&client, &mut ana).await?;
+    let (mut ben, _) = people::sign_in(&cluster.client_at(2)?, "ben").await?;
     work_beyond_capacity_is_refused(&client, &mut ana, &mut ben).await?;
-    an_act_of_an_ended_session_is_refused(&client, &ana, session).await?;
+    action_from_ended_session_is_refused(&client, &ana, session).await?;
     Ok(())
 }
 
@@ -39,15 +39,15 @@ fn accept(session: u64, offer: &api::Offer, request_id: String) -> api::AcceptOf
     }
 }
 
-async fn close(desk: &AgentDesk, id: &str, epoch: u64) -> anyhow::Result<()> {
-    desk.close(id, epoch, "done").await?;
-    desk.finish_wrap_up(id, epoch).await?;
+async fn close(agent_session: &AgentSession, id: &str, epoch: u64) -> anyhow::Result<()> {
+    agent_session.close(id, epoch, "done").await?;
+    agent_session.finish_wrap_up(id, epoch).await?;
     Ok(())
 }
 
-async fn an_offer_is_accepted_once(
+async fn accept_is_idempotent(
     client: &Client,
-    ana: &mut AgentDesk,
+    ana: &mut AgentSession,
     session: u64,
 ) -> anyhow::Result<()> {
     people::open(client, "twice", "Guten Tag").await?;
@@ -64,9 +64,9 @@ async fn an_offer_is_accepted_once(
     close(ana, &accepted.conversation_id, accepted.owner_epoch).await
 }
 
-async fn an_accept_after_the_offer_lapsed_is_refused(
+async fn accept_of_expired_offer_is_refused(
     client: &Client,
-    ana: &mut AgentDesk,
+    ana: &mut AgentSession,
     session: u64,
 ) -> anyhow::Result<()> {
     let request = api::OpenRequest {
@@ -75,9 +75,9 @@ async fn an_accept_after_the_offer_lapsed_is_refused(
     };
     let opened = client.customer().open(request).await?;
     let offer = people::offer(ana).await?;
-    ana.offer_shown(&offer.offer_id);
+    ana.ack_offer(&offer.offer_id);
     let outcome = loop {
-        if let DeskEvent::OfferEnded(ended) = people::event(ana).await?
+        if let AgentSessionEvent::OfferEnded(ended) = people::event(ana).await?
             && ended.offer_id == offer.offer_id
         {
             break ended.outcome();
@@ -95,11 +95,11 @@ async fn an_accept_after_the_offer_lapsed_is_refused(
     Ok(())
 }
 
-async fn an_act_with_an_old_epoch_is_refused(
+async fn action_with_stale_epoch_is_refused(
     client: &Client,
-    ana: &mut AgentDesk,
+    ana: &mut AgentSession,
 ) -> anyhow::Result<()> {
-    let (id, epoch) = people::taken(client, ana, "epoch").await?;
+    let (id, epoch) = people::open_and_accept(client, ana, "epoch").await?;
     let failed = ana.reply(&id, epoch - 1, "Zu spät").await;
     let failed = failed.expect_err("the epoch is stale");
     assert_eq!(failed.error.reason, ErrorReason::StaleOwnerEpoch);
@@ -112,14 +112,14 @@ async fn an_act_with_an_old_epoch_is_refused(
 /// Ben has capacity for one conversation, and Ana for two.
 async fn work_beyond_capacity_is_refused(
     client: &Client,
-    ana: &mut AgentDesk,
-    ben: &mut AgentDesk,
+    ana: &mut AgentSession,
+    ben: &mut AgentSession,
 ) -> anyhow::Result<()> {
     not_ready(ana).await?;
-    let (bens, bens_epoch) = people::taken(client, ben, "full").await?;
+    let (bens, bens_epoch) = people::open_and_accept(client, ben, "full").await?;
     ready(ana).await?;
-    let (anas, anas_epoch) = people::taken(client, ana, "moves").await?;
-    let to_ben = client::Transfer::Agent {
+    let (anas, anas_epoch) = people::open_and_accept(client, ana, "moves").await?;
+    let to_ben = client::TransferDestination::Agent {
         name: "ben".to_owned(),
         wait: false,
     };
@@ -133,7 +133,7 @@ async fn work_beyond_capacity_is_refused(
 
     not_ready(ana).await?;
     ben.hold(&bens, bens_epoch).await?;
-    let (second, second_epoch) = people::taken(client, ben, "second").await?;
+    let (second, second_epoch) = people::open_and_accept(client, ben, "second").await?;
     let failed = ben.resume(&bens, bens_epoch).await;
     let failed = failed.expect_err("another conversation uses Ben's capacity");
     assert_eq!(
@@ -145,27 +145,27 @@ async fn work_beyond_capacity_is_refused(
     close(ana, &anas, anas_epoch).await
 }
 
-async fn not_ready(desk: &AgentDesk) -> anyhow::Result<()> {
-    let intent = api::Intent {
+async fn not_ready(agent_session: &AgentSession) -> anyhow::Result<()> {
+    let status = api::AgentStatus {
         ready: false,
         reason: "a break".to_owned(),
     };
-    desk.set_intent(intent).await?;
+    agent_session.set_status(status).await?;
     Ok(())
 }
 
-async fn ready(desk: &AgentDesk) -> anyhow::Result<()> {
-    let intent = api::Intent {
+async fn ready(agent_session: &AgentSession) -> anyhow::Result<()> {
+    let status = api::AgentStatus {
         ready: true,
         reason: String::new(),
     };
-    desk.set_intent(intent).await?;
+    agent_session.set_status(status).await?;
     Ok(())
 }
 
-async fn an_act_of_an_ended_session_is_refused(
+async fn action_from_ended_session_is_refused(
     client: &Client,
-    ana: &AgentDesk,
+    ana: &AgentSession,
     session: u64,
 ) -> anyhow::Result<()> {
     ana.log_out().await?;
@@ -177,13 +177,13 @@ async fn an_act_of_an_ended_session_is_refused(
     };
     let new = agent.log_in(log_in).await?;
     assert_ne!(new.session, session);
-    let act = api::SetIntentRequest {
+    let request = api::SetStatusRequest {
         agent: "ana".to_owned(),
         session,
-        intent: Some(api::Intent::default()),
+        status: Some(api::AgentStatus::default()),
         ..Default::default()
     };
-    let refused = refusal(agent.set_intent(act).await);
+    let refused = refusal(agent.set_status(request).await);
     assert_eq!(refused.reason, ErrorReason::StaleSession);
     let current = refused.metadata.get("currentSession").cloned();
     assert_eq!(current, Some(new.session.to_string()), "{refused:?}");

@@ -5,10 +5,10 @@
 
 use anyhow::{Context as _, ensure};
 
-use crate::support::{TestCluster, folder, run, until};
+use crate::support::{TestCluster, temp_dir, run, wait_until};
 
 /// Returns the active routing configuration as TOML, in a form that produces an empty diff.
-async fn plan_in_force(addr: &str) -> anyhow::Result<String> {
+async fn active_routing_config(addr: &str) -> anyhow::Result<String> {
     let shown = run(&["routing", "show", "--addr", addr]).await?;
     ensure!(shown.code == Some(0), "{shown:?}");
     Ok(shown.stdout)
@@ -16,7 +16,7 @@ async fn plan_in_force(addr: &str) -> anyhow::Result<String> {
 
 #[tokio::test]
 async fn intent_phrases_are_evaluated_without_a_cluster() -> anyhow::Result<()> {
-    let dir = folder()?;
+    let dir = temp_dir()?;
     let file = dir.path().join("phrases.csv");
     let path = file.to_str().context("a path")?;
     let rows = (0..10).map(|order| {
@@ -25,10 +25,10 @@ async fn intent_phrases_are_evaluated_without_a_cluster() -> anyhow::Result<()> 
         )
     });
     std::fs::write(&file, rows.collect::<String>())?;
-    let told = run(&["intents", "evaluate", "--phrases", path, "--output", "json"]).await?;
-    ensure!(told.code == Some(0), "{told:?}");
-    let assessed: serde_json::Value = serde_json::from_str(&told.stdout)?;
-    ensure!(assessed["tested"] == 4, "{told:?}");
+    let output = run(&["intents", "evaluate", "--phrases", path, "--output", "json"]).await?;
+    ensure!(output.code == Some(0), "{output:?}");
+    let evaluation: serde_json::Value = serde_json::from_str(&output.stdout)?;
+    ensure!(evaluation["tested"] == 4, "{output:?}");
     Ok(())
 }
 
@@ -37,10 +37,10 @@ async fn routing_diff_suggests_a_working_apply_command()
 -> anyhow::Result<()> {
     let cluster = TestCluster::start().await?;
     let addr = cluster.addresses().join(",");
-    let dir = folder()?;
+    let dir = temp_dir()?;
     let file = dir.path().join("floor.toml");
     let path = file.to_str().context("a path")?;
-    let before = plan_in_force(&addr).await?;
+    let before = active_routing_config(&addr).await?;
     std::fs::write(&file, &before)?;
     let same = run(&["routing", "diff", path, "--addr", &addr]).await?;
     ensure!(
@@ -53,26 +53,26 @@ async fn routing_diff_suggests_a_working_apply_command()
     std::fs::write(&file, after)?;
     let other = run(&["routing", "diff", path, "--addr", &addr]).await?;
     ensure!(other.code == Some(3), "{other:?}");
-    let told = "~ [policy]\n  ~ heartbeat = \"5s\" -> \"4s\"\n";
-    ensure!(other.stdout == told, "{other:?}");
+    let output = "~ [policy]\n  ~ heartbeat = \"5s\" -> \"4s\"\n";
+    ensure!(other.stdout == output, "{other:?}");
 
     // The last line suggests the command that applies the change.
     let next = other.stderr.lines().last().unwrap_or_default();
     let next = next
         .strip_prefix("try: antiphon ")
         .context("a suggested command")?;
-    let mut words: Vec<&str> = next.split(' ').collect();
-    words.extend(["--yes", "--addr", &addr]);
-    let applied = run(&words).await?;
+    let mut args: Vec<&str> = next.split(' ').collect();
+    args.extend(["--yes", "--addr", &addr]);
+    let applied = run(&args).await?;
     ensure!(applied.code == Some(0), "{applied:?}");
     let same = run(&["routing", "diff", path, "--addr", &addr]).await?;
     ensure!(same.code == Some(0), "{same:?}");
 
     // Repeating the command fails, because the version that it expects is now stale.
-    let stale = run(&words).await?;
+    let stale = run(&args).await?;
     ensure!(stale.code == Some(5), "{stale:?}");
     ensure!(
-        stale.stderr.contains("reason: PLAN_VERSION_STALE\ntry: "),
+        stale.stderr.contains("reason: ROUTING_CONFIG_VERSION_STALE\ntry: "),
         "{stale:?}"
     );
     Ok(())
@@ -87,7 +87,7 @@ async fn restart(cluster: &mut TestCluster) -> anyhow::Result<()> {
         cluster.serve(at)?;
     }
     let addr = cluster.addresses().join(",");
-    until("the cluster to recover from a restart", || async {
+    wait_until("the cluster to recover from a restart", || async {
         let listed = run(&["routing", "history", "--addr", &addr]).await;
         listed.is_ok_and(|listed| listed.code == Some(0))
     })
@@ -98,48 +98,48 @@ async fn restart(cluster: &mut TestCluster) -> anyhow::Result<()> {
 async fn revert_restores_earlier_content_as_new_version() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start().await?;
     let addr = cluster.addresses().join(",");
-    let floor = async |words: &[&str]| {
-        run(&[&["routing"][..], words, &["--addr", addr.as_str()]].concat()).await
+    let routing = async |args: &[&str]| {
+        run(&[&["routing"][..], args, &["--addr", addr.as_str()]].concat()).await
     };
-    let alone = floor(&["revert", "--yes"]).await?;
-    ensure!(alone.code == Some(5), "{alone:?}");
+    let no_history = routing(&["revert", "--yes"]).await?;
+    ensure!(no_history.code == Some(5), "{no_history:?}");
     ensure!(
-        alone.stderr.contains("reason: NO_EARLIER_VERSION\ntry: "),
-        "{alone:?}"
+        no_history.stderr.contains("reason: NO_EARLIER_VERSION\ntry: "),
+        "{no_history:?}"
     );
 
-    let before = plan_in_force(&addr).await?;
-    let dir = folder()?;
+    let before = active_routing_config(&addr).await?;
+    let dir = temp_dir()?;
     let file = dir.path().join("floor.toml");
     let path = file.to_str().context("a path")?;
     std::fs::write(
         &file,
         before.replacen("heartbeat = \"5s\"", "heartbeat = \"4s\"", 1),
     )?;
-    ensure!(floor(&["apply", path, "--yes"]).await?.code == Some(0));
-    ensure!(plan_in_force(&addr).await? != before);
+    ensure!(routing(&["apply", path, "--yes"]).await?.code == Some(0));
+    ensure!(active_routing_config(&addr).await? != before);
 
     // There is no terminal to confirm on.
-    let asked = floor(&["revert"]).await?;
-    ensure!(asked.code == Some(2), "{asked:?}");
+    let unconfirmed = routing(&["revert"]).await?;
+    ensure!(unconfirmed.code == Some(2), "{unconfirmed:?}");
     ensure!(
-        asked.stderr.contains("~ heartbeat = \"4s\" -> \"5s\""),
-        "{asked:?}"
+        unconfirmed.stderr.contains("~ heartbeat = \"4s\" -> \"5s\""),
+        "{unconfirmed:?}"
     );
-    let shown = floor(&["revert", "--dry-run"]).await?;
+    let shown = routing(&["revert", "--dry-run"]).await?;
     ensure!(shown.code == Some(0), "{shown:?}");
     ensure!(
         shown.stdout.contains("~ heartbeat = \"4s\" -> \"5s\""),
         "{shown:?}"
     );
-    let stale = floor(&["revert", "--to", "1", "--expect", "1", "--yes"]).await?;
+    let stale = routing(&["revert", "--to", "1", "--expect", "1", "--yes"]).await?;
     ensure!(stale.code == Some(5), "{stale:?}");
     ensure!(
-        stale.stderr.contains("reason: PLAN_VERSION_STALE"),
+        stale.stderr.contains("reason: ROUTING_CONFIG_VERSION_STALE"),
         "{stale:?}"
     );
 
-    let reverted = floor(&["revert", "--to", "1", "--yes"]).await?;
+    let reverted = routing(&["revert", "--to", "1", "--yes"]).await?;
     ensure!(reverted.code == Some(0), "{reverted:?}");
     ensure!(
         reverted
@@ -147,11 +147,11 @@ async fn revert_restores_earlier_content_as_new_version() -> anyhow::Result<()> 
             .contains("version 3 is active, with the content of version 1"),
         "{reverted:?}"
     );
-    ensure!(plan_in_force(&addr).await? == before);
+    ensure!(active_routing_config(&addr).await? == before);
 
     // The version history survives a restart.
     restart(&mut cluster).await?;
-    let listed = floor(&["history", "--output", "json"]).await?;
+    let listed = routing(&["history", "--output", "json"]).await?;
     let history: serde_json::Value = serde_json::from_str(&listed.stdout)?;
     let versions = history["versions"].as_array().context("versions")?;
     let numbers = versions.iter().filter_map(|one| one["version"].as_str());
@@ -175,7 +175,7 @@ async fn completion_and_manual_need_no_cluster() -> anyhow::Result<()> {
     ensure!(unknown.code == Some(2), "{unknown:?}");
     let page = run(&["man"]).await?;
     ensure!(page.stdout.contains(".SH SYNOPSIS"), "{page:?}");
-    let dir = folder()?;
+    let dir = temp_dir()?;
     let path = dir.path().to_str().context("a path")?;
     let written = run(&["man", "--dir", path]).await?;
     ensure!(written.code == Some(0), "{written:?}");
@@ -188,7 +188,7 @@ async fn completion_and_manual_need_no_cluster() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn config_show_reports_source_of_each_value() -> anyhow::Result<()> {
-    let dir = folder()?;
+    let dir = temp_dir()?;
     let file = dir.path().join("antiphon.toml");
     let path = file.to_str().context("a path")?;
     std::fs::write(
@@ -221,8 +221,8 @@ async fn config_show_reports_source_of_each_value() -> anyhow::Result<()> {
 }
 
 /// Returns true if `stderr` ends with the `error:`, `reason:` and `try:` lines of a failure.
-fn has_three_lines(talk: &str) -> bool {
-    let last: Vec<&str> = talk.lines().rev().take(3).collect();
+fn ends_with_error_lines(stderr: &str) -> bool {
+    let last: Vec<&str> = stderr.lines().rev().take(3).collect();
     let begins = ["try: ", "reason: ", "error: "];
     last.len() == 3
         && last
@@ -233,13 +233,13 @@ fn has_three_lines(talk: &str) -> bool {
 
 /// Runs a command and checks its exit code. Also checks that the three error lines are printed only
 /// for a failure.
-async fn ends(code: i32, words: &[&str]) -> anyhow::Result<()> {
-    let ended = run(words).await?;
-    ensure!(ended.code == Some(code), "{words:?}: {ended:?}");
+async fn expect_exit(code: i32, args: &[&str]) -> anyhow::Result<()> {
+    let ended = run(args).await?;
+    ensure!(ended.code == Some(code), "{args:?}: {ended:?}");
     let failed = !matches!(code, 0 | 3);
     ensure!(
-        has_three_lines(&ended.stderr) == failed,
-        "{words:?}: {ended:?}"
+        ends_with_error_lines(&ended.stderr) == failed,
+        "{args:?}: {ended:?}"
     );
     Ok(())
 }
@@ -247,12 +247,12 @@ async fn ends(code: i32, words: &[&str]) -> anyhow::Result<()> {
 #[tokio::test]
 async fn local_usage_and_connection_errors_exit_with_1_2_and_4()
 -> anyhow::Result<()> {
-    ends(0, &["version"]).await?;
+    expect_exit(0, &["version"]).await?;
     // Local errors exit with 1.
-    ends(1, &["routing", "diff", "/nonexistent/floor.toml"]).await?;
-    ends(1, &["config", "check", "--set", "limits.connections=x"]).await?;
+    expect_exit(1, &["routing", "diff", "/nonexistent/floor.toml"]).await?;
+    expect_exit(1, &["config", "check", "--set", "limits.connections=x"]).await?;
     // Usage errors exit with 2, whether clap or our own validation detects them.
-    for words in [
+    for args in [
         &["routing", "show", "--verson", "3"][..],
         &["routing", "dif", "x"],
         &["routing", "diff"],
@@ -260,17 +260,17 @@ async fn local_usage_and_connection_errors_exit_with_1_2_and_4()
         &["routing", "diff", "/dev/null"],
         &["conversation", "list", "--limit", "0"],
     ] {
-        ends(2, words).await?;
+        expect_exit(2, args).await?;
     }
     // An unreachable cluster exits with 4.
-    for words in [
+    for args in [
         &["status"][..],
         &["queue", "list"],
         &["routing", "history"],
         &["log", "level"],
         &["support-bundle"],
     ] {
-        ends(4, &[words, &["--addr", "127.0.0.1:1"]].concat()).await?;
+        expect_exit(4, &[args, &["--addr", "127.0.0.1:1"]].concat()).await?;
     }
     Ok(())
 }
@@ -280,35 +280,35 @@ async fn refused_degraded_and_timed_out_commands_exit_with_5_3_and_6()
 -> anyhow::Result<()> {
     let mut cluster = TestCluster::start().await?;
     let addr = cluster.addresses()[0].clone();
-    let at = |words: &[&str]| {
-        let words = words.iter().copied().chain(["--addr", &addr]);
-        words.map(str::to_owned).collect::<Vec<String>>()
+    let at = |args: &[&str]| {
+        let args = args.iter().copied().chain(["--addr", &addr]);
+        args.map(str::to_owned).collect::<Vec<String>>()
     };
-    let ask = async |code: i32, words: &[&str]| {
-        let words = at(words);
-        ends(code, &words.iter().map(String::as_str).collect::<Vec<_>>()).await
+    let expect_cluster_exit = async |code: i32, args: &[&str]| {
+        let args = at(args);
+        expect_exit(code, &args.iter().map(String::as_str).collect::<Vec<_>>()).await
     };
-    let dir = folder()?;
+    let dir = temp_dir()?;
     let plan = dir.path().join("floor.toml");
-    std::fs::write(&plan, plan_in_force(&addr).await?)?;
+    std::fs::write(&plan, active_routing_config(&addr).await?)?;
     let plan = plan.to_str().context("a path")?;
-    ask(0, &["status"]).await?;
+    expect_cluster_exit(0, &["status"]).await?;
     // There is no terminal to confirm on.
-    ask(2, &["routing", "apply", plan]).await?;
+    expect_cluster_exit(2, &["routing", "apply", plan]).await?;
     // Refused because a precondition fails.
-    ask(5, &["routing", "apply", plan, "--expect", "7", "--yes"]).await?;
-    ask(5, &["conversation", "show", "c1-zzz"]).await?;
-    ask(5, &["routing", "show", "--version", "99"]).await?;
+    expect_cluster_exit(5, &["routing", "apply", plan, "--expect", "7", "--yes"]).await?;
+    expect_cluster_exit(5, &["conversation", "show", "c1-zzz"]).await?;
+    expect_cluster_exit(5, &["routing", "show", "--version", "99"]).await?;
     // The cluster responds, but one site is down.
     cluster.kill(2).await?;
-    until("a degraded status", || async {
+    wait_until("a degraded status", || async {
         let status = run(&["status", "--addr", &addr]).await;
         status.is_ok_and(|status| status.code == Some(3))
     })
     .await?;
-    ask(3, &["status"]).await?;
+    expect_cluster_exit(3, &["status"]).await?;
     // The node accepts connections but never responds.
     cluster.freeze(0).await?;
-    ask(6, &["status"]).await?;
+    expect_cluster_exit(6, &["status"]).await?;
     cluster.thaw(0).await
 }

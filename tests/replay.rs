@@ -9,18 +9,18 @@ use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use tokio::process::Command;
 
-use crate::support::{PATIENCE, TestCluster, binary};
+use crate::support::{TIMEOUT, TestCluster, binary};
 
 /// Arguments for eight times human typing speed, at which the replay lasts long enough to kill all
 /// three nodes in turn.
-const SLOW: [&str; 4] = ["--speed", "8", "--concurrency", "20"];
+const SLOW_REPLAY_ARGS: [&str; 4] = ["--speed", "8", "--concurrency", "20"];
 /// Timeout for a killed node to restart and catch up.
-const BACK_WITHIN: Duration = PATIENCE;
+const RECOVERY_TIMEOUT: Duration = TIMEOUT;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replayed_dialogues_read_back_exactly() -> anyhow::Result<()> {
     let cluster = TestCluster::start().await?;
-    let summary = cluster.replay(&[])?.ends_exactly().await?;
+    let summary = cluster.replay(&[])?.expect_exact_match().await?;
     let number = |key: &str| summary[key]["p50"].as_f64().unwrap_or_default();
     assert!(number("ack_ms") > 0.0 && number("delivery_ms") > 0.0 && number("wait_ms") > 0.0);
     Ok(())
@@ -29,47 +29,47 @@ async fn replayed_dialogues_read_back_exactly() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn rolling_crashes_lose_and_duplicate_nothing() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start().await?;
-    let mut replay = cluster.replay(&SLOW)?;
-    cluster.busy().await?;
+    let mut replay = cluster.replay(&SLOW_REPLAY_ARGS)?;
+    cluster.wait_until_busy().await?;
     for at in 0..3 {
         cluster.kill(at).await?;
         // Wait until the other two nodes have a leader before restarting this one.
-        cluster.leader(PATIENCE).await?;
+        cluster.leader(TIMEOUT).await?;
         cluster.serve(at)?;
-        cluster.healthy(BACK_WITHIN).await?;
+        cluster.wait_until_healthy(RECOVERY_TIMEOUT).await?;
     }
     assert!(
         replay.is_running(),
         "the replay finished before all faults were injected"
     );
-    replay.ends_exactly().await?;
+    replay.expect_exact_match().await?;
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn simultaneous_crash_loses_and_duplicates_nothing() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start().await?;
-    let mut replay = cluster.replay(&SLOW)?;
-    cluster.busy().await?;
+    let mut replay = cluster.replay(&SLOW_REPLAY_ARGS)?;
+    cluster.wait_until_busy().await?;
     for at in 0..3 {
         cluster.kill(at).await?;
     }
     for at in 0..3 {
         cluster.serve(at)?;
     }
-    cluster.healthy(BACK_WITHIN).await?;
+    cluster.wait_until_healthy(RECOVERY_TIMEOUT).await?;
     assert!(
         replay.is_running(),
         "the replay finished before all faults were injected"
     );
-    replay.ends_exactly().await?;
-    is_proven(&mut cluster).await
+    replay.expect_exact_match().await?;
+    verify_cluster(&mut cluster).await
 }
 
 /// Runs `antiphon verify` on the live cluster, then kills one node and verifies its data directory.
-async fn is_proven(cluster: &mut TestCluster) -> anyhow::Result<()> {
+async fn verify_cluster(cluster: &mut TestCluster) -> anyhow::Result<()> {
     let addresses = cluster.addresses().join(",");
-    let live = verified(&["--addr", &addresses]).await?;
+    let live = run_verify(&["--addr", &addresses]).await?;
     let cells = live["cells"].as_object().context("cells")?;
     ensure!(cells.len() == 3, "expected one cell per site: {live}");
     for cell in cells.values() {
@@ -83,31 +83,31 @@ async fn is_proven(cluster: &mut TestCluster) -> anyhow::Result<()> {
     }
     cluster.kill(1).await?;
     let folder = cluster.nodes[1].data.display().to_string();
-    let proofs = verified(&["--data", &folder]).await?;
-    let groups = proofs["groups"].as_array().context("groups")?;
+    let report = run_verify(&["--data", &folder]).await?;
+    let groups = report["groups"].as_array().context("groups")?;
     ensure!(
         groups.iter().all(|group| group["breach"].is_null()),
-        "{proofs}"
+        "{report}"
     );
     let conversations = groups
         .iter()
         .filter_map(|group| group["conversations"].as_u64());
-    ensure!(conversations.sum::<u64>() == 20, "{proofs}");
+    ensure!(conversations.sum::<u64>() == 20, "{report}");
     Ok(())
 }
 
 /// Runs `antiphon verify` and returns its JSON report. Fails if verification does not pass.
-async fn verified(arguments: &[&str]) -> anyhow::Result<Value> {
-    let mut proof = Command::new(binary());
-    let proof = proof
+async fn run_verify(arguments: &[&str]) -> anyhow::Result<Value> {
+    let mut command = Command::new(binary());
+    let command = command
         .arg("verify")
         .args(arguments)
         .args(["--output", "json"]);
-    let ended = proof.kill_on_drop(true).output().await?;
-    let said = String::from_utf8_lossy(&ended.stderr);
+    let ended = command.kill_on_drop(true).output().await?;
+    let stderr = String::from_utf8_lossy(&ended.stderr);
     ensure!(
         ended.status.success(),
-        "verify failed with {}:\n{said}",
+        "verify failed with {}:\n{stderr}",
         ended.status
     );
     Ok(serde_json::from_slice(&ended.stdout)?)

@@ -5,24 +5,24 @@
 
 use anyhow::ensure;
 
-use crate::support::{PATIENCE, TestCluster, run};
+use crate::support::{TIMEOUT, TestCluster, run};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn site_replace_removes_dead_node() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start().await?;
     let replace = async |addresses: Vec<String>| {
         let addr = addresses.join(",");
-        let words = ["site", "replace", "fra", "--yes", "--wait", "50s"];
-        run(&[&words[..], &["--addr", addr.as_str()]].concat()).await
+        let args = ["site", "replace", "fra", "--yes", "--wait", "50s"];
+        run(&[&args[..], &["--addr", addr.as_str()]].concat()).await
     };
-    let whole = replace(cluster.addresses()).await?;
-    ensure!(whole.code == Some(5), "{whole:?}");
+    let while_healthy = replace(cluster.addresses()).await?;
+    ensure!(while_healthy.code == Some(5), "{while_healthy:?}");
     ensure!(
-        whole.stderr.contains("all nodes of site fra are reachable"),
-        "{whole:?}"
+        while_healthy.stderr.contains("all nodes of site fra are reachable"),
+        "{while_healthy:?}"
     );
 
-    let lost = cluster.renew(0, |_| Ok(())).await?;
+    let lost = cluster.recreate(0, |_| Ok(())).await?;
     let replaced = replace(cluster.addresses()).await?;
     ensure!(replaced.code == Some(0), "{replaced:?}");
     ensure!(
@@ -31,7 +31,7 @@ async fn site_replace_removes_dead_node() -> anyhow::Result<()> {
             .contains("fra-n2 becomes a voter in fra-c1"),
         "{replaced:?}"
     );
-    cluster.healthy(PATIENCE).await?;
+    cluster.wait_until_healthy(TIMEOUT).await?;
     let status = cluster.status(1).await?;
     ensure!(status.nodes.iter().all(|node| node.node != lost));
     Ok(())

@@ -13,17 +13,17 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 use crate::cluster::{SITES, free_port};
-use crate::support::{PATIENCE, TestCluster, binary, folder, people};
+use crate::support::{TIMEOUT, TestCluster, binary, temp_dir, people};
 
 /// Timeout for a node that is expected to refuse to start.
-const REFUSES_WITHIN: Duration = Duration::from_secs(30);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Size of a log segment's header.
-const SEGMENT_HEAD_BYTES: usize = 32;
+const SEGMENT_HEADER_BYTES: usize = 32;
 /// Size of the space that each batch reserves for its marker.
 const MARKER_BYTES: usize = 24;
 
 /// Opens 20 conversations to put data in the log. Returns the ID of the last one.
-async fn talk(cluster: &TestCluster, round: &str) -> anyhow::Result<String> {
+async fn open_conversations(cluster: &TestCluster, round: &str) -> anyhow::Result<String> {
     let client = cluster.client_at(0)?;
     let mut id = String::new();
     for number in 0..20 {
@@ -51,11 +51,11 @@ fn segments(dir: &Path) -> Vec<PathBuf> {
 }
 
 /// Returns the path and contents of the active log segment, and the offset at which its data ends.
-fn written(dir: &Path) -> anyhow::Result<(PathBuf, Vec<u8>, usize)> {
+fn active_segment(dir: &Path) -> anyhow::Result<(PathBuf, Vec<u8>, usize)> {
     for path in segments(dir).into_iter().rev() {
         let bytes = std::fs::read(&path)?;
         let last = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0);
-        if last >= SEGMENT_HEAD_BYTES {
+        if last >= SEGMENT_HEADER_BYTES {
             return Ok((path, bytes, last + 1));
         }
     }
@@ -65,18 +65,18 @@ fn written(dir: &Path) -> anyhow::Result<(PathBuf, Vec<u8>, usize)> {
 #[tokio::test(flavor = "multi_thread")]
 async fn torn_tail_is_truncated_and_logged() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start().await?;
-    let id = talk(&cluster, "torn").await?;
+    let id = open_conversations(&cluster, "torn").await?;
     cluster.kill(1).await?;
-    let (path, mut bytes, end) = written(&cluster.nodes[1].data)?;
+    let (path, mut bytes, end) = active_segment(&cluster.nodes[1].data)?;
     let torn = end.next_multiple_of(8) + MARKER_BYTES;
     bytes[torn..torn + 100].fill(0xab);
     std::fs::write(&path, bytes)?;
     cluster.serve(1)?;
-    cluster.healthy(PATIENCE).await?;
+    cluster.wait_until_healthy(TIMEOUT).await?;
     assert!(
-        cluster.said(1).contains("was cut off"),
+        cluster.log_output(1).contains("was cut off"),
         "{}",
-        cluster.said(1)
+        cluster.log_output(1)
     );
     let read = cluster.client_at(1)?.customer().transcript(&id).await?;
     assert!(!read.items.is_empty());
@@ -86,35 +86,35 @@ async fn torn_tail_is_truncated_and_logged() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn corrupt_acknowledged_record_stops_node_with_instructions() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start().await?;
-    talk(&cluster, "whole").await?;
+    open_conversations(&cluster, "whole").await?;
     cluster.kill(1).await?;
-    let (path, mut bytes, end) = written(&cluster.nodes[1].data)?;
-    let middle = SEGMENT_HEAD_BYTES + (end - SEGMENT_HEAD_BYTES) / 2;
+    let (path, mut bytes, end) = active_segment(&cluster.nodes[1].data)?;
+    let middle = SEGMENT_HEADER_BYTES + (end - SEGMENT_HEADER_BYTES) / 2;
     bytes[middle] ^= 0x55;
     std::fs::write(&path, bytes)?;
     cluster.serve(1)?;
-    let status = cluster.ends(1, REFUSES_WITHIN).await?;
+    let status = cluster.wait_for_exit(1, EXIT_TIMEOUT).await?;
     assert!(!status.success());
-    let said = cluster.said(1);
+    let output = cluster.log_output(1);
     assert!(
-        said.contains("is damaged") && said.contains("antiphon join"),
-        "{said}"
+        output.contains("is damaged") && output.contains("antiphon join"),
+        "{output}"
     );
     // The other two nodes keep serving.
-    talk(&cluster, "after").await?;
-    serves_under_another_name(&cluster, 1).await
+    open_conversations(&cluster, "after").await?;
+    rejoin_under_new_name(&cluster, 1).await
 }
 
 /// Follows the advice in the error: joins a new, empty node at the failed node's addresses, and
 /// checks that it serves clients.
-async fn serves_under_another_name(cluster: &TestCluster, gone: usize) -> anyhow::Result<()> {
-    let dir = folder()?;
-    let old = &cluster.nodes[gone];
+async fn rejoin_under_new_name(cluster: &TestCluster, failed: usize) -> anyhow::Result<()> {
+    let dir = temp_dir()?;
+    let old = &cluster.nodes[failed];
     let _joined = Command::new(binary())
         .args(["join", &cluster.nodes[0].peer, "--node", "new-n2"])
         .args([
             "--site",
-            SITES[gone].0,
+            SITES[failed].0,
             "--api",
             &old.api,
             "--peer",
@@ -131,8 +131,8 @@ async fn serves_under_another_name(cluster: &TestCluster, gone: usize) -> anyhow
         .stderr(Stdio::null())
         .kill_on_drop(true)
         .spawn()?;
-    cluster.answers(gone, PATIENCE).await?;
-    let client = cluster.client(&[gone])?;
+    cluster.wait_until_responding(failed, TIMEOUT).await?;
+    let client = cluster.client(&[failed])?;
     let id = people::open(&client, "beside", "Guten Tag").await?;
     let read = client.customer().transcript(&id).await?;
     assert!(!read.items.is_empty());
@@ -152,25 +152,25 @@ async fn serves_under_another_name(cluster: &TestCluster, gone: usize) -> anyhow
 #[tokio::test(flavor = "multi_thread")]
 async fn data_directory_of_another_cluster_or_node_is_refused() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start().await?;
-    let other = Alone::prepare("iad", "iad-n1")?;
-    let (founded, said) = other.run(&["init"]).await?;
-    assert!(founded, "{said}");
-    let (founded, said) = other.run(&["init"]).await?;
-    assert!(!founded && said.contains("is already initialized"), "{said}");
+    let other = StandaloneNode::prepare("iad", "iad-n1")?;
+    let (initialized, output) = other.run(&["init"]).await?;
+    assert!(initialized, "{output}");
+    let (initialized, output) = other.run(&["init"]).await?;
+    assert!(!initialized && output.contains("is already initialized"), "{output}");
 
     // Try to join this cluster with a directory from another cluster.
     let seed = cluster.nodes[0].peer.clone();
-    let (joined, said) = other.run(&["join", &seed]).await?;
-    assert!(!joined && said.contains("cluster"), "{said}");
+    let (joined, output) = other.run(&["join", &seed]).await?;
+    assert!(!joined && output.contains("cluster"), "{output}");
 
     // Try to start with the directory of another node of this cluster.
     cluster.kill(1).await?;
     let theirs = cluster.nodes[1].data.display().to_string();
     let set = format!("node.data_dir={theirs}");
-    let (served, said) = other.run(&["serve", "--set", &set]).await?;
-    assert!(!served && said.contains(&theirs), "{said}");
+    let (served, output) = other.run(&["serve", "--set", &set]).await?;
+    assert!(!served && output.contains(&theirs), "{output}");
     cluster.serve(1)?;
-    cluster.healthy(PATIENCE).await
+    cluster.wait_until_healthy(TIMEOUT).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -179,41 +179,41 @@ async fn data_directory_of_another_cluster_or_node_is_refused() -> anyhow::Resul
     reason = "the test simulates another program that occupies the port"
 )]
 async fn startup_errors_name_used_port_and_unwritable_directory() -> anyhow::Result<()> {
-    let node = Alone::prepare("fra", "fra-n1")?;
-    let (founded, said) = node.run(&["init"]).await?;
-    assert!(founded, "{said}");
+    let node = StandaloneNode::prepare("fra", "fra-n1")?;
+    let (initialized, output) = node.run(&["init"]).await?;
+    assert!(initialized, "{output}");
     let taken = std::net::TcpListener::bind("127.0.0.1:0")?;
     let address = taken.local_addr()?.to_string();
     for key in ["listen.api", "listen.peer", "listen.admin"] {
-        let (served, said) = node
+        let (served, output) = node
             .run(&["serve", "--set", &format!("{key}={address}")])
             .await?;
         assert!(
-            !served && said.contains(&address) && said.contains(key),
-            "{said}"
+            !served && output.contains(&address) && output.contains(key),
+            "{output}"
         );
     }
 
     let file = node.dir.path().join("file");
     std::fs::write(&file, "not a folder")?;
     let below = file.join("data").display().to_string();
-    let other = Alone::prepare("fra", "fra-n1")?;
-    let (founded, said) = other
+    let other = StandaloneNode::prepare("fra", "fra-n1")?;
+    let (initialized, output) = other
         .run(&["init", "--set", &format!("node.data_dir={below}")])
         .await?;
-    assert!(!founded && said.contains(&below), "{said}");
+    assert!(!initialized && output.contains(&below), "{output}");
     Ok(())
 }
 
 /// A node that is not yet a member of any cluster.
-struct Alone {
+struct StandaloneNode {
     dir: tempfile::TempDir,
     config: PathBuf,
 }
 
-impl Alone {
+impl StandaloneNode {
     fn prepare(site: &str, name: &str) -> anyhow::Result<Self> {
-        let dir = folder()?;
+        let dir = temp_dir()?;
         let config = dir.path().join("antiphon.toml");
         let data = dir.path().join("data");
         let text = format!(
@@ -230,9 +230,9 @@ impl Alone {
     }
 
     /// Runs a command to completion. Returns whether it succeeded, and its stderr.
-    async fn run(&self, words: &[&str]) -> anyhow::Result<(bool, String)> {
+    async fn run(&self, args: &[&str]) -> anyhow::Result<(bool, String)> {
         let running = Command::new(binary())
-            .args(words)
+            .args(args)
             .arg("--config")
             .arg(&self.config)
             .stdin(Stdio::null())
@@ -240,8 +240,8 @@ impl Alone {
             .stderr(Stdio::piped())
             .kill_on_drop(true)
             .spawn()?;
-        let ended = timeout(REFUSES_WITHIN, running.wait_with_output()).await;
-        let ended = ended.with_context(|| format!("`antiphon {}` did not exit in time", words.join(" ")))??;
+        let ended = timeout(EXIT_TIMEOUT, running.wait_with_output()).await;
+        let ended = ended.with_context(|| format!("`antiphon {}` did not exit in time", args.join(" ")))??;
         Ok((
             ended.status.success(),
             String::from_utf8_lossy(&ended.stderr).into_owned(),

@@ -8,57 +8,57 @@
 use std::process::Stdio;
 
 use anyhow::Context as _;
-use client::api::floor_service_transfer_conversation_request::Target;
+use client::api::supervisor_service_transfer_conversation_request::Target;
 use client::api::{self, ErrorReason};
-use client::{AgentDesk, Client, DeskEvent};
+use client::{AgentSession, Client, AgentSessionEvent};
 use serde_json::Value;
 use tokio::process::Command;
 
-use crate::cluster::Setup;
+use crate::cluster::ClusterSetup;
 use crate::support::people::{self, opening, reason, refusal};
-use crate::support::{TestCluster, binary, data, until, within};
+use crate::support::{TestCluster, binary, data, wait_until, with_timeout};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn supervisor_actions_on_any_node_reach_agents() -> anyhow::Result<()> {
-    let setup = Setup {
-        floor: Some(data("floor.toml")),
+    let setup = ClusterSetup {
+        routing_config: Some(data("floor.toml")),
         ..Default::default()
     };
     let cluster = TestCluster::start_with(setup).await?;
     let client = cluster.client_at(0)?;
-    let floor = Floor {
+    let tester = TestSupervisor {
         client: cluster.client_at(2)?,
         addresses: cluster.addresses().join(","),
     };
-    let (mut ana, _) = people::seat(&cluster.client_at(1)?, "ana").await?;
-    let (mut ben, _) = people::seat(&cluster.client_at(1)?, "ben").await?;
+    let (mut ana, _) = people::sign_in(&cluster.client_at(1)?, "ana").await?;
+    let (mut ben, _) = people::sign_in(&cluster.client_at(1)?, "ben").await?;
     let id =
-        taken_work_goes_to_another_and_comes_back_by_name(&client, &floor, (&mut ana, &mut ben))
+        requeue_and_transfer_move_conversation(&client, &tester, (&mut ana, &mut ben))
             .await?;
-    an_act_without_a_reason_or_on_the_wrong_state_is_refused(&floor, &id).await?;
-    a_paused_queue_offers_nothing_until_it_goes_on(&client, &floor, &mut ben).await?;
-    an_agent_who_is_set_not_ready_sees_who_did_it(&floor, &mut ana).await?;
-    the_command_line_explains_and_asks_for_yes(&client, &floor).await?;
-    an_agent_is_shown_in_the_group_of_now_with_who_did_it(&floor).await?;
-    a_floor_stream_shows_agents_with_their_work_where_they_are_asked_for(&floor).await?;
+    action_without_reason_or_in_wrong_state_is_refused(&tester, &id).await?;
+    paused_queue_makes_no_offers(&client, &tester, &mut ben).await?;
+    agent_sees_supervisor_status_change(&tester, &mut ana).await?;
+    cli_explains_and_requires_confirmation(&client, &tester).await?;
+    agent_show_reports_reassignment(&tester).await?;
+    realtime_stats_include_agents_on_request(&tester).await?;
     Ok(())
 }
 
 /// A supervisor with an API client on one node and a CLI that connects to another.
-struct Floor {
+struct TestSupervisor {
     client: Client,
     addresses: String,
 }
 
 /// The output and exit code of a CLI command.
-struct Said {
-    out: String,
-    talk: String,
+struct CliOutput {
+    stdout: String,
+    stderr: String,
     code: Option<i32>,
 }
 
-impl Floor {
-    async fn run(&self, line: &str) -> anyhow::Result<Said> {
+impl TestSupervisor {
+    async fn run(&self, line: &str) -> anyhow::Result<CliOutput> {
         let (command, quoted) = line.split_once(" --reason ").unwrap_or((line, ""));
         let mut run = Command::new(binary());
         run.args(command.split_whitespace());
@@ -66,24 +66,24 @@ impl Floor {
             run.args(["--reason", quoted]);
         }
         run.args(["--addr", &self.addresses]).stdin(Stdio::null());
-        let ended = within("a command to exit", run.output()).await??;
-        Ok(Said {
-            out: String::from_utf8(ended.stdout)?,
-            talk: String::from_utf8(ended.stderr)?,
+        let ended = with_timeout("a command to exit", run.output()).await??;
+        Ok(CliOutput {
+            stdout: String::from_utf8(ended.stdout)?,
+            stderr: String::from_utf8(ended.stderr)?,
             code: ended.status.code(),
         })
     }
 
     async fn json(&self, line: &str) -> anyhow::Result<Value> {
-        let said = self.run(&format!("{line} --output json")).await?;
-        anyhow::ensure!(said.code == Some(0), "{line}: {}", said.talk);
-        serde_json::from_str(&said.out).with_context(|| said.out.clone())
+        let output = self.run(&format!("{line} --output json")).await?;
+        anyhow::ensure!(output.code == Some(0), "{line}: {}", output.stderr);
+        serde_json::from_str(&output.stdout).with_context(|| output.stdout.clone())
     }
 
     fn requeue(&self, id: &str) -> api::RequeueConversationRequest {
         api::RequeueConversationRequest {
             conversation_id: id.to_owned(),
-            staff: "mia".to_owned(),
+            supervisor: "mia".to_owned(),
             reason: "zu langsam".to_owned(),
             ..Default::default()
         }
@@ -92,18 +92,18 @@ impl Floor {
     fn assign(&self, id: &str, agent: &str) -> api::AssignConversationRequest {
         api::AssignConversationRequest {
             conversation_id: id.to_owned(),
-            staff: "mia".to_owned(),
+            supervisor: "mia".to_owned(),
             agent: agent.to_owned(),
             reason: "kennt den Fall".to_owned(),
             ..Default::default()
         }
     }
 
-    fn set(&self, ready: bool) -> api::SetAgentIntentRequest {
-        api::SetAgentIntentRequest {
+    fn status_request(&self, ready: bool) -> api::SetAgentStatusRequest {
+        api::SetAgentStatusRequest {
             agent: "ana".to_owned(),
-            staff: "mia".to_owned(),
-            intent: Some(api::Intent {
+            supervisor: "mia".to_owned(),
+            status: Some(api::AgentStatus {
                 ready,
                 reason: if ready { "" } else { "Schulung" }.to_owned(),
             }),
@@ -113,14 +113,14 @@ impl Floor {
     }
 }
 
-async fn a_floor_stream_shows_agents_with_their_work_where_they_are_asked_for(
-    floor: &Floor,
+async fn realtime_stats_include_agents_on_request(
+    tester: &TestSupervisor,
 ) -> anyhow::Result<()> {
-    let supervisor = floor.client.supervisor();
-    let sums = within("a real-time stats update", supervisor.watch(250).next()).await??;
+    let supervisor = tester.client.supervisor();
+    let sums = with_timeout("a real-time stats update", supervisor.watch(250).next()).await??;
     assert_eq!(sums.agents, []);
     let mut views = supervisor.watch(250).with_agents();
-    let shown = within("an update with agent work time", async {
+    let shown = with_timeout("an update with agent work time", async {
         loop {
             let view = views.next().await?;
             if view.agents.iter().any(|agent| agent.worked_ms > 0) {
@@ -145,15 +145,15 @@ macro_rules! next_event {
     };
 }
 
-async fn taken_work_goes_to_another_and_comes_back_by_name(
+async fn requeue_and_transfer_move_conversation(
     client: &Client,
-    floor: &Floor,
-    (ana, ben): (&mut AgentDesk, &mut AgentDesk),
+    tester: &TestSupervisor,
+    (ana, ben): (&mut AgentSession, &mut AgentSession),
 ) -> anyhow::Result<String> {
-    let supervisor = floor.client.supervisor();
-    let (id, epoch) = people::taken(client, ana, "taken").await?;
-    supervisor.requeue_conversation(floor.requeue(&id)).await?;
-    let gone = next_event!(ana, DeskEvent::Gone(gone) => gone);
+    let supervisor = tester.client.supervisor();
+    let (id, epoch) = people::open_and_accept(client, ana, "taken").await?;
+    supervisor.requeue_conversation(tester.requeue(&id)).await?;
+    let gone = next_event!(ana, AgentSessionEvent::Removed(gone) => gone);
     assert_eq!(gone.conversation_id, id);
     assert!(gone.reason.contains("mia, zu langsam"), "{gone:?}");
     let failed = ana.reply(&id, epoch, "Einen Moment").await;
@@ -164,69 +164,69 @@ async fn taken_work_goes_to_another_and_comes_back_by_name(
     let done = ben.accept(&offered).await?;
     assert_eq!(done.conversation_id, id, "the conversation goes to ben, not back to ana");
 
-    let to_ana = api::FloorServiceTransferConversationRequest {
+    let to_ana = api::SupervisorServiceTransferConversationRequest {
         conversation_id: id.clone(),
-        staff: "mia".to_owned(),
+        supervisor: "mia".to_owned(),
         target: Some(Target::ToAgent("ana".to_owned())),
         reason: "sie kennt den Kunden".to_owned(),
         ..Default::default()
     };
     supervisor.transfer_conversation(to_ana).await?;
-    drop(next_event!(ben, DeskEvent::Gone(gone) => gone));
+    drop(next_event!(ben, AgentSessionEvent::Removed(gone) => gone));
     let offered = people::offer(ana).await?;
     let done = ana.accept(&offered).await?;
     assert_eq!(done.conversation_id, id);
-    let held = next_event!(ana, DeskEvent::Held(held) => held);
+    let held = next_event!(ana, AgentSessionEvent::Assigned(held) => held);
     let notes: Vec<&str> = held.notes.iter().map(|note| note.text.as_str()).collect();
     assert_eq!(notes, ["zu langsam", "sie kennt den Kunden"]);
     let owned = supervisor
-        .assign_conversation(floor.assign(&id, "ben"))
+        .assign_conversation(tester.assign(&id, "ben"))
         .await;
     assert_eq!(reason(owned), ErrorReason::WrongState, "the conversation is assigned to ana");
     Ok(id)
 }
 
-async fn an_act_without_a_reason_or_on_the_wrong_state_is_refused(
-    floor: &Floor,
+async fn action_without_reason_or_in_wrong_state_is_refused(
+    tester: &TestSupervisor,
     id: &str,
 ) -> anyhow::Result<()> {
-    let supervisor = floor.client.supervisor();
-    let wordless = api::RequeueConversationRequest {
+    let supervisor = tester.client.supervisor();
+    let without_reason = api::RequeueConversationRequest {
         reason: String::new(),
-        ..floor.requeue(id)
+        ..tester.requeue(id)
     };
-    let refused = refusal(supervisor.requeue_conversation(wordless).await);
+    let refused = refusal(supervisor.requeue_conversation(without_reason).await);
     assert_eq!(refused.reason, ErrorReason::FieldInvalid);
     let field = refused.metadata.get("field").map(String::as_str);
     assert_eq!(field, Some("reason"), "{refused:?}");
-    let release = api::ReleaseConversationRequest {
+    let release = api::UnquarantineConversationRequest {
         conversation_id: id.to_owned(),
-        staff: "mia".to_owned(),
+        supervisor: "mia".to_owned(),
         reason: "noch ein Versuch".to_owned(),
         ..Default::default()
     };
-    let released = supervisor.release_conversation(release).await;
+    let released = supervisor.unquarantine_conversation(release).await;
     assert_eq!(reason(released), ErrorReason::WrongState, "the conversation is not quarantined");
     let first = api::RequeueConversationRequest {
-        request_id: floor.client.request_id(),
-        ..floor.requeue("c1-999999999")
+        request_id: tester.client.request_id(),
+        ..tester.requeue("c1-999999999")
     };
     let unknown = supervisor.requeue_conversation(first).await;
     assert_eq!(reason(unknown), ErrorReason::ConversationNotFound);
     Ok(())
 }
 
-async fn a_paused_queue_offers_nothing_until_it_goes_on(
+async fn paused_queue_makes_no_offers(
     client: &Client,
-    floor: &Floor,
-    ben: &mut AgentDesk,
+    tester: &TestSupervisor,
+    ben: &mut AgentSession,
 ) -> anyhow::Result<()> {
-    let supervisor = floor.client.supervisor();
-    let not_paused = floor
+    let supervisor = tester.client.supervisor();
+    let not_paused = tester
         .run("queue resume quick --yes --reason Wartung vorbei")
         .await?;
-    assert_eq!(not_paused.code, Some(5), "{}", not_paused.talk);
-    assert!(not_paused.talk.contains("reason: QUEUE_NOT_PAUSED"));
+    assert_eq!(not_paused.code, Some(5), "{}", not_paused.stderr);
+    assert!(not_paused.stderr.contains("reason: QUEUE_NOT_PAUSED"));
     let waiting = api::OpenRequest {
         queue: "quick".to_owned(),
         ..opening("waits", "Guten Tag")
@@ -234,27 +234,27 @@ async fn a_paused_queue_offers_nothing_until_it_goes_on(
     // Ana is busy, so the offer goes to Ben. He lets it expire, which requeues the conversation.
     let id = client.customer().open(waiting).await?.conversation_id;
     people::offer(ben).await?;
-    let said = floor
+    let output = tester
         .run("queue pause quick --yes --reason Wartung bis 12 Uhr")
         .await?;
-    assert_eq!(said.code, Some(0), "{}", said.talk);
-    assert!(said.talk.contains("Wartung bis 12 Uhr"), "{}", said.talk);
-    until("an expired offer to return to the paused queue", || async {
-        let shown = floor.json("queue list").await.unwrap_or_default();
+    assert_eq!(output.code, Some(0), "{}", output.stderr);
+    assert!(output.stderr.contains("Wartung bis 12 Uhr"), "{}", output.stderr);
+    wait_until("an expired offer to return to the paused queue", || async {
+        let shown = tester.json("queue list").await.unwrap_or_default();
         let queues = shown["queues"].as_array().cloned().unwrap_or_default();
         let quick = queues.into_iter().find(|queue| queue["queue"] == "quick");
         quick.is_some_and(|quick| quick["waiting"] == 1 && quick["paused"] == true)
     })
     .await?;
-    let again = floor
+    let again = tester
         .run("queue pause quick --yes --reason noch einmal")
         .await?;
     assert_eq!(again.code, Some(5));
-    assert!(again.talk.contains("Wartung bis 12 Uhr"), "{}", again.talk);
+    assert!(again.stderr.contains("Wartung bis 12 Uhr"), "{}", again.stderr);
     assert!(
-        again.talk.contains("try: antiphon queue resume quick"),
+        again.stderr.contains("try: antiphon queue resume quick"),
         "{}",
-        again.talk
+        again.stderr
     );
     let new = api::OpenRequest {
         queue: "quick".to_owned(),
@@ -263,102 +263,102 @@ async fn a_paused_queue_offers_nothing_until_it_goes_on(
     let refused = refusal(client.customer().open(new).await);
     assert_eq!(refused.reason, ErrorReason::QueuePaused);
     let assigned = supervisor
-        .assign_conversation(floor.assign(&id, "ana"))
+        .assign_conversation(tester.assign(&id, "ana"))
         .await;
     assert_eq!(reason(assigned), ErrorReason::QueuePaused);
-    let explained = floor.json(&format!("conversation explain {id}")).await?;
+    let explained = tester.json(&format!("conversation explain {id}")).await?;
     assert_eq!(explained["causes"][0]["kind"], "KIND_PAUSED_BY_SUPERVISOR");
     assert_eq!(explained["causes"][0]["reason"], "Wartung bis 12 Uhr");
-    let resumed = floor
+    let resumed = tester
         .run("queue resume quick --yes --reason Wartung vorbei")
         .await?;
-    assert_eq!(resumed.code, Some(0), "{}", resumed.talk);
+    assert_eq!(resumed.code, Some(0), "{}", resumed.stderr);
     let end = format!("conversation end {id} --yes --reason Test vorbei");
-    let ended = floor.run(&end).await?;
-    assert_eq!(ended.code, Some(0), "{}", ended.talk);
+    let ended = tester.run(&end).await?;
+    assert_eq!(ended.code, Some(0), "{}", ended.stderr);
     Ok(())
 }
 
-async fn an_agent_who_is_set_not_ready_sees_who_did_it(
-    floor: &Floor,
-    ana: &mut AgentDesk,
+async fn agent_sees_supervisor_status_change(
+    tester: &TestSupervisor,
+    ana: &mut AgentSession,
 ) -> anyhow::Result<()> {
-    let supervisor = floor.client.supervisor();
-    supervisor.set_agent_intent(floor.set(false)).await?;
+    let supervisor = tester.client.supervisor();
+    supervisor.set_agent_status(tester.status_request(false)).await?;
     let own = loop {
-        let own = next_event!(ana, DeskEvent::Agent(own) => own);
-        if !own.set_by.is_empty() {
+        let own = next_event!(ana, AgentSessionEvent::Agent(own) => own);
+        if !own.status_set_by.is_empty() {
             break own;
         }
     };
     assert_eq!(
-        (own.set_by.as_str(), own.set_why.as_str()),
+        (own.status_set_by.as_str(), own.status_set_reason.as_str()),
         ("mia", "neues Produkt")
     );
-    let explained = floor.run("agent explain ana").await?;
-    let sentence = "mia set ana to not ready";
-    assert!(explained.out.contains(sentence), "{}", explained.out);
+    let explained = tester.run("agent explain ana").await?;
+    let expected = "mia set ana to not ready";
+    assert!(explained.stdout.contains(expected), "{}", explained.stdout);
     assert!(
         explained
-            .out
+            .stdout
             .contains("try: antiphon agent set ana --ready")
     );
-    let said = floor
+    let output = tester
         .run("agent set ana --ready --yes --reason Schulung vorbei")
         .await?;
-    assert_eq!(said.code, Some(0), "{}", said.talk);
-    let intent = api::Intent {
+    assert_eq!(output.code, Some(0), "{}", output.stderr);
+    let status = api::AgentStatus {
         ready: false,
         reason: "Mittag".to_owned(),
     };
-    ana.set_intent(intent).await?;
-    let refused = supervisor.set_agent_intent(floor.set(true)).await;
+    ana.set_status(status).await?;
+    let refused = supervisor.set_agent_status(tester.status_request(true)).await;
     assert_eq!(reason(refused), ErrorReason::NotAllowed, "a supervisor cannot override an agent's own not-ready status");
-    let shown = floor.json("agent show ana").await?;
+    let shown = tester.json("agent show ana").await?;
     assert_eq!(shown["agent"]["intent"]["reason"], "Mittag");
     assert_eq!(shown["agent"]["setBy"], "");
     Ok(())
 }
 
-async fn an_agent_is_shown_in_the_group_of_now_with_who_did_it(
-    floor: &Floor,
+async fn agent_show_reports_reassignment(
+    tester: &TestSupervisor,
 ) -> anyhow::Result<()> {
-    let planned = floor.json("agent show ana").await?;
+    let planned = tester.json("agent show ana").await?;
     assert_eq!(planned["agent"]["movedBy"], "");
-    let moved = floor
+    let moved = tester
         .run("agent move ana --pool reserve --yes --reason Andrang am Abend")
         .await?;
-    assert_eq!(moved.code, Some(0), "{}", moved.talk);
-    let shown = floor.json("agent show ana").await?;
+    assert_eq!(moved.code, Some(0), "{}", moved.stderr);
+    let shown = tester.json("agent show ana").await?;
     assert_eq!(shown["agent"]["pool"], "reserve");
     assert_eq!(shown["agent"]["movedWhy"], "Andrang am Abend");
-    let mistyped = floor
+    let mistyped = tester
         .run("agent move ana --team tsets --yes --reason Andrang am Abend")
         .await?;
     assert_ne!(mistyped.code, Some(0));
-    assert!(mistyped.talk.contains("\"tests\""), "{}", mistyped.talk);
-    let back = floor
+    assert!(mistyped.stderr.contains("\"tests\""), "{}", mistyped.stderr);
+    let back = tester
         .run("agent move ana --reset --yes --reason ruhig")
         .await?;
-    assert_eq!(back.code, Some(0), "{}", back.talk);
-    let shown = floor.json("agent show ana").await?;
+    assert_eq!(back.code, Some(0), "{}", back.stderr);
+    let shown = tester.json("agent show ana").await?;
     assert_eq!(shown["agent"]["pool"], planned["agent"]["pool"]);
     Ok(())
 }
 
-async fn the_command_line_explains_and_asks_for_yes(
+async fn cli_explains_and_requires_confirmation(
     client: &Client,
-    floor: &Floor,
+    tester: &TestSupervisor,
 ) -> anyhow::Result<()> {
-    let supervisor = floor.client.supervisor();
-    let ben = api::SetAgentIntentRequest {
+    let supervisor = tester.client.supervisor();
+    let ben = api::SetAgentStatusRequest {
         agent: "ben".to_owned(),
-        ..floor.set(false)
+        ..tester.status_request(false)
     };
-    supervisor.set_agent_intent(ben).await?;
+    supervisor.set_agent_status(ben).await?;
     let id = people::open(client, "explained", "Guten Tag").await?;
-    let explained = floor.run(&format!("conversation explain {id}")).await?;
-    for sentence in [
+    let explained = tester.run(&format!("conversation explain {id}")).await?;
+    for expected in [
         "Waiting in queue desk at position 1 of 1",
         "In its home cell fra-c1, no eligible agent is available.",
         "It requires skill help 1, language de 3; 2 agents eligible, 2 logged in to cell fra-c1.",
@@ -367,45 +367,45 @@ async fn the_command_line_explains_and_asks_for_yes(
         "try: antiphon agent list",
     ] {
         assert!(
-            explained.out.contains(sentence),
-            "{sentence}:\n{}",
-            explained.out
+            explained.stdout.contains(expected),
+            "{expected}:\n{}",
+            explained.stdout
         );
     }
-    let act = format!("conversation assign {id} --to-agent ben --reason jetzt");
-    let unasked = floor.run(&act).await?;
-    assert_eq!(unasked.code, Some(2), "there is no terminal to confirm on");
-    assert!(unasked.talk.contains("try: the same command with --yes"));
-    let act = format!("conversation assign {id} --to-agent ben --yes --reason jetzt");
-    let busy = floor.run(&act).await?;
+    let command = format!("conversation assign {id} --to-agent ben --reason jetzt");
+    let unconfirmed = tester.run(&command).await?;
+    assert_eq!(unconfirmed.code, Some(2), "there is no terminal to confirm on");
+    assert!(unconfirmed.stderr.contains("try: the same command with --yes"));
+    let command = format!("conversation assign {id} --to-agent ben --yes --reason jetzt");
+    let busy = tester.run(&command).await?;
     assert_eq!(busy.code, Some(5));
     assert!(
-        busy.talk.contains("reason: AGENT_NOT_READY"),
+        busy.stderr.contains("reason: AGENT_NOT_READY"),
         "{}",
-        busy.talk
+        busy.stderr
     );
     assert!(
-        busy.talk.contains("try: antiphon agent explain ben"),
+        busy.stderr.contains("try: antiphon agent explain ben"),
         "{}",
-        busy.talk
+        busy.stderr
     );
-    let act =
+    let command =
         format!("conversation assign {id} --to-agent ben --wait --yes --reason er weiss mehr");
-    let kept = floor.run(&act).await?;
-    assert_eq!(kept.code, Some(0), "{}", kept.talk);
-    let explained = floor.run(&format!("conversation explain {id}")).await?;
-    let sentence = "It is waiting in ben's personal queue.";
-    assert!(explained.out.contains(sentence), "{}", explained.out);
-    let receipt = "placed in ben's personal queue";
-    assert!(explained.out.contains(receipt), "{}", explained.out);
-    assert!(explained.out.contains("er weiss mehr"), "{}", explained.out);
-    let act = format!("conversation requeue {id} --yes --reason doch nicht");
-    let requeued = floor.run(&act).await?;
-    assert_eq!(requeued.code, Some(0), "{}", requeued.talk);
-    let act = format!("conversation transfer {id} --to-queue quick --yes --reason schneller");
-    let passed_on = floor.run(&act).await?;
-    assert_eq!(passed_on.code, Some(0), "{}", passed_on.talk);
-    let shown = floor.json(&format!("conversation show {id}")).await?;
+    let kept = tester.run(&command).await?;
+    assert_eq!(kept.code, Some(0), "{}", kept.stderr);
+    let explained = tester.run(&format!("conversation explain {id}")).await?;
+    let expected = "It is waiting in ben's personal queue.";
+    assert!(explained.stdout.contains(expected), "{}", explained.stdout);
+    let decision = "placed in ben's personal queue";
+    assert!(explained.stdout.contains(decision), "{}", explained.stdout);
+    assert!(explained.stdout.contains("er weiss mehr"), "{}", explained.stdout);
+    let command = format!("conversation requeue {id} --yes --reason doch nicht");
+    let requeued = tester.run(&command).await?;
+    assert_eq!(requeued.code, Some(0), "{}", requeued.stderr);
+    let command = format!("conversation transfer {id} --to-queue quick --yes --reason schneller");
+    let transferred = tester.run(&command).await?;
+    assert_eq!(transferred.code, Some(0), "{}", transferred.stderr);
+    let shown = tester.json(&format!("conversation show {id}")).await?;
     assert_eq!(shown["conversation"]["queue"], "quick");
     Ok(())
 }

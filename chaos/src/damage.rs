@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 
-use crate::scenario::Kept;
+use crate::scenario::DataFile;
 
 /// Flips one bit near the middle of the written data in the newest file of the given kind.
 ///
@@ -18,10 +18,10 @@ use crate::scenario::Kept;
 ///
 /// # Errors
 /// Fails if there is no such file or the file is empty.
-pub fn flip(data: &Path, kept: Kept) -> anyhow::Result<()> {
-    let path = newest(data, kept)?;
+pub fn flip_bit(data: &Path, kind: DataFile) -> anyhow::Result<()> {
+    let path = newest_file(data, kind)?;
     let mut bytes = std::fs::read(&path)?;
-    let at = (written(&bytes) / 2..bytes.len()).find(|at| bytes[*at] != 0);
+    let at = (written_len(&bytes) / 2..bytes.len()).find(|at| bytes[*at] != 0);
     let at = at.with_context(|| format!("{} is empty", path.display()))?;
     bytes[at] ^= 0x10;
     let file = File::options().write(true).open(&path)?;
@@ -34,9 +34,9 @@ pub fn flip(data: &Path, kept: Kept) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// Fails if there is no such file or the file is empty.
-pub fn shorten(data: &Path, kept: Kept) -> anyhow::Result<()> {
-    let path = newest(data, kept)?;
-    let half = written(&std::fs::read(&path)?) / 2;
+pub fn truncate(data: &Path, kind: DataFile) -> anyhow::Result<()> {
+    let path = newest_file(data, kind)?;
+    let half = written_len(&std::fs::read(&path)?) / 2;
     ensure!(half > 0, "{} is empty", path.display());
     let file = File::options().write(true).open(&path)?;
     file.set_len(half as u64)?;
@@ -49,16 +49,16 @@ pub fn shorten(data: &Path, kept: Kept) -> anyhow::Result<()> {
 ///
 /// A single keyword would not be specific enough, because every new node also logs that it is
 /// repairing missing or corrupt data.
-pub fn told_by(kept: Kept) -> &'static str {
-    match kept {
-        Kept::Log => "write-ahead log is damaged",
-        Kept::Snapshot => ".snap is damaged",
-        Kept::Archive => "archived conversations are damaged",
+pub fn corruption_log_message(kind: DataFile) -> &'static str {
+    match kind {
+        DataFile::Log => "write-ahead log is damaged",
+        DataFile::Snapshot => ".snap is damaged",
+        DataFile::Archive => "archived conversations are damaged",
     }
 }
 
 /// Returns the length of `bytes` without trailing zeros.
-fn written(bytes: &[u8]) -> usize {
+fn written_len(bytes: &[u8]) -> usize {
     bytes
         .iter()
         .rposition(|byte| *byte != 0)
@@ -66,25 +66,25 @@ fn written(bytes: &[u8]) -> usize {
 }
 
 /// Returns the most recently modified file of the given kind.
-fn newest(data: &Path, kept: Kept) -> anyhow::Result<PathBuf> {
-    let (folder, ending) = match kept {
-        Kept::Log => ("log", "wal"),
-        Kept::Snapshot => ("snapshots", "snap"),
-        Kept::Archive => ("archive", "seg"),
+fn newest_file(data: &Path, kind: DataFile) -> anyhow::Result<PathBuf> {
+    let (folder, extension) = match kind {
+        DataFile::Log => ("log", "wal"),
+        DataFile::Snapshot => ("snapshots", "snap"),
+        DataFile::Archive => ("archive", "seg"),
     };
     let mut found = Vec::new();
-    files(&data.join(folder), &mut found);
-    found.retain(|path| path.extension().is_some_and(|is| is == ending));
+    collect_files(&data.join(folder), &mut found);
+    found.retain(|path| path.extension().is_some_and(|is| is == extension));
     let changed = |path: &PathBuf| path.metadata().and_then(|it| it.modified()).ok();
-    let newest = found.into_iter().max_by_key(changed);
-    newest.with_context(|| format!("no {kept:?} file found in {}", data.display()))
+    let newest_file = found.into_iter().max_by_key(changed);
+    newest_file.with_context(|| format!("no {kind:?} file found in {}", data.display()))
 }
 
-fn files(dir: &Path, found: &mut Vec<PathBuf>) {
+fn collect_files(dir: &Path, found: &mut Vec<PathBuf>) {
     for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
         let path = entry.path();
         match path.is_dir() {
-            true => files(&path, found),
+            true => collect_files(&path, found),
             false => found.push(path),
         }
     }
@@ -103,16 +103,16 @@ mod tests {
         let whole = [vec![7; 100], vec![0; 4_000]].concat();
         std::fs::write(&path, &whole).unwrap();
 
-        flip(dir.path(), Kept::Log).unwrap();
+        flip_bit(dir.path(), DataFile::Log).unwrap();
         let flipped = std::fs::read(&path).unwrap();
         let differ: Vec<usize> = (0..whole.len())
             .filter(|at| whole[*at] != flipped[*at])
             .collect();
         assert_eq!(differ, [50]);
 
-        shorten(dir.path(), Kept::Log).unwrap();
+        truncate(dir.path(), DataFile::Log).unwrap();
         assert_eq!(std::fs::read(&path).unwrap().len(), 50);
-        assert!(flip(dir.path(), Kept::Archive).is_err(), "there is no archive file to corrupt");
+        assert!(flip_bit(dir.path(), DataFile::Archive).is_err(), "there is no archive file to corrupt");
     }
 
     #[test]
@@ -121,7 +121,7 @@ mod tests {
         std::fs::create_dir(dir.path().join("log")).unwrap();
         let path = dir.path().join("log/0000000001.wal");
         std::fs::write(&path, [7, 7, 7, 0, 0, 0, 7, 7]).unwrap();
-        flip(dir.path(), Kept::Log).unwrap();
+        flip_bit(dir.path(), DataFile::Log).unwrap();
         assert_eq!(std::fs::read(&path).unwrap(), [7, 7, 7, 0, 0, 0, 0x17, 7]);
     }
 }

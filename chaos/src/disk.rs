@@ -15,25 +15,25 @@ use rustix::ioctl::{Opcode, Setter, opcode};
 
 /// Name prefix of every mount that the harness creates. It is followed by the ID of the process
 /// that mounted it.
-pub(crate) const SOURCE: &str = "antiphon-chaos-";
+pub(crate) const MOUNT_PREFIX: &str = "antiphon-chaos-";
 /// The program that creates the file system.
-const MAKE: &str = "mkfs.ext4";
+const MKFS: &str = "mkfs.ext4";
 /// The bytes-per-inode ratio. A node has few, large files, so little space is needed for inodes.
-const BYTES_PER_FILE: &str = "65536";
+const BYTES_PER_INODE: &str = "65536";
 /// Options that initialize the whole file system up front, so that no background initialization
 /// runs later.
-const MADE_WHOLE: &str = "lazy_itable_init=0,lazy_journal_init=0";
+const EAGER_INIT_OPTIONS: &str = "lazy_itable_init=0,lazy_journal_init=0";
 /// The two files that fill a disk. The first is preallocated, and the second is written until the
 /// disk is full.
 const FILLERS: [&str; 2] = ["filler", "filler-rest"];
 /// Free space that is filled by writing instead of by preallocation.
 const REST_BYTES: u64 = 1024 * 1024;
 /// The buffer that is written repeatedly to fill the remaining space.
-static PIECE: [u8; 64 * 1024] = [0; 64 * 1024];
+static FILL_CHUNK: [u8; 64 * 1024] = [0; 64 * 1024];
 /// `EXT4_IOC_SHUTDOWN`: shuts the file system down immediately.
 const SHUT_DOWN: Opcode = opcode::read::<u32>(b'X', 125);
 /// `EXT4_GOING_FLAGS_NOLOGFLUSH`: shuts down without flushing any data, not even the ext4 journal.
-const WRITE_NOTHING: u32 = 2;
+const NO_LOG_FLUSH: u32 = 2;
 
 /// The disk of one node, mounted at the node's data directory.
 pub struct Disk {
@@ -42,18 +42,18 @@ pub struct Disk {
     home: PathBuf,
     mib: u64,
     /// Number of simulated power losses so far.
-    losses: u32,
+    power_losses: u32,
 }
 
 /// Returns the reason why disks cannot be created on this machine, or `None` if they can.
-pub fn missing() -> Option<String> {
+pub fn missing_prerequisite() -> Option<String> {
     if !rustix::process::geteuid().is_root() {
         return Some("mounting a disk requires root".to_owned());
     }
-    let mut make = Command::new(MAKE);
-    let asked = make.arg("-V").stdout(Stdio::null()).stderr(Stdio::null());
-    let is_there = asked.status().is_ok() && Path::new("/dev/loop-control").exists();
-    (!is_there).then(|| format!("creating a disk requires `{MAKE}` and loop devices"))
+    let mut make = Command::new(MKFS);
+    let probe = make.arg("-V").stdout(Stdio::null()).stderr(Stdio::null());
+    let is_available = probe.status().is_ok() && Path::new("/dev/loop-control").exists();
+    (!is_available).then(|| format!("creating a disk requires `{MKFS}` and loop devices"))
 }
 
 impl Disk {
@@ -65,31 +65,31 @@ impl Disk {
         std::fs::create_dir_all(home)?;
         // Leave room for the image and for the copy that is made on a power loss.
         let size = format!("size={}m", 2 * mib + 64);
-        let source = format!("{SOURCE}{}", std::process::id());
+        let source = format!("{MOUNT_PREFIX}{}", std::process::id());
         let memory = ["-t", "tmpfs", "-o", &size, &source].map(OsStr::new);
         run("mount", memory.into_iter().chain([home.as_os_str()]))?;
         let disk = Self {
             home: home.to_owned(),
             mib,
-            losses: 0,
+            power_losses: 0,
         };
         // Without shared propagation, nodes in other mount namespaces would keep a disk mounted
         // after it is unmounted here.
         run("mount", [OsStr::new("--make-shared"), home.as_os_str()])?;
         File::create(disk.image())?.set_len(mib * 1024 * 1024)?;
         let image = disk.image();
-        let how = [
+        let args = [
             "-q",
             "-F",
             "-m",
             "0",
             "-i",
-            BYTES_PER_FILE,
+            BYTES_PER_INODE,
             "-E",
-            MADE_WHOLE,
+            EAGER_INIT_OPTIONS,
         ]
         .map(OsStr::new);
-        run(MAKE, how.into_iter().chain([image.as_os_str()]))?;
+        run(MKFS, args.into_iter().chain([image.as_os_str()]))?;
         disk.attach()?;
         // A new node expects an empty data directory.
         std::fs::remove_dir(disk.data().join("lost+found"))?;
@@ -106,16 +106,16 @@ impl Disk {
     }
 
     fn image(&self) -> PathBuf {
-        self.home.join(format!("disk-{}", self.losses))
+        self.home.join(format!("disk-{}", self.power_losses))
     }
 
     fn attach(&self) -> anyhow::Result<()> {
         let (image, data) = (self.image(), self.data());
         std::fs::create_dir_all(&data)?;
-        let how = ["-o", "loop"].map(OsStr::new);
+        let args = ["-o", "loop"].map(OsStr::new);
         run(
             "mount",
-            how.into_iter().chain([image.as_os_str(), data.as_os_str()]),
+            args.into_iter().chain([image.as_os_str(), data.as_os_str()]),
         )
     }
 
@@ -129,7 +129,7 @@ impl Disk {
         shut_down(&File::open(&data)?).context("cannot shut down the file system")?;
         unmount(&data);
         let before = self.image();
-        self.losses += 1;
+        self.power_losses += 1;
         let after = self.image();
         // Mount a copy, because the kernel may still hold the old image, which no longer accepts
         // writes.
@@ -150,16 +150,16 @@ impl Disk {
     pub fn fill(&self) -> anyhow::Result<()> {
         let [reserved, rest] = FILLERS.map(|name| File::create(self.data().join(name)));
         let (reserved, mut rest) = (reserved?, rest?);
-        let room = fstatvfs(&reserved)?;
-        let free = room.f_bavail * room.f_frsize;
+        let stats = fstatvfs(&reserved)?;
+        let free = stats.f_bavail * stats.f_frsize;
         if free > REST_BYTES {
             // This can fail if the node writes concurrently. The loops below fill the remaining
             // space either way.
             let _most = fallocate(&reserved, FallocateFlags::empty(), 0, free - REST_BYTES);
         }
         // Write whole chunks, then single bytes.
-        while rest.write_all(&PIECE).is_ok() {}
-        while rest.write_all(&PIECE[..1]).is_ok() {}
+        while rest.write_all(&FILL_CHUNK).is_ok() {}
+        while rest.write_all(&FILL_CHUNK[..1]).is_ok() {}
         Ok(())
     }
 
@@ -193,13 +193,13 @@ pub(crate) fn unmount(dir: &Path) {
     }
 }
 
-fn run<'w>(program: &str, words: impl IntoIterator<Item = &'w OsStr>) -> anyhow::Result<()> {
+fn run<'w>(program: &str, args: impl IntoIterator<Item = &'w OsStr>) -> anyhow::Result<()> {
     let mut command = Command::new(program);
-    command.args(words).stdin(Stdio::null());
-    let said = command.output();
-    let said = said.with_context(|| format!("cannot run `{program}`"))?;
-    if !said.status.success() {
-        bail!("{program}: {}", String::from_utf8_lossy(&said.stderr));
+    command.args(args).stdin(Stdio::null());
+    let output = command.output();
+    let output = output.with_context(|| format!("cannot run `{program}`"))?;
+    if !output.status.success() {
+        bail!("{program}: {}", String::from_utf8_lossy(&output.stderr));
     }
     Ok(())
 }
@@ -210,7 +210,7 @@ fn run<'w>(program: &str, words: impl IntoIterator<Item = &'w OsStr>) -> anyhow:
 )]
 fn shut_down(folder: &File) -> io::Result<()> {
     // SAFETY: for `EXT4_IOC_SHUTDOWN` the kernel reads one `__u32` and does not retain the pointer.
-    unsafe { rustix::ioctl::ioctl(folder, Setter::<SHUT_DOWN, u32>::new(WRITE_NOTHING)) }?;
+    unsafe { rustix::ioctl::ioctl(folder, Setter::<SHUT_DOWN, u32>::new(NO_LOG_FLUSH)) }?;
     Ok(())
 }
 
@@ -222,11 +222,11 @@ mod tests {
 
     #[test]
     fn power_loss_discards_only_unsynced_data() {
-        if let Some(why) = missing() {
+        if let Some(why) = missing_prerequisite() {
             eprintln!("skipped: {why}");
             return;
         }
-        let prefix = format!("{SOURCE}{}-", std::process::id());
+        let prefix = format!("{MOUNT_PREFIX}{}-", std::process::id());
         let dir = tempfile::TempDir::with_prefix(prefix).unwrap();
         let mut disk = Disk::mount(&dir.path().join("fra-n1"), 64).unwrap();
         let path = disk.data().join("log");
@@ -245,8 +245,8 @@ mod tests {
 
         disk.fill().unwrap();
         let full = File::create(disk.data().join("more")).unwrap();
-        assert!(full.write_all_at(&PIECE, 0).is_err(), "the disk should be full");
+        assert!(full.write_all_at(&FILL_CHUNK, 0).is_err(), "the disk should be full");
         disk.free().unwrap();
-        full.write_all_at(&PIECE, 0).unwrap();
+        full.write_all_at(&FILL_CHUNK, 0).unwrap();
     }
 }

@@ -12,9 +12,9 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::cluster::LocalCluster;
 use crate::damage;
-use crate::gear::Gear;
-use crate::ground::Ground;
-use crate::scenario::{Scenario, What, Who};
+use crate::machine::Machine;
+use crate::network::TestNetwork;
+use crate::scenario::{Scenario, FaultAction, NodeSelector};
 
 /// Parts per million in one percent.
 const PERCENT_PPM: f64 = 10_000.0;
@@ -24,7 +24,7 @@ const LAST_LINES: usize = 4;
 
 /// The node index for each role that a scenario can name.
 #[derive(Debug, Clone, Copy)]
-pub struct Cast {
+pub struct Roles {
     /// The leader of the cell at the start of the round.
     pub leader: usize,
     /// The node after the leader, in index order.
@@ -32,86 +32,86 @@ pub struct Cast {
     /// The node after `follower`, in index order.
     pub other: usize,
     /// The current leader of the cell.
-    pub present: usize,
+    pub current_leader: usize,
 }
 
-impl Cast {
+impl Roles {
     /// Assigns roles in a cluster of `nodes` nodes with the given leader.
-    pub fn of(leader: usize, nodes: usize) -> Self {
+    pub fn new(leader: usize, nodes: usize) -> Self {
         Self {
             leader,
             follower: (leader + 1) % nodes,
             other: (leader + 2) % nodes,
-            present: leader,
+            current_leader: leader,
         }
     }
 }
 
 /// A running cluster and the state of the faults that were applied to it.
-pub struct Stage<'g> {
+pub struct FaultInjector<'g> {
     /// The node processes.
     pub cluster: LocalCluster,
     /// The clock and disk of each node. Declared after `cluster` so that they are dropped after the
     /// processes.
-    gear: Vec<Gear>,
-    ground: &'g Ground,
+    machines: Vec<Machine>,
+    network: &'g TestNetwork,
     scenario: &'g Scenario,
     /// Nodes that were killed and not restarted.
     down: BTreeSet<usize>,
     frozen: BTreeSet<usize>,
     /// Nodes that are powered off.
-    dark: BTreeSet<usize>,
+    powered_off: BTreeSet<usize>,
     /// Nodes whose process exited unexpectedly.
-    ended: BTreeSet<usize>,
+    exited: BTreeSet<usize>,
     /// Nodes that had a disk failure or a corrupted file, and are therefore allowed to exit.
-    harmed: BTreeSet<usize>,
+    disk_faulted: BTreeSet<usize>,
     /// Every unexpected exit, including those of nodes that were restarted later.
     crashes: Vec<Crash>,
     /// The name and log of each node that was replaced or removed.
-    past: Vec<(String, String)>,
+    retired_logs: Vec<(String, String)>,
 }
 
 /// An unexpected exit of a node process.
 #[derive(Debug, Clone)]
 pub struct Crash {
     /// The node's name and its last log lines.
-    pub said: String,
+    pub summary: String,
     /// Whether the node had a disk failure or a corrupted file.
-    pub is_harmed: bool,
+    pub had_disk_fault: bool,
 }
 
-impl<'g> Stage<'g> {
+impl<'g> FaultInjector<'g> {
     /// Wraps a cluster in which all nodes are running.
     pub fn new(
         cluster: LocalCluster,
-        (ground, gear): (&'g Ground, Vec<Gear>),
+        (network, machines): (&'g TestNetwork, Vec<Machine>),
         scenario: &'g Scenario,
     ) -> Self {
         Self {
             cluster,
-            ground,
-            gear,
+            network,
+            machines,
             scenario,
             down: BTreeSet::new(),
             frozen: BTreeSet::new(),
-            dark: BTreeSet::new(),
-            ended: BTreeSet::new(),
-            harmed: BTreeSet::new(),
+            powered_off: BTreeSet::new(),
+            exited: BTreeSet::new(),
+            disk_faulted: BTreeSet::new(),
             crashes: Vec::new(),
-            past: Vec::new(),
+            retired_logs: Vec::new(),
         }
     }
 
     /// Returns the indexes of the nodes that a selector refers to.
-    pub fn nodes(&self, who: &Who, cast: Cast) -> Vec<usize> {
-        match who {
-            Who::Leader => vec![cast.leader],
-            Who::Follower => vec![cast.follower],
-            Who::Other => vec![cast.other],
-            Who::Present => vec![cast.present],
-            Who::LeaderSite => self.at_site(self.scenario.site_of(cast.leader)),
-            Who::All => (0..self.scenario.node_count()).collect(),
-            Who::Site(site) => self.at_site(site),
+    pub fn nodes(&self, selector: &NodeSelector, roles: Roles) -> Vec<usize> {
+        match selector {
+            NodeSelector::Leader => vec![roles.leader],
+            NodeSelector::Follower => vec![roles.follower],
+            NodeSelector::Other => vec![roles.other],
+            NodeSelector::Present => vec![roles.current_leader],
+            NodeSelector::LeaderSite => self.at_site(self.scenario.site_of(roles.leader)),
+            NodeSelector::All => (0..self.scenario.node_count()).collect(),
+            NodeSelector::Site(site) => self.at_site(site),
         }
     }
 
@@ -127,89 +127,89 @@ impl<'g> Stage<'g> {
     /// # Errors
     /// Fails if a process is unexpectedly not running or cannot be started, or if a required disk
     /// or file is missing.
-    pub async fn apply(&mut self, what: &What, cast: Cast) -> anyhow::Result<()> {
-        self.look_for_crashes();
-        match what {
-            What::Kill { .. }
-            | What::PowerOff { .. }
-            | What::Start { .. }
-            | What::Replace { .. }
-            | What::ReplaceSite { .. }
-            | What::Add { .. }
-            | What::Remove { .. }
-            | What::Freeze { .. }
-            | What::Wake { .. } => self.break_process(what, cast).await,
-            What::Isolate { .. } | What::Cut { .. } | What::Spoil { .. } | What::Mend => {
-                self.break_links(what, cast);
+    pub async fn apply(&mut self, action: &FaultAction, roles: Roles) -> anyhow::Result<()> {
+        self.detect_crashes();
+        match action {
+            FaultAction::Kill { .. }
+            | FaultAction::PowerOff { .. }
+            | FaultAction::Start { .. }
+            | FaultAction::Replace { .. }
+            | FaultAction::ReplaceSite { .. }
+            | FaultAction::Add { .. }
+            | FaultAction::Remove { .. }
+            | FaultAction::Freeze { .. }
+            | FaultAction::Wake { .. } => self.apply_process_fault(action, roles).await,
+            FaultAction::Isolate { .. } | FaultAction::Cut { .. } | FaultAction::Spoil { .. } | FaultAction::Mend => {
+                self.apply_link_fault(action, roles);
                 Ok(())
             }
             // These are operator commands, not faults. See `run::operator`.
-            What::Drain { .. } | What::Resume { .. } => Ok(()),
+            FaultAction::Drain { .. } | FaultAction::Resume { .. } => Ok(()),
             _ => {
-                if what.harms_disk() {
-                    let harmed = what
-                        .whom()
+                if action.is_disk_failure() {
+                    let disk_faulted = action
+                        .targets()
                         .into_iter()
-                        .flat_map(|who| self.nodes(who, cast));
-                    let harmed: Vec<usize> = harmed.collect();
-                    self.harmed.extend(harmed);
+                        .flat_map(|selector| self.nodes(selector, roles));
+                    let disk_faulted: Vec<usize> = disk_faulted.collect();
+                    self.disk_faulted.extend(disk_faulted);
                 }
-                self.break_machine(what, cast)
+                self.apply_machine_fault(action, roles)
             }
         }
     }
 
-    async fn break_process(&mut self, what: &What, cast: Cast) -> anyhow::Result<()> {
-        match what {
-            What::Kill { node } | What::PowerOff { node } => {
-                for at in self.nodes(node, cast) {
-                    if matches!(what, What::PowerOff { .. }) {
-                        self.ground.silence(at);
-                        self.dark.insert(at);
+    async fn apply_process_fault(&mut self, action: &FaultAction, roles: Roles) -> anyhow::Result<()> {
+        match action {
+            FaultAction::Kill { node } | FaultAction::PowerOff { node } => {
+                for at in self.nodes(node, roles) {
+                    if matches!(action, FaultAction::PowerOff { .. }) {
+                        self.network.disconnect(at);
+                        self.powered_off.insert(at);
                     }
-                    if !self.ended.remove(&at) {
+                    if !self.exited.remove(&at) {
                         self.signal(at, Signal::KILL)?;
                     }
                     self.down.insert(at);
                 }
-                for at in self.nodes(node, cast) {
+                for at in self.nodes(node, roles) {
                     self.cluster.kill(at).await?;
-                    self.harmed.remove(&at);
-                    if matches!(what, What::PowerOff { .. }) {
-                        self.gear[at].lose_power()?;
+                    self.disk_faulted.remove(&at);
+                    if matches!(action, FaultAction::PowerOff { .. }) {
+                        self.machines[at].lose_power()?;
                     }
                 }
             }
-            What::Start { node } => {
-                for at in self.nodes(node, cast) {
+            FaultAction::Start { node } => {
+                for at in self.nodes(node, roles) {
                     self.start(at)?;
                 }
             }
-            What::Replace { node } | What::ReplaceSite { node } => {
-                for at in self.nodes(node, cast) {
-                    self.replace(at, what).await?;
+            FaultAction::Replace { node } | FaultAction::ReplaceSite { node } => {
+                for at in self.nodes(node, roles) {
+                    self.replace(at, action).await?;
                 }
             }
-            What::Add { node } => {
-                for at in self.nodes(node, cast) {
+            FaultAction::Add { node } => {
+                for at in self.nodes(node, roles) {
                     self.cluster.add(at).await?;
                 }
             }
-            What::Remove { node } => {
-                for at in self.nodes(node, cast) {
+            FaultAction::Remove { node } => {
+                for at in self.nodes(node, roles) {
                     self.remove(at).await?;
                 }
             }
-            What::Freeze { node } => {
-                for at in self.nodes(node, cast) {
-                    if !self.ended.contains(&at) {
+            FaultAction::Freeze { node } => {
+                for at in self.nodes(node, roles) {
+                    if !self.exited.contains(&at) {
                         self.signal(at, Signal::STOP)?;
                         self.frozen.insert(at);
                     }
                 }
             }
-            What::Wake { node } => {
-                for at in self.nodes(node, cast) {
+            FaultAction::Wake { node } => {
+                for at in self.nodes(node, roles) {
                     self.wake(at)?;
                 }
             }
@@ -219,49 +219,49 @@ impl<'g> Stage<'g> {
     }
 
     /// Applies a clock or disk fault.
-    fn break_machine(&self, what: &What, cast: Cast) -> anyhow::Result<()> {
-        for at in what
-            .whom()
+    fn apply_machine_fault(&self, action: &FaultAction, roles: Roles) -> anyhow::Result<()> {
+        for at in action
+            .targets()
             .into_iter()
-            .flat_map(|who| self.nodes(who, cast))
+            .flat_map(|selector| self.nodes(selector, roles))
         {
-            let (gear, data) = (&self.gear[at], &self.cluster.nodes[at].data);
-            match what {
-                What::Clock { shift_s, .. } => gear.orders()?.shift_wall_s(*shift_s)?,
-                What::SlowSync { by_ms, .. } => gear.orders()?.slow_syncs_ms(*by_ms)?,
-                What::FailSync { times, .. } => gear.orders()?.fail_syncs(*times)?,
-                What::Fill { .. } => gear.disk()?.fill()?,
-                What::Free { .. } => gear.disk()?.free()?,
-                What::Flip { file, .. } => damage::flip(data, *file)?,
-                What::Shorten { file, .. } => damage::shorten(data, *file)?,
+            let (machines, data) = (&self.machines[at], &self.cluster.nodes[at].data);
+            match action {
+                FaultAction::Clock { shift_s, .. } => machines.shim_control()?.shift_wall_s(*shift_s)?,
+                FaultAction::SlowSync { by_ms, .. } => machines.shim_control()?.slow_syncs_ms(*by_ms)?,
+                FaultAction::FailSync { times, .. } => machines.shim_control()?.fail_syncs(*times)?,
+                FaultAction::Fill { .. } => machines.disk()?.fill()?,
+                FaultAction::Free { .. } => machines.disk()?.free()?,
+                FaultAction::Flip { file, .. } => damage::flip_bit(data, *file)?,
+                FaultAction::Shorten { file, .. } => damage::truncate(data, *file)?,
                 _ => {}
             }
         }
         Ok(())
     }
 
-    fn break_links(&self, what: &What, cast: Cast) {
-        match what {
-            What::Isolate { node } => {
-                for at in self.nodes(node, cast) {
-                    self.ground.isolate(at);
+    fn apply_link_fault(&self, action: &FaultAction, roles: Roles) {
+        match action {
+            FaultAction::Isolate { node } => {
+                for at in self.nodes(node, roles) {
+                    self.network.isolate(at);
                 }
             }
-            What::Cut { from, to } => {
-                for (from, to) in self.pairs(from, to, cast) {
-                    self.ground.change_link(from, to, |link| link.is_cut = true);
+            FaultAction::Cut { from, to } => {
+                for (from, to) in self.pairs(from, to, roles) {
+                    self.network.change_link(from, to, |link| link.is_cut = true);
                 }
             }
-            What::Spoil {
+            FaultAction::Spoil {
                 from,
                 to,
                 loss_percent,
                 jitter_ms,
                 rate_kbit,
             } => {
-                let both = [self.pairs(from, to, cast), self.pairs(to, from, cast)];
+                let both = [self.pairs(from, to, roles), self.pairs(to, from, roles)];
                 for (from, to) in both.into_iter().flatten() {
-                    self.ground.change_link(from, to, |link| {
+                    self.network.change_link(from, to, |link| {
                         link.loss_ppm = (loss_percent * PERCENT_PPM) as u32;
                         link.jitter_us = (jitter_ms * 1e3) as u64;
                         if *rate_kbit > 0 {
@@ -270,45 +270,45 @@ impl<'g> Stage<'g> {
                     });
                 }
             }
-            What::Mend => self.ground.mend(),
+            FaultAction::Mend => self.network.restore_links(),
             _ => {}
         }
     }
 
     /// Describes a fault and its target nodes for the timeline.
-    pub fn told(&self, what: &What, cast: Cast) -> String {
-        let names = |who: &Who| {
-            let nodes = self.nodes(who, cast);
+    pub fn describe(&self, action: &FaultAction, roles: Roles) -> String {
+        let names = |selector: &NodeSelector| {
+            let nodes = self.nodes(selector, roles);
             let name = |at: &usize| match self.scenario.nodes {
                 1 => self.scenario.site_of(*at).to_owned(),
                 _ => self.scenario.node_name(*at),
             };
             nodes.iter().map(name).collect::<Vec<_>>().join(", ")
         };
-        match what {
-            What::Kill { node } => format!("killed: {}", names(node)),
-            What::PowerOff { node } => format!("powered off: {}", names(node)),
-            What::Start { node } => format!("started: {}", names(node)),
-            What::Replace { node } => format!("replaced: {}", names(node)),
-            What::ReplaceSite { node } => format!("site replaced: {}", names(node)),
-            What::Add { node } => format!("node added at the site of: {}", names(node)),
-            What::Remove { node } => format!("removed: {}", names(node)),
-            What::Drain { node } => format!("draining: {}", names(node)),
-            What::Resume { node } => format!("resuming: {}", names(node)),
-            What::Freeze { node } => format!("frozen: {}", names(node)),
-            What::Wake { node: Who::All } => "unfrozen: all frozen nodes".to_owned(),
-            What::Wake { node } => format!("unfrozen: {}", names(node)),
-            What::Isolate { node } => format!("isolated: {}", names(node)),
-            What::Cut { from, to } => format!("link cut: {} to {}", names(from), names(to)),
-            What::Spoil { from, to, .. } => format!("link degraded: {}, {}", names(from), names(to)),
-            What::Mend => "links restored".to_owned(),
-            What::Clock { node, shift_s } => format!("clock shifted by {shift_s} s: {}", names(node)),
-            What::SlowSync { node, by_ms } => format!("syncs delayed by {by_ms} ms: {}", names(node)),
-            What::FailSync { node, times } => format!("{times} syncs fail: {}", names(node)),
-            What::Fill { node } => format!("disk full: {}", names(node)),
-            What::Free { node } => format!("disk space freed: {}", names(node)),
-            What::Flip { node, file } => format!("bit flipped in {file:?}: {}", names(node)),
-            What::Shorten { node, file } => format!("{file:?} truncated: {}", names(node)),
+        match action {
+            FaultAction::Kill { node } => format!("killed: {}", names(node)),
+            FaultAction::PowerOff { node } => format!("powered off: {}", names(node)),
+            FaultAction::Start { node } => format!("started: {}", names(node)),
+            FaultAction::Replace { node } => format!("replaced: {}", names(node)),
+            FaultAction::ReplaceSite { node } => format!("site replaced: {}", names(node)),
+            FaultAction::Add { node } => format!("node added at the site of: {}", names(node)),
+            FaultAction::Remove { node } => format!("removed: {}", names(node)),
+            FaultAction::Drain { node } => format!("draining: {}", names(node)),
+            FaultAction::Resume { node } => format!("resuming: {}", names(node)),
+            FaultAction::Freeze { node } => format!("frozen: {}", names(node)),
+            FaultAction::Wake { node: NodeSelector::All } => "unfrozen: all frozen nodes".to_owned(),
+            FaultAction::Wake { node } => format!("unfrozen: {}", names(node)),
+            FaultAction::Isolate { node } => format!("isolated: {}", names(node)),
+            FaultAction::Cut { from, to } => format!("link cut: {} to {}", names(from), names(to)),
+            FaultAction::Spoil { from, to, .. } => format!("link degraded: {}, {}", names(from), names(to)),
+            FaultAction::Mend => "links restored".to_owned(),
+            FaultAction::Clock { node, shift_s } => format!("clock shifted by {shift_s} s: {}", names(node)),
+            FaultAction::SlowSync { node, by_ms } => format!("syncs delayed by {by_ms} ms: {}", names(node)),
+            FaultAction::FailSync { node, times } => format!("{times} syncs fail: {}", names(node)),
+            FaultAction::Fill { node } => format!("disk full: {}", names(node)),
+            FaultAction::Free { node } => format!("disk space freed: {}", names(node)),
+            FaultAction::Flip { node, file } => format!("bit flipped in {file:?}: {}", names(node)),
+            FaultAction::Shorten { node, file } => format!("{file:?} truncated: {}", names(node)),
         }
     }
 
@@ -318,9 +318,9 @@ impl<'g> Stage<'g> {
     /// # Errors
     /// Fails if a process cannot be started.
     pub fn heal(&mut self) -> anyhow::Result<()> {
-        self.ground.mend();
-        for gear in &self.gear {
-            gear.heal()?;
+        self.network.restore_links();
+        for machines in &self.machines {
+            machines.heal()?;
         }
         for at in self.frozen.clone() {
             self.wake(at)?;
@@ -334,38 +334,38 @@ impl<'g> Stage<'g> {
     /// Returns the name and log of every node, including nodes that were replaced or removed.
     pub fn logs(&self) -> Vec<(String, String)> {
         let nodes = self.cluster.nodes.iter().enumerate();
-        let present = nodes.map(|(at, node)| (node.name.clone(), self.cluster.said(at)));
-        self.past.iter().cloned().chain(present).collect()
+        let present = nodes.map(|(at, node)| (node.name.clone(), self.cluster.log_output(at)));
+        self.retired_logs.iter().cloned().chain(present).collect()
     }
 
     /// Saves the log of a node that is about to be replaced or removed.
-    fn remember(&mut self, at: usize) {
+    fn save_log(&mut self, at: usize) {
         let name = self.cluster.nodes[at].name.clone();
-        self.past.push((name, self.cluster.said(at)));
+        self.retired_logs.push((name, self.cluster.log_output(at)));
     }
 
     /// Returns all unexpected process exits so far.
     pub fn crashed(&mut self) -> Vec<Crash> {
-        self.look_for_crashes();
+        self.detect_crashes();
         self.crashes.clone()
     }
 
     /// Records processes that exited unexpectedly, before a later fault restarts them.
-    fn look_for_crashes(&mut self) {
+    fn detect_crashes(&mut self) {
         for at in 0..self.cluster.nodes.len() {
-            let is_known = self.down.contains(&at) || self.ended.contains(&at);
-            if is_known || self.cluster.runs(at) {
+            let is_known = self.down.contains(&at) || self.exited.contains(&at);
+            if is_known || self.cluster.is_running(at) {
                 continue;
             }
-            self.ended.insert(at);
-            let said = self.cluster.said(at);
+            self.exited.insert(at);
+            let said = self.cluster.log_output(at);
             let lines = said.lines().filter(|line| !line.trim().is_empty());
             let lines: Vec<&str> = lines.collect();
             let last = lines[lines.len().saturating_sub(LAST_LINES)..].join(" / ");
             let name = &self.cluster.nodes[at].name;
             self.crashes.push(Crash {
-                said: format!("{name}: {last}"),
-                is_harmed: self.harmed.contains(&at),
+                summary: format!("{name}: {last}"),
+                had_disk_fault: self.disk_faulted.contains(&at),
             });
         }
     }
@@ -373,50 +373,50 @@ impl<'g> Stage<'g> {
     /// Returns the indexes of all nodes except those that exited unexpectedly.
     pub fn alive(&self) -> Vec<usize> {
         let nodes = 0..self.cluster.nodes.len();
-        nodes.filter(|at| !self.ended.contains(at)).collect()
+        nodes.filter(|at| !self.exited.contains(at)).collect()
     }
 
     /// Discards a node with all its data and starts a new one. When a whole site is replaced, an
     /// operator command completes the replacement.
-    async fn replace(&mut self, at: usize, what: &What) -> anyhow::Result<()> {
-        self.light(at);
-        self.remember(at);
-        self.harmed.remove(&at);
-        let gear = &mut self.gear[at];
-        let furnish = |home: &Path| gear.pass_on(home);
-        match what {
-            What::ReplaceSite { .. } => drop(self.cluster.renew(at, furnish).await?),
-            _ => self.cluster.replace(at, furnish).await?,
+    async fn replace(&mut self, at: usize, action: &FaultAction) -> anyhow::Result<()> {
+        self.power_on(at);
+        self.save_log(at);
+        self.disk_faulted.remove(&at);
+        let machines = &mut self.machines[at];
+        let prepare_dir = |home: &Path| machines.prepare_replacement(home);
+        match action {
+            FaultAction::ReplaceSite { .. } => drop(self.cluster.recreate(at, prepare_dir).await?),
+            _ => self.cluster.replace(at, prepare_dir).await?,
         }
         self.down.remove(&at);
-        self.ended.remove(&at);
+        self.exited.remove(&at);
         Ok(())
     }
 
     /// Removes a node from the cluster. The most recently added node takes over its index.
     async fn remove(&mut self, at: usize) -> anyhow::Result<()> {
-        self.remember(at);
+        self.save_log(at);
         self.cluster.remove(at).await?;
         let last = self.cluster.nodes.len();
-        self.ended.remove(&at);
-        if self.ended.remove(&last) {
-            self.ended.insert(at);
+        self.exited.remove(&at);
+        if self.exited.remove(&last) {
+            self.exited.insert(at);
         }
         Ok(())
     }
 
     fn start(&mut self, at: usize) -> anyhow::Result<()> {
         if self.down.remove(&at) {
-            self.light(at);
+            self.power_on(at);
             self.cluster.serve(at)?;
         }
         Ok(())
     }
 
     /// Reconnects the links of a node that was powered off.
-    fn light(&mut self, at: usize) {
-        if self.dark.remove(&at) {
-            self.ground.connect(at);
+    fn power_on(&mut self, at: usize) {
+        if self.powered_off.remove(&at) {
+            self.network.reconnect(at);
         }
     }
 
@@ -436,8 +436,8 @@ impl<'g> Stage<'g> {
         kill_process(pid, signal).with_context(|| format!("cannot send a signal to {name}"))
     }
 
-    fn pairs(&self, from: &Who, to: &Who, cast: Cast) -> Vec<(usize, usize)> {
-        let (from, to) = (self.nodes(from, cast), self.nodes(to, cast));
+    fn pairs(&self, from: &NodeSelector, to: &NodeSelector, roles: Roles) -> Vec<(usize, usize)> {
+        let (from, to) = (self.nodes(from, roles), self.nodes(to, roles));
         let pair = |one: usize| to.iter().map(move |other| (one, *other));
         from.iter().flat_map(|one| pair(*one)).collect()
     }

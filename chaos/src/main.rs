@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, bail};
-use chaos::figures::quantile;
-use chaos::report::Row;
-use chaos::run::{Options, Ran, check, run};
-use chaos::scenario::{self, Need, Scenario};
-use chaos::{gear, load, plot, wan};
+use chaos::metrics::quantile;
+use chaos::report::ScenarioReport;
+use chaos::run::{Options, RunOutput, check_binary, run};
+use chaos::scenario::{self, Prerequisite, Scenario};
+use chaos::{machine, load, plot, wan};
 use clap::{Args, Parser, Subcommand};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
@@ -49,17 +49,17 @@ enum Command {
         #[arg(required = true)]
         names: Vec<String>,
         #[command(flatten)]
-        how: How,
+        how: RunArgs,
     },
     /// Runs every scenario that this machine and user can run, and lists the skipped ones.
     All {
         #[command(flatten)]
-        how: How,
+        how: RunArgs,
     },
 }
 
 #[derive(Debug, Args)]
-struct How {
+struct RunArgs {
     /// The server binary to test. Defaults to `antiphon` in the same directory as this program.
     #[arg(long, value_name = "PATH")]
     antiphon: Option<PathBuf>,
@@ -101,13 +101,13 @@ fn main() -> anyhow::Result<ExitCode> {
             };
             measure(link, packets)
         }
-        Command::Run { names, how } if names == ["all"] => run_all(scenario::all()?, &how),
-        Command::Run { names, how } => {
+        Command::Run { names, how: args } if names == ["all"] => run_all(scenario::all()?, &args),
+        Command::Run { names, how: args } => {
             let found: anyhow::Result<Vec<Scenario>> =
                 names.iter().map(|name| scenario::find(name)).collect();
-            run_all(found?, &how)
+            run_all(found?, &args)
         }
-        Command::All { how } => run_all(scenario::all()?, &how),
+        Command::All { how: args } => run_all(scenario::all()?, &args),
     }
 }
 
@@ -122,9 +122,9 @@ fn list() -> anyhow::Result<ExitCode> {
 }
 
 fn measure(link: wan::Link, packets: usize) -> anyhow::Result<ExitCode> {
-    let mut took = wan::measure::round_trips(link, packets, 1)?;
-    let back = took.len();
-    let mut at = |share| quantile(&mut took, share);
+    let mut rtts_ms = wan::measure::round_trips(link, packets, 1)?;
+    let back = rtts_ms.len();
+    let mut at = |share| quantile(&mut rtts_ms, share);
     println!(
         "{back} of {packets} packets returned: p1 {:.2} ms, p50 {:.2} ms, p90 {:.2} ms, p99 \
          {:.2} ms, max {:.2} ms",
@@ -137,53 +137,53 @@ fn measure(link: wan::Link, packets: usize) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn run_all(scenarios: Vec<Scenario>, how: &How) -> anyhow::Result<ExitCode> {
-    let antiphon = match &how.antiphon {
+fn run_all(scenarios: Vec<Scenario>, args: &RunArgs) -> anyhow::Result<ExitCode> {
+    let antiphon = match &args.antiphon {
         Some(path) => path.clone(),
         None => std::env::current_exe()?.with_file_name("antiphon"),
     };
-    check(&antiphon)?;
-    wan::sweep();
-    gear::sweep();
-    let has_not = match how.process_level {
+    check_binary(&antiphon)?;
+    wan::remove_stale();
+    machine::remove_stale();
+    let no_wan_reason = match args.process_level {
         true => Some("--process-level was given".to_owned()),
-        false => wan::is_possible().err().map(|why| format!("{why:#}")),
+        false => wan::check_support().err().map(|why| format!("{why:#}")),
     };
-    if let Some(why) = &has_not {
+    if let Some(why) = &no_wan_reason {
         eprintln!("running on loopback without a simulated WAN: {why}");
     }
     let options = Options {
         antiphon: std::fs::canonicalize(antiphon)?,
-        dialogues: load::read(&how.dialogues)?,
-        is_wide: has_not.is_none(),
+        dialogues: load::read(&args.dialogues)?,
+        use_namespaces: no_wan_reason.is_none(),
     };
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
         .build()?;
-    std::fs::create_dir_all(&how.out)?;
+    std::fs::create_dir_all(&args.out)?;
     let single = scenarios.len() == 1;
     let mut rows = Vec::new();
     for scenario in scenarios {
-        let scenario = in_form(scenario, how);
+        let scenario = apply_overrides(scenario, args);
         let ended = runtime.block_on(async {
             tokio::select! {
                 biased;
-                () = told_to_end() => bail!("interrupted; all started processes were stopped"),
-                row = one(&scenario, &options, (how, has_not.as_deref(), single)) => row,
+                () = shutdown_signal() => bail!("interrupted; all started processes were stopped"),
+                row = run_one(&scenario, &options, (args, no_wan_reason.as_deref(), single)) => row,
             }
         });
         let row = ended?;
         print!("{}", row.text());
         rows.push(row);
-        write_report(&rows, &how.out.join("report.json"))?;
+        write_report(&rows, &args.out.join("report.json"))?;
     }
     summary(&rows);
-    Ok(verdict(&rows))
+    Ok(exit_code(&rows))
 }
 
 /// Waits for SIGINT or SIGTERM.
-async fn told_to_end() {
+async fn shutdown_signal() {
     let terminate = signal(SignalKind::terminate());
     let terminated = async {
         match terminate {
@@ -198,32 +198,32 @@ async fn told_to_end() {
     }
 }
 
-fn in_form(mut scenario: Scenario, how: &How) -> Scenario {
-    scenario.rounds = how.rounds.unwrap_or(scenario.rounds);
-    scenario.seed = how.seed.unwrap_or(scenario.seed);
-    match how.smoke {
-        true => scenario.in_short(),
+fn apply_overrides(mut scenario: Scenario, args: &RunArgs) -> Scenario {
+    scenario.rounds = args.rounds.unwrap_or(scenario.rounds);
+    scenario.seed = args.seed.unwrap_or(scenario.seed);
+    match args.smoke {
+        true => scenario.into_smoke(),
         false => scenario,
     }
 }
 
-async fn one(
+async fn run_one(
     scenario: &Scenario,
     options: &Options,
-    (how, has_not, single): (&How, Option<&str>, bool),
-) -> anyhow::Result<Row> {
+    (args, no_wan_reason, single): (&RunArgs, Option<&str>, bool),
+) -> anyhow::Result<ScenarioReport> {
     println!(
         "== row {} {}: {}",
         scenario.row, scenario.name, scenario.about
     );
-    if let Some(why) = missing(scenario, has_not) {
-        return Ok(Row::skipped(scenario, why));
+    if let Some(why) = missing_prerequisite(scenario, no_wan_reason) {
+        return Ok(ScenarioReport::skipped(scenario, why));
     }
     let mut ran = match run(scenario, options).await {
         Ok(ran) => ran,
         Err(error) => {
             // A cluster that fails to start or to accept the load counts as a failed scenario.
-            let mut row = Row::begun(scenario);
+            let mut row = ScenarioReport::new(scenario);
             row.violations_seen
                 .push(format!("the scenario failed to run: {error:#}"));
             row.violations = 1;
@@ -231,33 +231,33 @@ async fn one(
             return Ok(row);
         }
     };
-    if has_not.is_some() {
+    if no_wan_reason.is_some() {
         let short = "ran on loopback, without WAN delays".to_owned();
-        ran.row.short_of.push(short);
+        ran.report.short_of.push(short);
     }
-    if how.smoke {
-        ran.row
+    if args.smoke {
+        ran.report
             .short_of
             .push("smoke run, with less load and a shorter duration".to_owned());
     }
     let folder = match single {
-        true => how.out.clone(),
-        false => how.out.join(&scenario.name),
+        true => args.out.clone(),
+        false => args.out.join(&scenario.name),
     };
     write(&ran, &folder)?;
-    Ok(ran.row)
+    Ok(ran.report)
 }
 
 /// Returns the prerequisite of the scenario that this machine lacks, if any.
-fn missing(scenario: &Scenario, has_not: Option<&str>) -> Option<String> {
+fn missing_prerequisite(scenario: &Scenario, no_wan_reason: Option<&str>) -> Option<String> {
     scenario.needs.iter().find_map(|need| match need {
-        Need::Namespaces => has_not.map(|why| format!("requires network namespaces: {why}")),
-        Need::Mount => chaos::disk::missing(),
-        Need::Compiler => chaos::shim::missing(),
+        Prerequisite::Namespaces => no_wan_reason.map(|why| format!("requires network namespaces: {why}")),
+        Prerequisite::Mount => chaos::disk::missing_prerequisite(),
+        Prerequisite::Compiler => chaos::shim::missing_prerequisite(),
     })
 }
 
-fn write(ran: &Ran, folder: &Path) -> anyhow::Result<()> {
+fn write(ran: &RunOutput, folder: &Path) -> anyhow::Result<()> {
     std::fs::create_dir_all(folder)?;
     let file = std::fs::File::create(folder.join("history.jsonl"))?;
     let mut file = BufWriter::new(file);
@@ -266,20 +266,20 @@ fn write(ran: &Ran, folder: &Path) -> anyhow::Result<()> {
         std::io::Write::write_all(&mut file, b"\n")?;
     }
     std::io::Write::flush(&mut file)?;
-    for (name, said) in &ran.logs {
-        std::fs::write(folder.join(format!("{name}.log")), said)?;
+    for (name, log) in &ran.logs {
+        std::fs::write(folder.join(format!("{name}.log")), log)?;
     }
-    let title = format!("row {} {}: {}", ran.row.row, ran.row.name, ran.row.about);
-    let picture = plot::svg(&title, &ran.calls, &ran.marks, ran.lasted_us);
-    std::fs::write(folder.join("plot.svg"), picture).context("cannot write the plot")
+    let title = format!("row {} {}: {}", ran.report.row, ran.report.name, ran.report.about);
+    let svg = plot::svg(&title, &ran.calls, &ran.events, ran.lasted_us);
+    std::fs::write(folder.join("plot.svg"), svg).context("cannot write the plot")
 }
 
-fn write_report(rows: &[Row], path: &Path) -> anyhow::Result<()> {
+fn write_report(rows: &[ScenarioReport], path: &Path) -> anyhow::Result<()> {
     let text = serde_json::to_vec_pretty(&json!({ "rows": rows }))?;
     std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }
 
-fn summary(rows: &[Row]) {
+fn summary(rows: &[ScenarioReport]) {
     println!();
     for row in rows {
         let is = match (
@@ -297,9 +297,9 @@ fn summary(rows: &[Row]) {
     }
 }
 
-fn verdict(rows: &[Row]) -> ExitCode {
+fn exit_code(rows: &[ScenarioReport]) -> ExitCode {
     let ran = || rows.iter().filter(|row| row.skipped.is_empty());
-    match (ran().count(), ran().all(Row::is_met)) {
+    match (ran().count(), ran().all(ScenarioReport::is_met)) {
         (0, _) => ExitCode::from(2),
         (_, true) => ExitCode::SUCCESS,
         (_, false) => ExitCode::FAILURE,

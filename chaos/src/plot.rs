@@ -5,9 +5,9 @@
 
 use std::fmt::Write as _;
 
-use sim::judge::history::{Call, Outcome};
+use sim::checker::history::{Call, Outcome};
 
-use crate::figures::{quantile, took_ms};
+use crate::metrics::{quantile, latency_ms};
 
 /// Width and height of the chart. `MARGIN` is the border around it.
 const SIZE: (f64, f64) = (1_200.0, 560.0);
@@ -15,37 +15,37 @@ const MARGIN: f64 = 60.0;
 /// The time span of one bar.
 const BUCKET_US: u64 = 250_000;
 /// The lower bound of the latency axis.
-const LEAST_MS: f64 = 1.0;
+const LATENCY_MIN_MS: f64 = 1.0;
 
 /// A labeled event on the timeline.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Mark {
+pub struct TimelineEvent {
     /// The time of the event in microseconds.
     pub at_us: u64,
     /// The label.
-    pub what: String,
+    pub label: String,
 }
 
 /// The calls that finished within one 250 ms interval.
 #[derive(Debug, Clone, Default)]
 struct Bucket {
-    done: usize,
-    not_done: usize,
-    took_ms: Vec<f64>,
+    succeeded: usize,
+    failed: usize,
+    latencies_ms: Vec<f64>,
 }
 
 /// Renders the chart for a run that lasted `lasted_us` microseconds.
-pub fn svg(title: &str, calls: &[Call], marks: &[Mark], lasted_us: u64) -> String {
+pub fn svg(title: &str, calls: &[Call], events: &[TimelineEvent], lasted_us: u64) -> String {
     let mut buckets = buckets(calls, lasted_us);
-    let most = buckets.iter().map(|it| it.done.max(it.not_done)).max();
+    let most = buckets.iter().map(|it| it.succeeded.max(it.failed)).max();
     let most = most.unwrap_or(0).max(1) as f64;
-    let slowest = buckets.iter().flat_map(|it| it.took_ms.iter()).copied();
+    let slowest = buckets.iter().flat_map(|it| it.latencies_ms.iter()).copied();
     let slowest = slowest.fold(10.0, f64::max);
     let (width, height) = SIZE;
     let half = (height - 2.0 * MARGIN) / 2.0;
     let x = |us: u64| MARGIN + (width - 2.0 * MARGIN) * us as f64 / lasted_us.max(1) as f64;
-    let mut picture = String::new();
-    let mut draw = |line: String| picture.push_str(&(line + "\n"));
+    let mut chart = String::new();
+    let mut draw = |line: String| chart.push_str(&(line + "\n"));
     draw(format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" font-family=\"sans-serif\" font-size=\"12\">"
     ));
@@ -63,11 +63,11 @@ pub fn svg(title: &str, calls: &[Call], marks: &[Mark], lasted_us: u64) -> Strin
         .into_iter()
         .for_each(&mut draw);
     let level = |ms: f64| {
-        let share = (ms.max(LEAST_MS) / LEAST_MS).ln() / (slowest / LEAST_MS).ln();
+        let share = (ms.max(LATENCY_MIN_MS) / LATENCY_MIN_MS).ln() / (slowest / LATENCY_MIN_MS).ln();
         height - MARGIN - (half - 10.0) * share
     };
-    for (share, colour) in [(0.5, "#0969da"), (1.0, "#e16f24")] {
-        draw(line(&mut buckets, share, colour, |at, ms| {
+    for (share, color) in [(0.5, "#0969da"), (1.0, "#e16f24")] {
+        draw(line(&mut buckets, share, color, |at, ms| {
             (x(at), level(ms))
         }));
     }
@@ -76,7 +76,7 @@ pub fn svg(title: &str, calls: &[Call], marks: &[Mark], lasted_us: u64) -> Strin
             draw(text(10.0, level(tick), &format!("{tick} ms")));
         }
     }
-    moments(marks, x).into_iter().for_each(&mut draw);
+    event_lines(events, x).into_iter().for_each(&mut draw);
     let seconds = lasted_us / 1_000_000;
     for second in (0..=seconds).step_by((seconds as usize / 12).max(1)) {
         draw(text(
@@ -86,32 +86,32 @@ pub fn svg(title: &str, calls: &[Call], marks: &[Mark], lasted_us: u64) -> Strin
         ));
     }
     draw("</svg>".to_owned());
-    picture
+    chart
 }
 
 /// Draws side-by-side bars of equal width for successful and failed calls.
 fn bars(buckets: &[Bucket], most: f64, (half, step): (f64, f64)) -> Vec<String> {
-    let bar = |at: usize, (count, colour, share): (usize, &str, f64)| {
+    let bar = |at: usize, (count, color, share): (usize, &str, f64)| {
         let high = (half - 10.0) * count as f64 / most;
         let left = MARGIN + step * (at as f64 + share);
         let (top, wide) = (MARGIN + half - high, (step * 0.5).max(0.5));
         format!(
-            "<rect x=\"{left:.1}\" y=\"{top:.1}\" width=\"{wide:.1}\" height=\"{high:.1}\" fill=\"{colour}\"/>"
+            "<rect x=\"{left:.1}\" y=\"{top:.1}\" width=\"{wide:.1}\" height=\"{high:.1}\" fill=\"{color}\"/>"
         )
     };
     let both = |(at, bucket): (usize, &Bucket)| {
         [
-            bar(at, (bucket.done, "#2a9d4a", 0.0)),
-            bar(at, (bucket.not_done, "#d1242f", 0.5)),
+            bar(at, (bucket.succeeded, "#2a9d4a", 0.0)),
+            bar(at, (bucket.failed, "#d1242f", 0.5)),
         ]
     };
     buckets.iter().enumerate().flat_map(both).collect()
 }
 
 /// Draws a labeled vertical line for each event.
-fn moments(marks: &[Mark], x: impl Fn(u64) -> f64) -> Vec<String> {
+fn event_lines(events: &[TimelineEvent], x: impl Fn(u64) -> f64) -> Vec<String> {
     let bottom = SIZE.1 - MARGIN;
-    let moment = |(number, mark): (usize, &Mark)| {
+    let moment = |(number, mark): (usize, &TimelineEvent)| {
         let at = x(mark.at_us);
         // Stagger the labels so that those of nearby events do not overlap.
         let below = MARGIN + 12.0 + 13.0 * (number % 8) as f64;
@@ -119,10 +119,10 @@ fn moments(marks: &[Mark], x: impl Fn(u64) -> f64) -> Vec<String> {
             format!(
                 "<line x1=\"{at:.1}\" x2=\"{at:.1}\" y1=\"{MARGIN}\" y2=\"{bottom:.1}\" stroke=\"#6e7781\" stroke-dasharray=\"3,3\"/>"
             ),
-            text(at + 3.0, below, &mark.what),
+            text(at + 3.0, below, &mark.label),
         ]
     };
-    marks.iter().enumerate().flat_map(moment).collect()
+    events.iter().enumerate().flat_map(moment).collect()
 }
 
 fn buckets(calls: &[Call], lasted_us: u64) -> Vec<Bucket> {
@@ -138,12 +138,12 @@ fn buckets(calls: &[Call], lasted_us: u64) -> Vec<Bucket> {
         };
         match call.outcome {
             Outcome::Ok => {
-                bucket.done += 1;
-                bucket.took_ms.extend(took_ms(call));
+                bucket.succeeded += 1;
+                bucket.latencies_ms.extend(latency_ms(call));
             }
             // Stale-epoch calls are sent on purpose and are expected to be refused.
             Outcome::Refused if call.op == "late" => {}
-            Outcome::Refused | Outcome::Unknown => bucket.not_done += 1,
+            Outcome::Refused | Outcome::Unknown => bucket.failed += 1,
         }
     }
     buckets
@@ -152,19 +152,19 @@ fn buckets(calls: &[Call], lasted_us: u64) -> Vec<Bucket> {
 fn line(
     buckets: &mut [Bucket],
     share: f64,
-    colour: &str,
+    color: &str,
     place: impl Fn(u64, f64) -> (f64, f64),
 ) -> String {
     let mut points = String::new();
     for (at, bucket) in (0..).zip(buckets) {
-        if !bucket.took_ms.is_empty() {
-            let ms = quantile(&mut bucket.took_ms, share);
+        if !bucket.latencies_ms.is_empty() {
+            let ms = quantile(&mut bucket.latencies_ms, share);
             let (x, y) = place(at * BUCKET_US + BUCKET_US / 2, ms);
             let _fits = write!(points, "{x:.1},{y:.1} ");
         }
     }
     format!(
-        "<polyline points=\"{points}\" fill=\"none\" stroke=\"{colour}\" stroke-width=\"1.5\"/>"
+        "<polyline points=\"{points}\" fill=\"none\" stroke=\"{color}\" stroke-width=\"1.5\"/>"
     )
 }
 
@@ -195,16 +195,16 @@ mod tests {
             call(Outcome::Unknown, None),
         ];
         let counted = buckets(&calls, 1_000_000);
-        let counts: Vec<_> = counted.iter().map(|it| (it.done, it.not_done)).collect();
+        let counts: Vec<_> = counted.iter().map(|it| (it.succeeded, it.failed)).collect();
         assert_eq!(counts, [(0, 1), (1, 0), (0, 0), (0, 0), (0, 0)]);
-        let mark = Mark {
+        let mark = TimelineEvent {
             at_us: 500_000,
-            what: "a < b".to_owned(),
+            label: "a < b".to_owned(),
         };
-        let picture = svg("title", &calls, &[mark], 1_000_000);
+        let chart = svg("title", &calls, &[mark], 1_000_000);
         assert!(
-            picture.contains("a &lt; b") && picture.ends_with("</svg>\n"),
-            "{picture}"
+            chart.contains("a &lt; b") && chart.ends_with("</svg>\n"),
+            "{chart}"
         );
     }
 }

@@ -7,18 +7,18 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use serde::Serialize;
-use sim::judge::history::{Call, Outcome};
+use sim::checker::history::{Call, Outcome};
 
-use crate::figures::{self, Served, quantile, took_ms};
+use crate::metrics::{self, RecoveryTimes, quantile, latency_ms};
 use crate::scenario::Scenario;
 
 /// Number of leader freezes that are required, with all stale writes fenced afterward, before the
 /// result is considered reliable.
-const FREEZES_WANTED: usize = 200;
+const FREEZES_REQUIRED: usize = 200;
 
 /// The result of one scenario.
 #[derive(Debug, Clone, Default, Serialize)]
-pub struct Row {
+pub struct ScenarioReport {
     /// The scorecard row that the scenario belongs to.
     pub row: u32,
     /// The name of the scenario.
@@ -46,12 +46,12 @@ pub struct Row {
     /// Number of waiting conversations whose relative queue position changed.
     pub order_changed: usize,
     /// Time from a fault until each conversation was served again.
-    pub served_again_ms: Served,
+    pub served_again_ms: RecoveryTimes,
     /// Time from the restoration of the links until each conversation at an isolated site was
     /// served again.
-    pub back_again_ms: Served,
+    pub back_again_ms: RecoveryTimes,
     /// Time from the last recovery action until each conversation was served again.
-    pub recovered_ms: Served,
+    pub recovered_ms: RecoveryTimes,
     /// The highest number of leader changes in any one group, including re-elections of the same
     /// node.
     pub leader_changes: usize,
@@ -99,7 +99,7 @@ pub struct Row {
     /// The checks that passed.
     pub proofs: Vec<String>,
     /// Outcomes and latencies of client calls, by operation.
-    pub clients: BTreeMap<String, Calls>,
+    pub clients: BTreeMap<String, CallStats>,
     /// The required limits (`[floor]`) that were exceeded.
     pub floor_missed: Vec<String>,
     /// Whether the scenario defines a goal. A scenario without one is never reported as meeting it.
@@ -110,7 +110,7 @@ pub struct Row {
 
 /// Statistics for the calls of one operation.
 #[derive(Debug, Clone, Default, Serialize)]
-pub struct Calls {
+pub struct CallStats {
     /// Number of calls that succeeded.
     pub ok: usize,
     /// Number of calls that were refused and therefore had no effect.
@@ -127,17 +127,17 @@ pub struct Calls {
     pub reasons: BTreeMap<String, usize>,
 }
 
-impl Row {
+impl ScenarioReport {
     /// Creates the report of a skipped scenario.
     pub fn skipped(scenario: &Scenario, why: String) -> Self {
         Self {
             skipped: why,
-            ..Self::begun(scenario)
+            ..Self::new(scenario)
         }
     }
 
     /// Creates a report without any measurements.
-    pub fn begun(scenario: &Scenario) -> Self {
+    pub fn new(scenario: &Scenario) -> Self {
         let short_of = Some(scenario.short_of.clone()).filter(|it| !it.is_empty());
         Self {
             row: scenario.row,
@@ -151,9 +151,9 @@ impl Row {
     }
 
     /// Returns the value of the named metric, or `None` if it was not measured.
-    fn figure(&self, name: &str) -> Option<f64> {
+    fn metric(&self, name: &str) -> Option<f64> {
         let count = |count: usize| Some(count as f64);
-        let known = |served: &Served, ms: f64| (served.conversations > 0).then_some(ms);
+        let known = |served: &RecoveryTimes, ms: f64| (served.conversations > 0).then_some(ms);
         let (served, back) = (&self.served_again_ms, &self.back_again_ms);
         match name {
             "lost" => count(self.lost),
@@ -173,7 +173,7 @@ impl Row {
             "minority_accepted" => count(self.minority_accepted),
             "reads_failed" => count(self.reads_failed),
             "late_accepted" => count(self.late_accepted),
-            "freezes_lacking" => count(FREEZES_WANTED.saturating_sub(self.leaders_frozen)),
+            "freezes_lacking" => count(FREEZES_REQUIRED.saturating_sub(self.leaders_frozen)),
             "left_in_doubt" => count(self.left_in_doubt),
             "opens_in_doubt" => self.opens_in_doubt.and_then(count),
             "drains_failed" => self.drains_failed.and_then(count),
@@ -190,18 +190,18 @@ impl Row {
     }
 
     /// Compares the metrics with the scenario's limits and records those that were missed.
-    pub fn judge(&mut self, scenario: &Scenario) {
+    pub fn check_limits(&mut self, scenario: &Scenario) {
         self.floor_missed = self.missed(&scenario.floor);
         self.goal_missed = self.missed(&scenario.goal);
     }
 
-    fn missed(&self, bounds: &BTreeMap<String, f64>) -> Vec<String> {
-        let miss = |(name, most): (&String, &f64)| match self.figure(name) {
+    fn missed(&self, limits: &BTreeMap<String, f64>) -> Vec<String> {
+        let miss = |(name, most): (&String, &f64)| match self.metric(name) {
             None => Some(format!("{name} was not measured")),
             Some(is) if is > *most => Some(format!("{name} is {is:.1}, limit {most}")),
             Some(_) => None,
         };
-        bounds.iter().filter_map(miss).collect()
+        limits.iter().filter_map(miss).collect()
     }
 
     /// Returns true if all required limits were met.
@@ -210,7 +210,7 @@ impl Row {
     }
 
     /// Formats the counts of failures that the cluster should have reported or acted on.
-    fn unsaid(&self) -> String {
+    fn unreported_failures_text(&self) -> String {
         format!(
             "  later messages with unknown outcome {}, nodes that continued after a failed sync \
              {}, undetected corruptions {}",
@@ -221,13 +221,13 @@ impl Row {
     }
 
     /// Formats the metrics that only some scenarios measure.
-    fn besides(&self) -> Vec<String> {
+    fn optional_metrics_text(&self) -> Vec<String> {
         let failed = self.calls_failed_percent.map(|percent| {
             format!(
                 "  failed customer and agent calls outside isolated sites: {percent:.3} %"
             )
         });
-        let patience = self.patience_off_percent.map(|percent| {
+        let abandon_timeout = self.patience_off_percent.map(|percent| {
             format!(
                 "  worst deviation from the configured abandon timeout: {percent:.2} %"
             )
@@ -244,30 +244,30 @@ impl Row {
                 "  failed drains: {failed}, {unclear} of them without a definite result"
             )
         });
-        let said = [failed, patience, frozen, drains];
-        said.into_iter().flatten().collect()
+        let lines = [failed, abandon_timeout, frozen, drains];
+        lines.into_iter().flatten().collect()
     }
 
     /// Formats the report as human-readable text.
     pub fn text(&self) -> String {
         let mut text = String::new();
-        let mut say = |line: String| {
+        let mut push_line = |line: String| {
             let _fits = writeln!(text, "{line}");
         };
-        say(format!(
+        push_line(format!(
             "row {} {} (profile {}): {}",
             self.row, self.name, self.profile, self.about
         ));
         if !self.skipped.is_empty() {
-            say(format!("  skipped: {}", self.skipped));
+            push_line(format!("  skipped: {}", self.skipped));
             return text;
         }
         for short in &self.short_of {
-            say(format!("  deviation from the scorecard: {short}"));
+            push_line(format!("  deviation from the scorecard: {short}"));
         }
-        say("  client calls:".to_owned());
-        self.clients.iter().map(of_calls).for_each(&mut say);
-        say(format!(
+        push_line("  client calls:".to_owned());
+        self.clients.iter().map(format_call_stats).for_each(&mut push_line);
+        push_line(format!(
             "  {} conversations, {} messages acknowledged: {} lost, {} duplicates, {} double \
              owners, {} reordered in queue",
             self.conversations,
@@ -286,10 +286,10 @@ impl Row {
             ("served again after the last recovery action", &self.recovered_ms),
         ] {
             if served.conversations > 0 {
-                say(format!("  {what}: {}", of(served)));
+                push_line(format!("  {what}: {}", format_recovery_times(served)));
             }
         }
-        say(format!(
+        push_line(format!(
             "  leader changes {} {:?}, stale-epoch actions accepted {}, minority writes accepted \
              {}, reads failed {}, crashed {:?}, converged {}, all healthy {}, p99 at unaffected \
              sites {}",
@@ -304,16 +304,16 @@ impl Row {
             self.elsewhere_p99_ratio
                 .map_or("not measured".to_owned(), |ratio| format!("{ratio:.2} x")),
         ));
-        say(self.unsaid());
-        self.besides().into_iter().for_each(&mut say);
+        push_line(self.unreported_failures_text());
+        self.optional_metrics_text().into_iter().for_each(&mut push_line);
         for proof in &self.proofs {
-            say(format!("  {proof}"));
+            push_line(format!("  {proof}"));
         }
         for seen in &self.violations_seen {
-            say(format!("  VIOLATION {seen}"));
+            push_line(format!("  VIOLATION {seen}"));
         }
-        say(format!("  requirements: {}", verdict(&self.floor_missed)));
-        say(match self.has_goal {
+        push_line(format!("  requirements: {}", verdict(&self.floor_missed)));
+        push_line(match self.has_goal {
             true => format!("  goal: {}", verdict(&self.goal_missed)),
             false => "  goal: none".to_owned(),
         });
@@ -321,7 +321,7 @@ impl Row {
     }
 }
 
-fn of_calls((op, calls): (&String, &Calls)) -> String {
+fn format_call_stats((op, calls): (&String, &CallStats)) -> String {
     format!(
         "    {op:<9} ok {:<6} refused {:<5} unknown {:<5} p50 {:.1} ms, p99 {:.1} ms, max {:.1} ms {}",
         calls.ok,
@@ -334,7 +334,7 @@ fn of_calls((op, calls): (&String, &Calls)) -> String {
     )
 }
 
-fn of(served: &Served) -> String {
+fn format_recovery_times(served: &RecoveryTimes) -> String {
     format!(
         "p50 {:.0} ms, p99 {:.0} ms, max {:.0} ms over {} conversations, {} never served",
         served.p50, served.p99, served.max, served.conversations, served.never
@@ -361,21 +361,21 @@ fn reasons(reasons: &BTreeMap<String, usize>) -> String {
 }
 
 /// Summarizes client calls by operation. The final reads are excluded.
-pub fn clients(calls: &[Call]) -> BTreeMap<String, Calls> {
-    let mut by_op = BTreeMap::<String, (Calls, Vec<f64>)>::new();
-    for call in calls.iter().filter(|call| call.client != figures::READER) {
+pub fn clients(calls: &[Call]) -> BTreeMap<String, CallStats> {
+    let mut by_op = BTreeMap::<String, (CallStats, Vec<f64>)>::new();
+    for call in calls.iter().filter(|call| call.client != metrics::READER) {
         let (seen, took) = by_op.entry(call.op.to_string()).or_default();
         match call.outcome {
             Outcome::Ok => seen.ok += 1,
             Outcome::Refused => seen.refused += 1,
             Outcome::Unknown => seen.unknown += 1,
         }
-        took.extend(took_ms(call));
+        took.extend(latency_ms(call));
         if let Some(reason) = call.value["reason"].as_str() {
             *seen.reasons.entry(reason.to_owned()).or_default() += 1;
         }
     }
-    let measured = |(op, (mut seen, mut took)): (String, (Calls, Vec<f64>))| {
+    let measured = |(op, (mut seen, mut took)): (String, (CallStats, Vec<f64>))| {
         seen.p50_ms = quantile(&mut took, 0.5);
         seen.p99_ms = quantile(&mut took, 0.99);
         seen.max_ms = quantile(&mut took, 1.0);
@@ -392,11 +392,11 @@ mod tests {
     #[test]
     fn goal_is_met_only_if_defined_and_measured() {
         let mut scenario = scenario::find("clock-jumps").unwrap();
-        let mut row = Row::begun(&scenario);
+        let mut row = ScenarioReport::new(&scenario);
         let mut goal = |scenario: &scenario::Scenario, off| {
             row.has_goal = !scenario.goal.is_empty();
             row.patience_off_percent = off;
-            row.judge(scenario);
+            row.check_limits(scenario);
             let text = row.text();
             text.lines()
                 .next_back()

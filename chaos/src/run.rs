@@ -4,8 +4,8 @@
 //! Everything that a run starts is stopped when it ends, even on an error. Faults are implemented
 //! in `faults` and measurements in `metrics`.
 
-mod operate;
-mod proof;
+mod operator;
+mod verify;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -14,32 +14,32 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use client::api;
 use futures::future::join_all;
-use sim::judge::Judge;
-use sim::judge::history::Call;
+use sim::checker::Checker;
+use sim::checker::history::Call;
 use tempfile::TempDir;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 
-use crate::cluster::{LocalCluster, START_PATIENCE, Setup};
+use crate::cluster::{LocalCluster, START_TIMEOUT, ClusterSetup};
 use crate::damage;
-use crate::faults::{Cast, Stage};
-use crate::figures::{self, Course, Emptied, Round, Stories, Whose};
-use crate::gear::{self, Gear};
-use crate::ground::Ground;
-use crate::load::{Crowd, Dialogues, floor};
-use crate::plot::Mark;
-use crate::report::{Row, clients};
-use crate::scenario::{Fault, Scenario, What};
-use crate::watch::{Replica, Watch};
+use crate::faults::{Roles, FaultInjector};
+use crate::metrics::{self, RunTimeline, DrainOutcome, Round, CustomerHistories, RecoveryScope};
+use crate::machine::{self, Machine};
+use crate::network::TestNetwork;
+use crate::load::{LoadGenerator, Dialogues, routing_config};
+use crate::plot::TimelineEvent;
+use crate::report::{ScenarioReport, clients};
+use crate::scenario::{Fault, Scenario, FaultAction};
+use crate::monitor::{ReplicaProgress, ClusterMonitor};
 
 /// Maximum time to wait for all nodes to become healthy after the faults.
-const CONVERGE_PATIENCE: Duration = Duration::from_secs(60);
+const CONVERGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval between health checks.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Interval between timeline messages about why a node is not healthy yet.
-const TELL_EVERY: Duration = Duration::from_secs(5);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Number of voters in a cell when its home site and the nearest other site each have two nodes.
-const VOTES_WITH_DEPUTIES: usize = 5;
+const VOTERS_WITH_TWO_NODES: usize = 5;
 
 /// Settings that apply to every scenario run.
 pub struct Options {
@@ -48,17 +48,17 @@ pub struct Options {
     /// The dialogues that clients send.
     pub dialogues: Dialogues,
     /// Whether to run nodes and clients in separate network namespaces with a simulated WAN.
-    pub is_wide: bool,
+    pub use_namespaces: bool,
 }
 
 /// The output of a run.
-pub struct Ran {
+pub struct RunOutput {
     /// The measured results.
-    pub row: Row,
+    pub report: ScenarioReport,
     /// The history of client calls.
     pub calls: Vec<Call>,
     /// The timeline of faults and other events.
-    pub marks: Vec<Mark>,
+    pub events: Vec<TimelineEvent>,
     /// How long the load ran, in microseconds.
     pub lasted_us: u64,
     /// The name and log of each node.
@@ -68,26 +68,26 @@ pub struct Ran {
 /// Time from the end of the faults until the cluster recovered, in milliseconds. `None` means that
 /// recovery was not observed.
 #[derive(Debug, Clone, Copy, Default)]
-struct Converged {
+struct Convergence {
     /// Time until every replica had applied all committed entries.
-    same_ms: Option<f64>,
+    caught_up_ms: Option<f64>,
     /// Time until every node reported that it was healthy.
-    well_ms: Option<f64>,
+    healthy_ms: Option<f64>,
 }
 
-impl Converged {
+impl Convergence {
     fn worst(self, other: Self) -> Self {
         Self {
-            same_ms: longer(self.same_ms, other.same_ms),
-            well_ms: longer(self.well_ms, other.well_ms),
+            caught_up_ms: longer(self.caught_up_ms, other.caught_up_ms),
+            healthy_ms: longer(self.healthy_ms, other.healthy_ms),
         }
     }
 
     /// Substitutes the lower bound `ms` for times that were not observed.
     fn at_least(self, ms: f64) -> Self {
         Self {
-            same_ms: self.same_ms.or(Some(ms)),
-            well_ms: self.well_ms.or(Some(ms)),
+            caught_up_ms: self.caught_up_ms.or(Some(ms)),
+            healthy_ms: self.healthy_ms.or(Some(ms)),
         }
     }
 }
@@ -101,102 +101,102 @@ fn longer(one: Option<f64>, other: Option<f64>) -> Option<f64> {
 /// # Errors
 /// Fails if the cluster cannot be started or the load cannot be ramped up. Invariant violations are
 /// reported in the output, not as errors.
-pub async fn run(scenario: &Scenario, options: &Options) -> anyhow::Result<Ran> {
-    let ground = match options.is_wide {
-        true => Ground::wide(scenario)?,
-        false => Ground::narrow(scenario)?,
+pub async fn run(scenario: &Scenario, options: &Options) -> anyhow::Result<RunOutput> {
+    let network = match options.use_namespaces {
+        true => TestNetwork::wan(scenario)?,
+        false => TestNetwork::loopback(scenario)?,
     };
     let dir = TempDir::with_prefix(format!("antiphon-chaos-{}-", std::process::id()))?;
-    let gear = gear::make(scenario, dir.path())?;
-    let mut play = Play::begin(scenario, options, (&ground, gear, dir.path())).await?;
-    let (lasted_us, converged) = play.faults().await?;
-    play.mend(converged).await?;
-    play.read_back().await;
-    play.prove().await;
-    Ok(play.told(lasted_us).await)
+    let machines = machine::create_all(scenario, dir.path())?;
+    let mut scenario_run = ScenarioRun::start(scenario, options, (&network, machines, dir.path())).await?;
+    let (lasted_us, converged) = scenario_run.inject_faults().await?;
+    scenario_run.revert_faults(converged).await?;
+    scenario_run.read_back().await;
+    scenario_run.verify_replicas().await;
+    Ok(scenario_run.finish(lasted_us).await)
 }
 
 /// The state of a run in progress.
-struct Play<'r> {
+struct ScenarioRun<'r> {
     scenario: &'r Scenario,
     options: &'r Options,
-    ground: &'r Ground,
-    stage: Stage<'r>,
-    judge: Judge,
-    crowd: Crowd,
-    watch: Watch,
-    course: Course,
+    network: &'r TestNetwork,
+    injector: FaultInjector<'r>,
+    checker: Checker,
+    load: LoadGenerator,
+    monitor: ClusterMonitor,
+    timeline: RunTimeline,
     /// When the last round's faults were reverted, and the recovery that was observed by the end of
     /// that round.
-    healing: Option<(Instant, Converged)>,
+    healing: Option<(Instant, Convergence)>,
     /// Names of the nodes that are, or may be, drained.
     drained: BTreeSet<String>,
-    marks: Vec<Mark>,
-    row: Row,
+    events: Vec<TimelineEvent>,
+    report: ScenarioReport,
 }
 
-impl<'r> Play<'r> {
+impl<'r> ScenarioRun<'r> {
     /// Starts the cluster and ramps up the load.
-    async fn begin(
+    async fn start(
         scenario: &'r Scenario,
         options: &'r Options,
-        (ground, gear, dir): (&'r Ground, Vec<Gear>, &Path),
+        (network, machines, dir): (&'r TestNetwork, Vec<Machine>, &Path),
     ) -> anyhow::Result<Self> {
         let plan = dir.join("floor.toml");
-        std::fs::write(&plan, floor(scenario))?;
-        let mut places = ground.places(scenario);
-        for (place, gear) in places.iter_mut().zip(&gear) {
-            place.env = gear.env();
+        std::fs::write(&plan, routing_config(scenario))?;
+        let mut locations = network.placements(scenario);
+        for (place, machines) in locations.iter_mut().zip(&machines) {
+            place.env = machines.env();
         }
-        let setup = Setup {
-            places,
-            set: scenario.set.clone(),
+        let setup = ClusterSetup {
+            locations,
+            overrides: scenario.set.clone(),
             profile: Some(scenario.profile.clone()),
             one_cell: false,
-            floor: Some(plan),
+            routing_config: Some(plan),
         };
         let cluster = LocalCluster::start(&options.antiphon, dir, &setup).await?;
         if scenario.nodes > 1 {
-            has_deputies(&cluster, &scenario.cell()).await?;
+            wait_for_five_voters(&cluster, &scenario.cell()).await?;
         }
         let leader = cluster
-            .leader_of(Some(&scenario.cell()), START_PATIENCE)
+            .leader_of(Some(&scenario.cell()), START_TIMEOUT)
             .await?;
-        let judge = Judge::of_machine();
-        let crowd = Crowd::new(scenario, &judge, &options.dialogues);
-        let watch = Watch::new(ground.watch.env(), &judge, &scenario.cell());
+        let checker = Checker::real_time();
+        let load = LoadGenerator::new(scenario, &checker, &options.dialogues);
+        let monitor = ClusterMonitor::new(network.observer.env(), &checker, &scenario.cell());
         let api = cluster.nodes[leader].api.clone();
         let near = addresses(&cluster, scenario);
-        let mut play = Self {
+        let mut scenario_run = Self {
             scenario,
             options,
-            ground,
-            stage: Stage::new(cluster, (ground, gear), scenario),
-            judge,
-            crowd,
-            watch,
-            course: Course::of(scenario),
+            network,
+            injector: FaultInjector::new(cluster, (network, machines), scenario),
+            checker,
+            load,
+            monitor,
+            timeline: RunTimeline::new(scenario),
             healing: None,
             drained: BTreeSet::new(),
-            marks: Vec::new(),
-            row: Row::begun(scenario),
+            events: Vec::new(),
+            report: ScenarioReport::new(scenario),
         };
-        play.follow();
-        play.mark("cluster is serving".to_owned());
-        let filled = play
-            .crowd
-            .fill(scenario, &ground.outlets, &near, &api)
+        scenario_run.monitor_nodes();
+        scenario_run.record_event("cluster is serving".to_owned());
+        let filled = scenario_run
+            .load
+            .ramp_up(scenario, &network.client_runtimes, &near, &api)
             .await;
-        filled.with_context(|| play.stage.cluster.logs())?;
-        play.course.loaded_us = play.judge.now_us();
-        play.mark("all clients are connected".to_owned());
-        Ok(play)
+        filled.with_context(|| scenario_run.injector.cluster.logs())?;
+        scenario_run.timeline.loaded_us = scenario_run.checker.now_us();
+        scenario_run.record_event("all clients are connected".to_owned());
+        Ok(scenario_run)
     }
 
     /// Injects the faults on schedule. Returns the duration of the load and the worst observed
     /// recovery times.
-    async fn faults(&mut self) -> anyhow::Result<(u64, Converged)> {
-        let mut converged = Converged::default();
+    async fn inject_faults(&mut self) -> anyhow::Result<(u64, Convergence)> {
+        let mut converged = Convergence::default();
         let mut begins = Instant::now() + Duration::from_secs_f64(self.scenario.before_s);
         for number in 0..self.scenario.rounds {
             sleep_until(begins).await;
@@ -204,187 +204,187 @@ impl<'r> Play<'r> {
             converged = converged.worst(self.round(number, ends).await?);
             begins = ends.max(Instant::now());
         }
-        Ok((self.judge.now_us(), converged))
+        Ok((self.checker.now_us(), converged))
     }
 
     /// Runs one round of faults and waits until the round ends.
-    async fn round(&mut self, number: u32, ends: Instant) -> anyhow::Result<Converged> {
+    async fn round(&mut self, number: u32, ends: Instant) -> anyhow::Result<Convergence> {
         let cell = self.scenario.cell();
-        let leader = self.stage.cluster.leader_of(Some(&cell), START_PATIENCE);
+        let leader = self.injector.cluster.leader_of(Some(&cell), START_TIMEOUT);
         let leader = leader.await?;
-        let cast = Cast::of(leader, self.scenario.node_count());
+        let roles = Roles::new(leader, self.scenario.node_count());
         let began = Instant::now();
         let mut round = Round::default();
         let faults = self.scenario.faults_of(number);
         for fault in faults {
             sleep_until(began + Duration::from_secs_f64(fault.at_s)).await;
-            let present = self.leads_now().unwrap_or(cast.present);
-            let cast = Cast { present, ..cast };
-            let at_us = self.judge.now_us();
-            self.stage.apply(&fault.what, cast).await?;
-            self.operate(&fault.what, cast).await;
-            self.follow();
-            self.note(&mut round, (fault, at_us), cast);
-            self.crowd.pulse();
+            let current_leader = self.current_leader().unwrap_or(roles.current_leader);
+            let roles = Roles { current_leader, ..roles };
+            let at_us = self.checker.now_us();
+            self.injector.apply(&fault.what, roles).await?;
+            self.operate(&fault.what, roles).await;
+            self.monitor_nodes();
+            self.record_fault(&mut round, (fault, at_us), roles);
+            self.load.signal_fault();
         }
-        let heals = faults.last().is_some_and(|fault| fault.what.heals());
+        let heals = faults.last().is_some_and(|fault| fault.what.is_recovery());
         let healed = Instant::now();
         let converged = match heals {
-            true => self.converges(ends).await,
-            false => Converged::default(),
+            true => self.wait_converged(ends).await,
+            false => Convergence::default(),
         };
         sleep_until(ends).await;
-        let is_well = converged.well_ms.is_some();
+        let is_well = converged.healthy_ms.is_some();
         let is_last = number + 1 == self.scenario.rounds;
         let converged = match heals && !is_last {
             true => converged.at_least(healed.elapsed().as_secs_f64() * 1e3),
             false => converged,
         };
         self.healing = Some((healed, converged)).filter(|_| heals);
-        round.ended_us = self.judge.now_us();
-        self.course.rounds.push(round);
+        round.ended_us = self.checker.now_us();
+        self.timeline.rounds.push(round);
         if heals && !is_last && !is_well {
             // Wait for recovery, because overlapping faults could cost the cluster its quorum.
-            self.is_well(Instant::now() + CONVERGE_PATIENCE).await;
+            self.wait_healthy(Instant::now() + CONVERGE_TIMEOUT).await;
         }
         Ok(converged)
     }
 
     /// Returns the index of the cell's current leader, according to the highest term that any node
     /// has reported.
-    fn leads_now(&self) -> Option<usize> {
-        let leader = self.watch.leader(&self.scenario.cell())?;
-        let mut nodes = self.stage.cluster.nodes.iter();
+    fn current_leader(&self) -> Option<usize> {
+        let leader = self.monitor.leader(&self.scenario.cell())?;
+        let mut nodes = self.injector.cluster.nodes.iter();
         nodes.position(|node| node.name == leader)
     }
 
     /// Starts monitoring every current node.
-    fn follow(&mut self) {
-        for node in &self.stage.cluster.nodes {
-            self.watch.follow(&node.name, &node.admin);
+    fn monitor_nodes(&mut self) {
+        for node in &self.injector.cluster.nodes {
+            self.monitor.add_node(&node.name, &node.admin);
         }
     }
 
-    fn note(&mut self, round: &mut Round, (fault, at_us): (&Fault, u64), cast: Cast) {
+    fn record_fault(&mut self, round: &mut Round, (fault, at_us): (&Fault, u64), roles: Roles) {
         if round.began_us == 0 {
             round.began_us = at_us;
-            round.done_us = self.judge.now_us();
+            round.done_us = self.checker.now_us();
         }
-        if fault.what.heals() {
+        if fault.what.is_recovery() {
             round.healed_us = Some(at_us);
         }
         let site = |at: &usize| self.scenario.site_of(*at).to_owned();
         match &fault.what {
-            What::Isolate { node } => {
-                round.isolated = self.stage.nodes(node, cast).first().map(site);
+            FaultAction::Isolate { node } => {
+                round.isolated = self.injector.nodes(node, roles).first().map(site);
             }
-            What::Mend => round.mended_us = Some(at_us),
+            FaultAction::Mend => round.links_restored_us = Some(at_us),
             // Clients that are served through the far end of a degraded link are affected by it.
-            What::Spoil { to, .. } | What::SlowSync { node: to, .. } => {
-                let touched = self.stage.nodes(to, cast);
-                self.course.touched.extend(touched.iter().map(site));
+            FaultAction::Spoil { to, .. } | FaultAction::SlowSync { node: to, .. } => {
+                let touched = self.injector.nodes(to, roles);
+                self.timeline.affected_sites.extend(touched.iter().map(site));
             }
-            What::Kill { node } | What::PowerOff { node } | What::Start { node } => {
-                for at in self.stage.nodes(node, cast) {
-                    let name = &self.stage.cluster.nodes[at].name;
-                    self.course.begins_anew(name, at_us);
+            FaultAction::Kill { node } | FaultAction::PowerOff { node } | FaultAction::Start { node } => {
+                for at in self.injector.nodes(node, roles) {
+                    let name = &self.injector.cluster.nodes[at].name;
+                    self.timeline.record_restart(name, at_us);
                 }
             }
-            What::Freeze { node } => {
-                let leads = self.stage.nodes(node, cast).contains(&cast.present);
-                self.row.leaders_frozen += usize::from(leads);
+            FaultAction::Freeze { node } => {
+                let leads = self.injector.nodes(node, roles).contains(&roles.current_leader);
+                self.report.leaders_frozen += usize::from(leads);
             }
-            What::FailSync { node, .. } => {
-                for at in self.stage.nodes(node, cast) {
-                    let name = &self.stage.cluster.nodes[at].name;
-                    self.course.fails_sync(name, at_us);
+            FaultAction::FailSync { node, .. } => {
+                for at in self.injector.nodes(node, roles) {
+                    let name = &self.injector.cluster.nodes[at].name;
+                    self.timeline.record_sync_failure(name, at_us);
                 }
             }
-            What::Flip { node, file } | What::Shorten { node, file } => {
-                for at in self.stage.nodes(node, cast) {
-                    let name = self.stage.cluster.nodes[at].name.clone();
-                    self.course.damaged.insert((name, damage::told_by(*file)));
+            FaultAction::Flip { node, file } | FaultAction::Shorten { node, file } => {
+                for at in self.injector.nodes(node, roles) {
+                    let name = self.injector.cluster.nodes[at].name.clone();
+                    self.timeline.damaged.insert((name, damage::corruption_log_message(*file)));
                 }
             }
             _ => {}
         }
-        let parts = self.stage.told(&fault.what, cast);
-        self.marks.push(Mark {
+        let parts = self.injector.describe(&fault.what, roles);
+        self.events.push(TimelineEvent {
             at_us,
-            what: parts.clone(),
+            label: parts.clone(),
         });
-        tell(at_us, &parts);
+        print_event(at_us, &parts);
     }
 
     /// Reverts any remaining faults and stops the load.
-    async fn mend(&mut self, converged: Converged) -> anyhow::Result<()> {
-        let crashed = self.stage.crashed();
-        let unharmed = crashed.iter().filter(|crash| !crash.is_harmed);
-        self.row.crashed_unharmed = unharmed.count();
-        self.row.crashed = crashed.into_iter().map(|crash| crash.said).collect();
-        self.stage.heal()?;
+    async fn revert_faults(&mut self, converged: Convergence) -> anyhow::Result<()> {
+        let crashed = self.injector.crashed();
+        let unharmed = crashed.iter().filter(|crash| !crash.had_disk_fault);
+        self.report.crashed_unharmed = unharmed.count();
+        self.report.crashed = crashed.into_iter().map(|crash| crash.summary).collect();
+        self.injector.heal()?;
         self.resume_all().await;
-        self.mark("all faults reverted".to_owned());
+        self.record_event("all faults reverted".to_owned());
         let mended = Instant::now();
-        let healed = self.converges(mended + CONVERGE_PATIENCE).await;
+        let healed = self.wait_converged(mended + CONVERGE_TIMEOUT).await;
         // If the last round ended before the cluster recovered, measure from that round's last
         // recovery action.
-        let (since, last) = self.healing.unwrap_or((mended, Converged::default()));
+        let (since, last) = self.healing.unwrap_or((mended, Convergence::default()));
         let late_ms = (mended - since).as_secs_f64() * 1e3;
         let whole = |seen: Option<f64>, last: Option<f64>, healed: Option<f64>| match last {
             Some(_) => seen,
             None => longer(seen, healed.map(|ms| ms + late_ms)),
         };
-        self.row.converged_ms = whole(converged.same_ms, last.same_ms, healed.same_ms);
-        self.row.well_ms = whole(converged.well_ms, last.well_ms, healed.well_ms);
-        let left = self.crowd.end().await;
+        self.report.converged_ms = whole(converged.caught_up_ms, last.caught_up_ms, healed.caught_up_ms);
+        self.report.well_ms = whole(converged.healthy_ms, last.healthy_ms, healed.healthy_ms);
+        let left = self.load.shutdown().await;
         if left > 0 {
-            self.row
+            self.report
                 .violations_seen
                 .push(format!("{left} clients did not stop"));
         }
-        self.ground.calm();
-        self.converges(Instant::now() + CONVERGE_PATIENCE).await;
-        self.mark("load stopped".to_owned());
+        self.network.clear_impairments();
+        self.wait_converged(Instant::now() + CONVERGE_TIMEOUT).await;
+        self.record_event("load stopped".to_owned());
         Ok(())
     }
 
     /// Waits until all replicas have caught up and all nodes are healthy.
-    async fn converges(&mut self, until: Instant) -> Converged {
+    async fn wait_converged(&mut self, until: Instant) -> Convergence {
         let began = Instant::now();
         let since = |then: Instant| (then - began).as_secs_f64() * 1e3;
-        let same_ms = self.is_same(until).await.map(since);
-        if let Some(ms) = same_ms {
-            self.mark(format!(
+        let caught_up_ms = self.wait_caught_up(until).await.map(since);
+        if let Some(ms) = caught_up_ms {
+            self.record_event(format!(
                 "all replicas caught up after {ms:.0} ms"
             ));
         }
-        let well_ms = self.is_well(until).await.map(since);
-        if let Some(ms) = well_ms {
-            self.mark(format!("all nodes healthy after {ms:.0} ms"));
+        let healthy_ms = self.wait_healthy(until).await.map(since);
+        if let Some(ms) = healthy_ms {
+            self.record_event(format!("all nodes healthy after {ms:.0} ms"));
         }
-        Converged { same_ms, well_ms }
+        Convergence { caught_up_ms, healthy_ms }
     }
 
     /// Waits until every replica of the cell has applied the highest commit index that any replica
     /// reported in its first response. Returns when that happened, or `None` on timeout.
-    async fn is_same(&self, until: Instant) -> Option<Instant> {
+    async fn wait_caught_up(&self, until: Instant) -> Option<Instant> {
         let cell = self.scenario.cell();
-        let nodes = self.stage.alive();
+        let nodes = self.injector.alive();
         let mut committed = BTreeMap::new();
-        let mut look = interval(LOOK_EVERY);
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticker = interval(POLL_INTERVAL);
+        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while Instant::now() < until {
-            look.tick().await;
-            let asked = nodes
+            ticker.tick().await;
+            let requests = nodes
                 .iter()
                 .map(|at| async { Some((*at, self.replica(*at, &cell).await?)) });
-            let told: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
+            let told: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
             for (at, replica) in &told {
                 committed.entry(*at).or_insert(replica.committed);
             }
             let wanted = committed.values().max().copied();
-            let has_it = |(_, replica): &(usize, Replica)| Some(replica.applied) >= wanted;
+            let has_it = |(_, replica): &(usize, ReplicaProgress)| Some(replica.applied) >= wanted;
             if told.len() == nodes.len() && told.iter().all(has_it) {
                 return Some(Instant::now());
             }
@@ -397,14 +397,14 @@ impl<'r> Play<'r> {
     /// The metrics page is preferred because it never blocks. A status request waits up to a second
     /// for disconnected peers and then returns stale indexes, so it is only used for nodes without
     /// a replica.
-    async fn replica(&self, at: usize, cell: &str) -> Option<Replica> {
-        let cluster = &self.stage.cluster;
-        let replica = self.watch.replica(&cluster.nodes[at].admin).await;
+    async fn replica(&self, at: usize, cell: &str) -> Option<ReplicaProgress> {
+        let cluster = &self.injector.cluster;
+        let replica = self.monitor.replica(&cluster.nodes[at].admin).await;
         if replica.is_some() {
             return replica;
         }
         let status = cluster.status(at).await.ok()?;
-        group_of(&status, cell).map(|group| Replica {
+        group_of(&status, cell).map(|group| ReplicaProgress {
             committed: group.committed,
             applied: group.applied,
         })
@@ -415,26 +415,26 @@ impl<'r> Play<'r> {
     ///
     /// The target index is fixed because, under load, distant nodes always lag behind the latest
     /// commit.
-    async fn is_well(&mut self, until: Instant) -> Option<Instant> {
-        let mut look = interval(LOOK_EVERY);
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    async fn wait_healthy(&mut self, until: Instant) -> Option<Instant> {
+        let mut ticker = interval(POLL_INTERVAL);
+        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut wanted = None;
         let cell = self.scenario.cell();
-        let nodes = self.stage.alive();
+        let nodes = self.injector.alive();
         let mut next = 0;
-        let mut tells = Instant::now();
+        let mut next_report = Instant::now();
         while let Some(&at) = nodes.get(next) {
             if Instant::now() >= until {
                 return None;
             }
-            look.tick().await;
-            let Ok(Ok(status)) = timeout(CONVERGE_PATIENCE, self.stage.cluster.status(at)).await
+            ticker.tick().await;
+            let Ok(Ok(status)) = timeout(CONVERGE_TIMEOUT, self.injector.cluster.status(at)).await
             else {
                 continue;
             };
             let cell = group_of(&status, &cell);
-            let is_well = match nodes.len() == self.stage.cluster.nodes.len() {
-                true => self.stage.cluster.is_healthy(&status),
+            let is_well = match nodes.len() == self.injector.cluster.nodes.len() {
+                true => self.injector.cluster.is_healthy(&status),
                 // With a node missing, the cluster is never fully healthy, so it is enough that it
                 // serves.
                 false => status.health() != api::Health::Down,
@@ -445,95 +445,95 @@ impl<'r> Play<'r> {
             let wanted = wanted.unwrap_or(0);
             let is_there = cell.is_some_and(|cell| cell.applied >= wanted);
             next += usize::from(is_there && is_well);
-            let lacks = lacks((&self.stage.cluster.nodes[at].name, &status), cell, wanted);
-            if !(is_there && is_well) && Instant::now() >= tells {
-                self.mark(lacks);
-                tells = Instant::now() + TELL_EVERY;
+            let lacks = unhealthy_reason((&self.injector.cluster.nodes[at].name, &status), cell, wanted);
+            if !(is_there && is_well) && Instant::now() >= next_report {
+                self.record_event(lacks);
+                next_report = Instant::now() + PROGRESS_INTERVAL;
             }
         }
         Some(Instant::now())
     }
 
     /// Computes the metrics, checks the history and builds the output.
-    async fn told(mut self, lasted_us: u64) -> Ran {
-        let judgement = self.judge.conclude();
-        let violations = self.judge.violations();
+    async fn finish(mut self, lasted_us: u64) -> RunOutput {
+        let judgement = self.checker.check_history();
+        let violations = self.checker.violations();
         let seen = violations.iter().map(|violation| violation.to_string());
-        self.row.violations_seen.extend(seen);
-        let undecided = judgement.not_decided.len();
-        self.row.proofs.push(format!(
+        self.report.violations_seen.extend(seen);
+        let undecided = judgement.undecided.len();
+        self.report.proofs.push(format!(
             "linearizability checked for {} calls to {} conversations, {undecided} undecided",
             judgement.calls, judgement.conversations
         ));
-        let calls = self.judge.history(|history| history.calls().to_vec());
-        let stories = Stories::of(&calls);
-        let kept = figures::kept(&calls);
-        let row = &mut self.row;
-        row.rounds = self.course.rounds.len();
-        row.conversations = self
-            .judge
-            .promises(|promises| promises.conversations().len());
-        row.acknowledged = kept.acknowledged;
-        row.lost = kept.lost;
-        row.duplicates = kept.duplicates;
-        row.double_owners = figures::double_owners(&calls);
-        row.order_changed = stories.order_changed(&self.course);
-        row.served_again_ms = stories.served(&self.course, Whose::Connected);
-        row.back_again_ms = stories.served(&self.course, Whose::CutOff);
-        row.recovered_ms = stories.served(&self.course, Whose::AllOnceHealed);
-        row.minority_accepted = figures::minority_accepted(&calls, &self.course);
-        row.reads_failed = figures::reads_failed(&calls, &self.course);
-        row.late_accepted = figures::late_accepted(&calls);
-        row.left_in_doubt = figures::left_in_doubt(&calls, &self.course);
-        row.opens_in_doubt = figures::opens_in_doubt(&calls, &self.course);
-        row.drains_failed = figures::emptied(&self.course, |ended| ended != Emptied::Done);
-        row.drains_unclear = figures::emptied(&self.course, |ended| ended == Emptied::Unclear);
-        row.went_on = figures::went_on(&self.watch.looks(), &self.course);
-        let logs = self.stage.logs();
-        let is_told = |(node, words): &&(String, &str)| {
+        let calls = self.checker.history(|history| history.calls().to_vec());
+        let histories = CustomerHistories::from_calls(&calls);
+        let kept = metrics::durability(&calls);
+        let report = &mut self.report;
+        report.rounds = self.timeline.rounds.len();
+        report.conversations = self
+            .checker
+            .guarantees(|promises| promises.conversations().len());
+        report.acknowledged = kept.acknowledged;
+        report.lost = kept.lost;
+        report.duplicates = kept.duplicates;
+        report.double_owners = metrics::double_owners(&calls);
+        report.order_changed = histories.order_changed(&self.timeline);
+        report.served_again_ms = histories.recovery_times(&self.timeline, RecoveryScope::Connected);
+        report.back_again_ms = histories.recovery_times(&self.timeline, RecoveryScope::Isolated);
+        report.recovered_ms = histories.recovery_times(&self.timeline, RecoveryScope::AllOnceHealed);
+        report.minority_accepted = metrics::minority_accepted(&calls, &self.timeline);
+        report.reads_failed = metrics::reads_failed(&calls, &self.timeline);
+        report.late_accepted = metrics::late_accepted(&calls);
+        report.left_in_doubt = metrics::left_in_doubt(&calls, &self.timeline);
+        report.opens_in_doubt = metrics::opens_in_doubt(&calls, &self.timeline);
+        report.drains_failed = metrics::count_drains(&self.timeline, |ended| ended != DrainOutcome::Done);
+        report.drains_unclear = metrics::count_drains(&self.timeline, |ended| ended == DrainOutcome::Unclear);
+        report.went_on = metrics::continued_after_sync_failure(&self.monitor.samples(), &self.timeline);
+        let logs = self.injector.logs();
+        let is_reported = |(node, words): &&(String, &str)| {
             let mut said = logs.iter();
             said.any(|(name, said)| name == node && said.contains(words))
         };
-        let damaged = self.course.damaged.iter();
-        row.undetected = damaged.filter(|damaged| !is_told(damaged)).count();
-        row.calls_failed_percent = figures::calls_failed_percent(&calls, &self.course);
-        row.elsewhere_p99_ratio = figures::elsewhere_p99_ratio(&calls, &self.course);
-        row.patience_off_percent = figures::patience_off_percent(&calls, &self.course);
-        row.violations = row.violations_seen.len();
-        row.clients = clients(&calls);
-        let led = self.watch.seen();
-        row.leaders_changed = figures::leaders_changed(&led, &self.course, lasted_us);
-        row.leader_changes = row.leaders_changed.values().copied().max().unwrap_or(0);
-        self.marks.extend(led.into_iter().map(|leads| Mark {
+        let damaged = self.timeline.damaged.iter();
+        report.undetected = damaged.filter(|damaged| !is_reported(damaged)).count();
+        report.calls_failed_percent = metrics::calls_failed_percent(&calls, &self.timeline);
+        report.elsewhere_p99_ratio = metrics::elsewhere_p99_ratio(&calls, &self.timeline);
+        report.patience_off_percent = metrics::abandon_timeout_error_percent(&calls, &self.timeline);
+        report.violations = report.violations_seen.len();
+        report.clients = clients(&calls);
+        let led = self.monitor.leader_history();
+        report.leaders_changed = metrics::leaders_changed(&led, &self.timeline, lasted_us);
+        report.leader_changes = report.leaders_changed.values().copied().max().unwrap_or(0);
+        self.events.extend(led.into_iter().map(|leads| TimelineEvent {
             at_us: leads.at_us,
-            what: format!(
+            label: format!(
                 "{} leads {} in term {}",
                 leads.node, leads.group, leads.term
             ),
         }));
-        self.marks.sort_by_key(|mark| mark.at_us);
-        row.judge(self.scenario);
-        if let Some(counts) = self.ground.counts() {
-            row.proofs.push(format!("WAN packets: {counts:?}"));
+        self.events.sort_by_key(|mark| mark.at_us);
+        report.check_limits(self.scenario);
+        if let Some(counts) = self.network.counts() {
+            report.proofs.push(format!("WAN packets: {counts:?}"));
         }
-        Ran {
+        RunOutput {
             logs,
-            row: self.row,
+            report: self.report,
             calls,
-            marks: self.marks,
+            events: self.events,
             lasted_us,
         }
     }
 
-    fn mark(&mut self, what: String) {
-        let at_us = self.judge.now_us();
-        tell(at_us, &what);
-        self.marks.push(Mark { at_us, what });
+    fn record_event(&mut self, label: String) {
+        let at_us = self.checker.now_us();
+        print_event(at_us, &label);
+        self.events.push(TimelineEvent { at_us, label });
     }
 }
 
 /// Prints one timeline event.
-pub fn tell(at_us: u64, what: &str) {
+pub fn print_event(at_us: u64, what: &str) {
     println!("  {:>9.3} s  {what}", at_us as f64 / 1e6);
 }
 
@@ -543,15 +543,15 @@ fn group_of<'s>(status: &'s api::GetStatusResponse, cell: &str) -> Option<&'s ap
 
 /// Waits until the cell has five voters. The last two are added after the first three start
 /// serving.
-async fn has_deputies(cluster: &LocalCluster, cell: &str) -> anyhow::Result<()> {
-    let deadline = Instant::now() + START_PATIENCE;
-    let mut look = interval(LOOK_EVERY);
+async fn wait_for_five_voters(cluster: &LocalCluster, cell: &str) -> anyhow::Result<()> {
+    let deadline = Instant::now() + START_TIMEOUT;
+    let mut ticker = interval(POLL_INTERVAL);
     while Instant::now() < deadline {
-        look.tick().await;
+        ticker.tick().await;
         let status = cluster.status(0).await.unwrap_or_default();
         let members = group_of(&status, cell).map(|group| group.members.iter());
         let voters = members.into_iter().flatten().filter(|member| member.voter);
-        if voters.count() >= VOTES_WITH_DEPUTIES {
+        if voters.count() >= VOTERS_WITH_TWO_NODES {
             return Ok(());
         }
     }
@@ -559,7 +559,7 @@ async fn has_deputies(cluster: &LocalCluster, cell: &str) -> anyhow::Result<()> 
 }
 
 /// Explains, from a node's status, why it has not recovered yet.
-fn lacks(
+fn unhealthy_reason(
     (name, status): (&str, &api::GetStatusResponse),
     cell: Option<&api::GroupView>,
     wanted: u64,
@@ -587,7 +587,7 @@ fn addresses(cluster: &LocalCluster, scenario: &Scenario) -> Vec<Vec<String>> {
 ///
 /// # Errors
 /// Fails if `antiphon` is not a file.
-pub fn check(antiphon: &Path) -> anyhow::Result<()> {
+pub fn check_binary(antiphon: &Path) -> anyhow::Result<()> {
     if !antiphon.is_file() {
         bail!(
             "{} does not exist; build it or pass another binary with --antiphon",

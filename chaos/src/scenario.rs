@@ -12,9 +12,9 @@ use anyhow::{Context as _, bail, ensure};
 use runtime::Random;
 use serde::Deserialize;
 
-use crate::figures;
+use crate::metrics;
 
-pub use fault::{Fault, Kept, What, Who};
+pub use fault::{Fault, DataFile, FaultAction, NodeSelector};
 
 /// Maximum number of nodes per site. With three sites, more would overload the test machines.
 const NODES_MAX: u8 = 4;
@@ -27,7 +27,7 @@ macro_rules! ours {
 }
 
 /// The built-in scenarios, as pairs of name and TOML text.
-pub(crate) const OURS: &[(&str, &str)] = ours![
+pub(crate) const BUILT_IN: &[(&str, &str)] = ours![
     "leader-killed",
     "one-of-two-killed",
     "site-killed",
@@ -89,7 +89,7 @@ pub struct Scenario {
     pub rounds: u32,
     /// Prerequisites of the test machine.
     #[serde(default)]
-    pub needs: Vec<Need>,
+    pub needs: Vec<Prerequisite>,
     /// Delays and bandwidth limits of the simulated network.
     #[serde(default)]
     pub wan: Wan,
@@ -108,7 +108,7 @@ pub struct Scenario {
     /// Alternative fault schedules. If there are any, each round uses one of them instead of
     /// `faults`.
     #[serde(default, rename = "part")]
-    pub parts: Vec<Part>,
+    pub parts: Vec<FaultSchedule>,
     /// The name of a built-in scenario whose `parts` are used.
     #[serde(default)]
     pub parts_of: String,
@@ -126,7 +126,7 @@ pub struct Scenario {
 /// A prerequisite of a scenario.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Need {
+pub enum Prerequisite {
     /// Network namespaces and TUN devices, which require root.
     Namespaces,
     /// A C compiler, to build the clock and sync shim.
@@ -197,7 +197,7 @@ pub struct Smoke {
 /// One of several fault schedules that a scenario rotates through.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Part {
+pub struct FaultSchedule {
     /// The faults, in time order.
     #[serde(rename = "fault")]
     pub faults: Vec<Fault>,
@@ -224,7 +224,7 @@ fn two_minutes() -> u64 {
 /// # Errors
 /// Fails if a scenario is invalid.
 pub fn all() -> anyhow::Result<Vec<Scenario>> {
-    OURS.iter().map(|(name, text)| parse(name, text)).collect()
+    BUILT_IN.iter().map(|(name, text)| parse(name, text)).collect()
 }
 
 /// Loads a built-in scenario by name, or a scenario file by path.
@@ -232,7 +232,7 @@ pub fn all() -> anyhow::Result<Vec<Scenario>> {
 /// # Errors
 /// Fails if the scenario does not exist or is invalid.
 pub fn find(name: &str) -> anyhow::Result<Scenario> {
-    if let Some((name, text)) = OURS.iter().find(|(ours, _)| *ours == name) {
+    if let Some((name, text)) = BUILT_IN.iter().find(|(ours, _)| *ours == name) {
         return parse(name, text);
     }
     let path = Path::new(name);
@@ -245,8 +245,8 @@ pub fn find(name: &str) -> anyhow::Result<Scenario> {
 }
 
 /// Returns the `parts` of a built-in scenario, without expanding repeated faults.
-fn parts_of(name: &str) -> anyhow::Result<Vec<Part>> {
-    let found = OURS.iter().find(|(ours, _)| *ours == name);
+fn parts_of(name: &str) -> anyhow::Result<Vec<FaultSchedule>> {
+    let found = BUILT_IN.iter().find(|(ours, _)| *ours == name);
     let (_, text) = found.with_context(|| format!("unknown built-in scenario `{name}`"))?;
     Ok(toml::from_str::<Scenario>(text)?.parts)
 }
@@ -261,11 +261,11 @@ pub(crate) fn parse(name: &str, text: &str) -> anyhow::Result<Scenario> {
         scenario.parts = parts_of(&scenario.parts_of)?;
     }
     scenario
-        .check()
+        .validate()
         .with_context(|| format!("scenario {name}"))?;
     let parts = scenario.parts.iter_mut().map(|part| &mut part.faults);
     for faults in parts.chain([&mut scenario.faults]) {
-        *faults = fault::unrolled(faults);
+        *faults = fault::expand_repeats(faults);
     }
     Ok(scenario)
 }
@@ -299,7 +299,7 @@ impl Scenario {
         format!("{}-n{number}", self.site_of(node))
     }
 
-    fn check(&self) -> anyhow::Result<()> {
+    fn validate(&self) -> anyhow::Result<()> {
         ensure!(self.sites.len() >= 3, "at least three sites are required");
         ensure!(
             (1..=NODES_MAX).contains(&self.nodes),
@@ -307,9 +307,9 @@ impl Scenario {
         );
         let seats = self.agents() * self.sites.len() * self.load.per_agent;
         let talking = self.load.active + self.load.loyal + self.load.passing;
-        let in_line = self.load.waiting + self.load.leaving;
+        let queued = self.load.waiting + self.load.leaving;
         ensure!(
-            in_line == 0 || seats == talking,
+            queued == 0 || seats == talking,
             "{talking} active customers must equal the agent capacity of {seats}, or waiting \
              customers would not stay queued"
         );
@@ -321,28 +321,28 @@ impl Scenario {
             });
             ensure!(known, "`{pair}` is not a pair of sites in this scenario");
         }
-        for bound in self.floor.keys().chain(self.goal.keys()) {
+        for limit in self.floor.keys().chain(self.goal.keys()) {
             ensure!(
-                figures::NAMES.contains(&bound.as_str()),
-                "`{bound}` is not a known metric"
+                metrics::METRIC_NAMES.contains(&limit.as_str()),
+                "`{limit}` is not a known metric"
             );
         }
         let parts = self.parts.iter().map(|part| &part.faults);
         for faults in parts.chain([&self.faults]) {
-            for who in faults.iter().flat_map(|fault| fault.what.whom()) {
-                let Who::Site(site) = who else { continue };
+            for selector in faults.iter().flat_map(|fault| fault.what.targets()) {
+                let NodeSelector::Site(site) = selector else { continue };
                 ensure!(self.sites.contains(site), "`{site}` is not a role or site in this scenario");
             }
-            let adds = |fault: &Fault| matches!(fault.what, What::Add { .. });
+            let adds = |fault: &Fault| matches!(fault.what, FaultAction::Add { .. });
             ensure!(
                 self.disk_mib == 0 || !faults.iter().any(adds),
                 "`add` cannot be combined with `disk_mib`, because an added node has no dedicated disk"
             );
             ensure!(
-                fault::has_another(faults),
+                fault::removals_follow_additions(faults),
                 "`remove` requires an earlier `add` for the same node"
             );
-            let replaces_site = |fault: &Fault| matches!(fault.what, What::ReplaceSite { .. });
+            let replaces_site = |fault: &Fault| matches!(fault.what, FaultAction::ReplaceSite { .. });
             ensure!(
                 self.nodes == 1 || !faults.iter().any(replaces_site),
                 "`replace_site` requires one node per site"
@@ -361,7 +361,7 @@ impl Scenario {
             return &self.faults;
         };
         let random = Random::from_seed(self.seed ^ u64::from(turn));
-        let mut order: Vec<(u64, &Part)> = self
+        let mut order: Vec<(u64, &FaultSchedule)> = self
             .parts
             .iter()
             .map(|part| (random.next_u64(), part))
@@ -373,13 +373,13 @@ impl Scenario {
     /// Converts the scenario to its smoke version. Correctness limits stay required. Timing limits
     /// become goals, because timings on a busy machine are not meaningful.
     #[must_use]
-    pub fn in_short(mut self) -> Self {
+    pub fn into_smoke(mut self) -> Self {
         let times: BTreeMap<String, f64> = self
             .floor
-            .extract_if(.., |bound, _| bound.ends_with("_ms"))
+            .extract_if(.., |limit, _| limit.ends_with("_ms"))
             .collect();
-        for (bound, most) in times {
-            self.goal.entry(bound).or_insert(most);
+        for (limit, most) in times {
+            self.goal.entry(limit).or_insert(most);
         }
         let smoke = self.smoke.clone();
         self.load.active = smoke.active.unwrap_or(self.load.active);
@@ -397,27 +397,27 @@ impl Scenario {
 
     /// Returns the one-way delay between two sites, in microseconds.
     pub fn delay_us(&self, one: usize, other: usize) -> u64 {
-        let between = self.of_pair(&self.wan.between_ms, (one, other));
+        let between = self.lookup_pair(&self.wan.between_ms, (one, other));
         (between.unwrap_or(self.wan.inside_ms).max(0.0) * 1_000.0) as u64
     }
 
     /// Returns the bandwidth between two machines at the given sites in kbit/s, or 0 if it is
     /// unlimited.
     pub fn rate_kbit(&self, one: usize, other: usize) -> u64 {
-        let between = self.of_pair(&self.wan.rate_kbit, (one, other));
+        let between = self.lookup_pair(&self.wan.rate_kbit, (one, other));
         between.unwrap_or(0)
     }
 
     /// Looks up the value for a pair of sites, in either order.
-    fn of_pair<T: Copy>(
+    fn lookup_pair<T: Copy>(
         &self,
-        said: &BTreeMap<String, T>,
+        values: &BTreeMap<String, T>,
         (one, other): (usize, usize),
     ) -> Option<T> {
         let (one, other) = (&self.sites[one], &self.sites[other]);
-        let there = said.get(&format!("{one}-{other}"));
+        let there = values.get(&format!("{one}-{other}"));
         there
-            .or_else(|| said.get(&format!("{other}-{one}")))
+            .or_else(|| values.get(&format!("{other}-{one}")))
             .copied()
     }
 

@@ -11,15 +11,15 @@ fn built_in_scenarios_are_valid_and_cover_every_row() {
     }
 }
 
-fn with(changed: &str, to: &str) -> anyhow::Result<Scenario> {
-    let (_, text) = OURS[0];
+fn parse_modified(changed: &str, to: &str) -> anyhow::Result<Scenario> {
+    let (_, text) = BUILT_IN[0];
     assert!(text.contains(changed));
     parse("x", &text.replace(changed, to))
 }
 
 #[test]
 fn unknown_names_are_rejected() {
-    let refused = |changed, to| format!("{:#}", with(changed, to).unwrap_err());
+    let refused = |changed, to| format!("{:#}", parse_modified(changed, to).unwrap_err());
     assert!(refused("node = \"leader\"", "node = \"rio\"").contains("`rio` is not a role or site"));
     assert!(refused("do = \"kill\"", "do = \"tickle\"").contains("tickle"));
     assert!(refused("lost = 0", "last = 0").contains("`last` is not a known metric"));
@@ -29,7 +29,7 @@ fn unknown_names_are_rejected() {
 
 #[test]
 fn remove_requires_earlier_add() {
-    let (_, text) = OURS.iter().find(|(name, _)| *name == "node-added").unwrap();
+    let (_, text) = BUILT_IN.iter().find(|(name, _)| *name == "node-added").unwrap();
     let refused = parse("x", &text.replacen("do = \"add\"", "do = \"kill\"", 1)).unwrap_err();
     assert!(format!("{refused:#}").contains("`remove` requires an earlier `add`"));
 }
@@ -39,14 +39,14 @@ fn repeated_faults_are_interleaved_in_time_order() {
     let scenario = find("owner-frozen").unwrap();
     let times: Vec<f64> = scenario.faults.iter().map(|fault| fault.at_s).collect();
     assert!(times.is_sorted());
-    let freezes = |fault: &&Fault| matches!(fault.what, What::Freeze { .. });
+    let freezes = |fault: &&Fault| matches!(fault.what, FaultAction::Freeze { .. });
     assert_eq!(scenario.faults.iter().filter(freezes).count(), 10);
     // Only one node is frozen at a time, so two of three keep running.
     let wakes = scenario.faults.iter().skip(1).step_by(2);
     assert!(
         wakes
             .clone()
-            .all(|fault| matches!(fault.what, What::Wake { .. }))
+            .all(|fault| matches!(fault.what, FaultAction::Wake { .. }))
     );
     assert_eq!(wakes.count(), 10);
 }
@@ -76,35 +76,35 @@ fn every_part_runs_once_before_any_repeats() {
 
 #[test]
 fn routing_config_uses_scenario_abandon_timeout() {
-    let keeps = |name: &str| crate::load::floor(&find(name).unwrap());
-    assert!(keeps("clock-jumps").contains("abandon_timeout = \"45s\""));
-    assert!(keeps("site-killed").contains("abandon_timeout = \"120s\""));
+    let config_for = |name: &str| crate::load::routing_config(&find(name).unwrap());
+    assert!(config_for("clock-jumps").contains("abandon_timeout = \"45s\""));
+    assert!(config_for("site-killed").contains("abandon_timeout = \"120s\""));
 }
 
 #[test]
 fn everything_scenarios_never_lose_quorum() {
     let scenarios = ["everything", "everything-far"].map(|name| find(name).unwrap());
     for part in scenarios.iter().flat_map(|scenario| &scenario.parts) {
-        let mut away = Vec::new();
+        let mut unavailable = Vec::new();
         for fault in &part.faults {
             match &fault.what {
-                What::Kill { node }
-                | What::PowerOff { node }
-                | What::Freeze { node }
-                | What::Isolate { node }
-                | What::FailSync { node, .. }
-                | What::Fill { node } => away.push(node),
-                What::Start { node }
-                | What::Wake { node }
-                | What::Replace { node }
-                | What::Free { node } => away.retain(|other| *other != node),
-                What::Mend => away.clear(),
+                FaultAction::Kill { node }
+                | FaultAction::PowerOff { node }
+                | FaultAction::Freeze { node }
+                | FaultAction::Isolate { node }
+                | FaultAction::FailSync { node, .. }
+                | FaultAction::Fill { node } => unavailable.push(node),
+                FaultAction::Start { node }
+                | FaultAction::Wake { node }
+                | FaultAction::Replace { node }
+                | FaultAction::Free { node } => unavailable.retain(|other| *other != node),
+                FaultAction::Mend => unavailable.clear(),
                 _ => {}
             }
-            away.dedup();
-            assert!(away.len() <= 1 && !away.contains(&&Who::All), "{part:?}");
+            unavailable.dedup();
+            assert!(unavailable.len() <= 1 && !unavailable.contains(&&NodeSelector::All), "{part:?}");
         }
-        assert!(away.is_empty(), "a node is never restored: {part:?}");
+        assert!(unavailable.is_empty(), "a node is never restored: {part:?}");
     }
 }
 
@@ -120,8 +120,8 @@ fn nodes_are_assigned_to_sites_round_robin() {
     let all = ["fra-n1", "sha-n1", "iad-n1", "fra-n2", "sha-n2", "iad-n2"];
     assert_eq!(names(&double), all);
     assert_eq!(double.site_of(4), "sha");
-    assert_eq!(double.faults[0].what.whom(), [&Who::LeaderSite]);
-    let refused = with("row = 1", "row = 1\nnodes = 0").unwrap_err();
+    assert_eq!(double.faults[0].what.targets(), [&NodeSelector::LeaderSite]);
+    let refused = parse_modified("row = 1", "row = 1\nnodes = 0").unwrap_err();
     assert!(format!("{refused:#}").contains("must be between 1 and"));
 }
 
@@ -139,21 +139,21 @@ fn delays_are_symmetric() {
 #[test]
 fn bandwidth_limit_applies_to_its_site_pair_in_both_directions() {
     let wan = "[wan.rate_kbit]\n\"sha-fra\" = 2000\n\n[load]";
-    let scenario = with("[load]", wan).unwrap();
+    let scenario = parse_modified("[load]", wan).unwrap();
     let rate = |one: &str, other: &str| {
         let at = |name| scenario.sites.iter().position(|site| site == name).unwrap();
         scenario.rate_kbit(at(one), at(other))
     };
     assert_eq!((rate("fra", "sha"), rate("sha", "fra")), (2_000, 2_000));
     assert_eq!((rate("fra", "iad"), rate("fra", "fra")), (0, 0));
-    let unknown = with("[load]", &wan.replace("sha-fra", "rio-fra")).unwrap_err();
+    let unknown = parse_modified("[load]", &wan.replace("sha-fra", "rio-fra")).unwrap_err();
     assert!(format!("{unknown:#}").contains("`rio-fra` is not a pair"));
 }
 
 #[test]
 fn smoke_run_has_same_faults_on_shorter_schedule() {
     let scenario = find("site-isolated").unwrap();
-    let short = scenario.clone().in_short();
+    let short = scenario.clone().into_smoke();
     assert_eq!(short.faults.len(), scenario.faults.len());
     assert_eq!(short.faults[1].at_s, 15.0);
     assert_eq!(short.load.active, 30);
@@ -161,7 +161,7 @@ fn smoke_run_has_same_faults_on_shorter_schedule() {
 
 #[test]
 fn smoke_run_requires_correctness_but_not_timing() {
-    let short = find("leader-killed").unwrap().in_short();
+    let short = find("leader-killed").unwrap().into_smoke();
     assert_eq!(short.floor.get("served_again_p99_ms"), None);
     assert_eq!(short.goal["served_again_p99_ms"], 1_500.0);
     assert_eq!(

@@ -21,15 +21,15 @@ const SYNC_DELAY: u64 = 8;
 const SYNC_FAILS: u64 = 16;
 
 /// Returns the reason why the shim cannot be built on this machine, or `None` if it can.
-pub fn missing() -> Option<String> {
+pub fn missing_prerequisite() -> Option<String> {
     let mut compiler = Command::new(COMPILER);
     let asked = compiler
         .arg("--version")
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .status();
-    let is_there = asked.is_ok_and(|status| status.success());
-    (!is_there).then(|| {
+    let is_available = asked.is_ok_and(|status| status.success());
+    (!is_available).then(|| {
         format!("requires a C compiler (`{COMPILER}`) to build the clock and sync shim")
     })
 }
@@ -40,7 +40,7 @@ pub struct Shim {
 }
 
 /// The control file that configures the shim for one node.
-pub struct Orders {
+pub struct ShimControl {
     file: File,
     path: PathBuf,
 }
@@ -59,14 +59,14 @@ impl Shim {
             .arg(&library)
             .arg(&source)
             .arg("-ldl");
-        let said = compiler
+        let output = compiler
             .stdin(Stdio::null())
             .output()
             .context("cannot run the C compiler")?;
-        if !said.status.success() {
+        if !output.status.success() {
             bail!(
                 "failed to compile the shim: {}",
-                String::from_utf8_lossy(&said.stderr)
+                String::from_utf8_lossy(&output.stderr)
             );
         }
         Ok(Self { library })
@@ -74,16 +74,16 @@ impl Shim {
 
     /// Returns the environment variables that load the shim into a process with the given control
     /// file.
-    pub fn env(&self, orders: &Orders) -> Vec<(String, String)> {
+    pub fn env(&self, control: &ShimControl) -> Vec<(String, String)> {
         let text = |path: &Path| path.display().to_string();
         vec![
             ("LD_PRELOAD".to_owned(), text(&self.library)),
-            ("CHAOS_SHIM_ORDERS".to_owned(), text(&orders.path)),
+            ("CHAOS_SHIM_ORDERS".to_owned(), text(&control.path)),
         ]
     }
 }
 
-impl Orders {
+impl ShimControl {
     /// Creates a control file with no faults set.
     ///
     /// # Errors
@@ -105,7 +105,7 @@ impl Orders {
     /// # Errors
     /// Fails if the control file cannot be written.
     pub fn shift_wall_s(&self, shift_s: f64) -> anyhow::Result<()> {
-        self.order(WALL_OFFSET, (shift_s * 1e9) as i64)
+        self.write_setting(WALL_OFFSET, (shift_s * 1e9) as i64)
     }
 
     /// Delays every file sync by `delay_ms` milliseconds.
@@ -113,7 +113,7 @@ impl Orders {
     /// # Errors
     /// Fails if the control file cannot be written.
     pub fn slow_syncs_ms(&self, delay_ms: f64) -> anyhow::Result<()> {
-        self.order(SYNC_DELAY, (delay_ms * 1e3) as i64)
+        self.write_setting(SYNC_DELAY, (delay_ms * 1e3) as i64)
     }
 
     /// Makes the next `count` file syncs fail.
@@ -121,10 +121,10 @@ impl Orders {
     /// # Errors
     /// Fails if the control file cannot be written.
     pub fn fail_syncs(&self, count: u32) -> anyhow::Result<()> {
-        self.order(SYNC_FAILS, i64::from(count))
+        self.write_setting(SYNC_FAILS, i64::from(count))
     }
 
-    fn order(&self, at: u64, value: i64) -> anyhow::Result<()> {
+    fn write_setting(&self, at: u64, value: i64) -> anyhow::Result<()> {
         Ok(self.file.write_all_at(&value.to_ne_bytes(), at)?)
     }
 }
@@ -138,25 +138,25 @@ mod tests {
     fn shim_shifts_clock_and_fails_syncs() {
         let dir = tempfile::tempdir().unwrap();
         let shim = Shim::compile(dir.path()).unwrap();
-        let orders = Orders::new(dir.path().join("orders")).unwrap();
+        let control = ShimControl::new(dir.path().join("orders")).unwrap();
         let hour = || {
             let mut date = Command::new("date");
-            let said = date.arg("+%s").envs(shim.env(&orders)).output().unwrap();
-            let text = String::from_utf8(said.stdout).unwrap();
+            let output = date.arg("+%s").envs(shim.env(&control)).output().unwrap();
+            let text = String::from_utf8(output.stdout).unwrap();
             text.trim().parse::<i64>().unwrap() / 3_600
         };
         let before = hour();
-        orders.shift_wall_s(7_200.0).unwrap();
+        control.shift_wall_s(7_200.0).unwrap();
         assert!((2..=3).contains(&(hour() - before)));
         let syncs = || {
             let mut sync = Command::new("dd");
             let to = format!("of={}", dir.path().join("file").display());
             sync.args(["if=/dev/null", &to, "conv=fsync"])
-                .envs(shim.env(&orders));
+                .envs(shim.env(&control));
             sync.stderr(Stdio::null()).status().unwrap().success()
         };
         assert!(syncs());
-        orders.fail_syncs(1).unwrap();
+        control.fail_syncs(1).unwrap();
         assert!(!syncs(), "one sync fails");
         assert!(syncs(), "later syncs succeed");
     }

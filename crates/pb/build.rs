@@ -2,12 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-fn schemas(folder: &Path, found: &mut Vec<PathBuf>) {
+fn collect_schemas(folder: &Path, found: &mut Vec<PathBuf>) {
     let entries = std::fs::read_dir(folder).expect("the proto directory is part of the repository");
     for entry in entries {
         let path = entry.expect("a directory entry can be read").path();
         if path.is_dir() {
-            schemas(&path, found);
+            collect_schemas(&path, found);
         } else if path
             .extension()
             .is_some_and(|extension| extension == "proto")
@@ -21,7 +21,7 @@ fn main() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../proto");
     println!("cargo:rerun-if-changed={}", root.display());
     let mut files = Vec::new();
-    schemas(&root, &mut files);
+    collect_schemas(&root, &mut files);
     files.sort();
     let descriptors = match protox::compile(&files, [&root]) {
         Ok(descriptors) => descriptors,

@@ -22,9 +22,9 @@ pub const CANARIES: [&str; 10] = [
 
 /// Returns the encodings in which a canary could reach a log: verbatim, with Rust and JSON escapes,
 /// as decimal bytes, in hex, and in base64 at each of the three alignments.
-pub fn forms(canary: &str) -> Vec<String> {
+pub fn encodings(canary: &str) -> Vec<String> {
     let bytes = canary.as_bytes();
-    let mut forms = vec![
+    let mut encodings = vec![
         canary.to_owned(),
         bytes.escape_ascii().to_string(),
         canary.escape_unicode().to_string(),
@@ -32,16 +32,16 @@ pub fn forms(canary: &str) -> Vec<String> {
         canary.replace('\u{e9}', "\\u00e9"),
     ];
     let numbers: Vec<String> = bytes.iter().map(ToString::to_string).collect();
-    forms.push(numbers.join(", "));
-    forms.push(numbers.join(","));
+    encodings.push(numbers.join(", "));
+    encodings.push(numbers.join(","));
     let mut hex = String::new();
     for byte in bytes {
         let _ = write!(hex, "{byte:02x}");
     }
-    forms.push(hex.to_uppercase());
-    forms.push(hex);
-    forms.extend((0..3).map(|skip| base64_core(bytes, skip)));
-    forms
+    encodings.push(hex.to_uppercase());
+    encodings.push(hex);
+    encodings.extend((0..3).map(|skip| base64_core(bytes, skip)));
+    encodings
 }
 
 /// Encodes the complete three-byte groups after the first `skip` bytes as base64. This part of the
@@ -59,13 +59,13 @@ fn base64_core(bytes: &[u8], skip: usize) -> String {
 }
 
 /// Returns a description of each canary encoding found in `text`, with the line that contains it.
-pub fn sung(said: &str) -> Vec<String> {
+pub fn find_canaries(text: &str) -> Vec<String> {
     let mut found = Vec::new();
     for canary in CANARIES {
-        for form in forms(canary).iter().filter(|form| said.contains(*form)) {
-            let at = said.find(form.as_str()).unwrap_or(0);
-            let line = said[..at].rfind('\n').map_or(0, |end| end + 1);
-            let line: String = said[line..].chars().take(400).collect();
+        for form in encodings(canary).iter().filter(|form| text.contains(*form)) {
+            let at = text.find(form.as_str()).unwrap_or(0);
+            let line = text[..at].rfind('\n').map_or(0, |end| end + 1);
+            let line: String = text[line..].chars().take(400).collect();
             found.push(format!("{canary} as {form}: {line}"));
         }
     }

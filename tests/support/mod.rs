@@ -18,15 +18,15 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, interval, timeout};
 
-use crate::cluster::{LocalCluster, Setup};
+use crate::cluster::{LocalCluster, ClusterSetup};
 
 /// Default timeout for waits. It is generous because a busy two-core machine is several times
 /// slower than an idle one.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for a replay during which faults are injected.
-pub const REPLAY_PATIENCE: Duration = Duration::from_secs(150);
+pub const REPLAY_TIMEOUT: Duration = Duration::from_secs(150);
 /// Interval between checks of a condition.
-const LOOK_EVERY: Duration = Duration::from_millis(25);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// Returns the path of the `antiphon` binary under test.
 pub fn binary() -> &'static Path {
@@ -35,7 +35,7 @@ pub fn binary() -> &'static Path {
 
 /// The exit code and output of a finished command.
 #[derive(Debug)]
-pub struct Ended {
+pub struct CommandOutput {
     /// The exit code, or `None` if a signal killed the process.
     pub code: Option<i32>,
     /// Standard output, which carries the results.
@@ -45,12 +45,12 @@ pub struct Ended {
 }
 
 /// Runs an `antiphon` command to completion, with no stdin for confirmation prompts.
-pub async fn run(arguments: &[&str]) -> anyhow::Result<Ended> {
+pub async fn run(arguments: &[&str]) -> anyhow::Result<CommandOutput> {
     let mut command = Command::new(binary());
     command.args(arguments).stdin(Stdio::null());
     command.kill_on_drop(true);
-    let ended = within(&arguments.join(" "), command.output()).await??;
-    Ok(Ended {
+    let ended = with_timeout(&arguments.join(" "), command.output()).await??;
+    Ok(CommandOutput {
         code: ended.status.code(),
         stdout: String::from_utf8(ended.stdout)?,
         stderr: String::from_utf8(ended.stderr)?,
@@ -65,7 +65,7 @@ pub fn data(name: &str) -> PathBuf {
 }
 
 /// Creates an empty temporary directory on disk.
-pub fn folder() -> anyhow::Result<TempDir> {
+pub fn temp_dir() -> anyhow::Result<TempDir> {
     let made = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"));
     made.context("cannot create a temporary directory")
 }
@@ -80,12 +80,12 @@ pub struct TestCluster {
 impl TestCluster {
     /// Starts a cluster with the sample routing configuration.
     pub async fn start() -> anyhow::Result<Self> {
-        Self::start_with(Setup::default()).await
+        Self::start_with(ClusterSetup::default()).await
     }
 
     /// Starts a cluster with the given options.
-    pub async fn start_with(setup: Setup) -> anyhow::Result<Self> {
-        let dir = folder()?;
+    pub async fn start_with(setup: ClusterSetup) -> anyhow::Result<Self> {
+        let dir = temp_dir()?;
         let cluster = LocalCluster::start(binary(), dir.path(), &setup).await?;
         Ok(Self { cluster, _dir: dir })
     }
@@ -102,7 +102,7 @@ impl TestCluster {
     pub async fn answered(&self) -> u64 {
         for at in 0..self.cluster.nodes.len() {
             if let Ok(status) = self.cluster.status(at).await {
-                let queues = status.floor.unwrap_or_default().queues;
+                let queues = status.stats.unwrap_or_default().queues;
                 return queues.iter().map(|queue| queue.answered).sum();
             }
         }
@@ -112,7 +112,7 @@ impl TestCluster {
     /// Pauses a node's process with SIGSTOP, to simulate a hang, and waits until it has stopped.
     pub async fn freeze(&self, at: usize) -> anyhow::Result<()> {
         let pid = self.signal(at, "-STOP").await?;
-        until("the process to stop", || async {
+        wait_until("the process to stop", || async {
             // The process state follows the command name, which is in parentheses.
             let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"));
             stat.is_ok_and(|stat| stat.contains(") T "))
@@ -121,7 +121,7 @@ impl TestCluster {
     }
 
     /// Sends SIGHUP to make a node reload its configuration.
-    pub async fn hang_up(&self, at: usize) -> anyhow::Result<()> {
+    pub async fn send_sighup(&self, at: usize) -> anyhow::Result<()> {
         self.signal(at, "-HUP").await?;
         Ok(())
     }
@@ -142,12 +142,12 @@ impl TestCluster {
 
     /// Waits until agents have answered at least ten conversations, which shows that a replay is
     /// under way.
-    pub async fn busy(&self) -> anyhow::Result<()> {
-        until("agents to answer ten conversations", || async { self.answered().await >= 10 }).await
+    pub async fn wait_until_busy(&self) -> anyhow::Result<()> {
+        wait_until("agents to answer ten conversations", || async { self.answered().await >= 10 }).await
     }
 
     /// Starts a replay of the test dialogues against all three nodes.
-    pub fn replay(&self, arguments: &[&str]) -> anyhow::Result<Replay> {
+    pub fn replay(&self, arguments: &[&str]) -> anyhow::Result<RunningReplay> {
         let child = Command::new(binary())
             .arg("replay")
             .args([data("dialogues-en.jsonl"), data("dialogues-zh.jsonl")])
@@ -159,7 +159,7 @@ impl TestCluster {
             .stderr(Stdio::piped())
             .kill_on_drop(true)
             .spawn()?;
-        Ok(Replay { child })
+        Ok(RunningReplay { child })
     }
 }
 
@@ -186,11 +186,11 @@ impl Drop for TestCluster {
 }
 
 /// A running `antiphon replay` process.
-pub struct Replay {
+pub struct RunningReplay {
     child: Child,
 }
 
-impl Replay {
+impl RunningReplay {
     /// Returns true if the replay is still running.
     pub fn is_running(&mut self) -> bool {
         matches!(self.child.try_wait(), Ok(None))
@@ -198,17 +198,17 @@ impl Replay {
 
     /// Waits for the replay to finish and checks that every transcript matched. Returns the JSON
     /// summary.
-    pub async fn ends_exactly(self) -> anyhow::Result<Value> {
-        let ended = timeout(REPLAY_PATIENCE, self.child.wait_with_output()).await;
+    pub async fn expect_exact_match(self) -> anyhow::Result<Value> {
+        let ended = timeout(REPLAY_TIMEOUT, self.child.wait_with_output()).await;
         let ended = ended.context("timed out waiting for the replay to finish")??;
-        let said = String::from_utf8_lossy(&ended.stderr);
+        let stderr = String::from_utf8_lossy(&ended.stderr);
         ensure!(
             ended.status.success(),
-            "the replay failed with {}:\n{said}",
+            "the replay failed with {}:\n{stderr}",
             ended.status
         );
         let summary: Value = serde_json::from_slice(&ended.stdout)?;
-        ensure!(summary["mismatches"] == 0, "{summary}\n{said}");
+        ensure!(summary["mismatches"] == 0, "{summary}\n{stderr}");
         ensure!(summary["conversations"] == 20, "{summary}");
         ensure!(summary["messages"] == turns()?, "{summary}");
         Ok(summary)
@@ -228,24 +228,24 @@ fn turns() -> anyhow::Result<usize> {
 }
 
 /// Polls until `condition` is true. Fails after `TIMEOUT` with an error that includes `what`.
-pub async fn until<F, Fut>(what: &str, mut condition: F) -> anyhow::Result<()>
+pub async fn wait_until<F, Fut>(what: &str, mut condition: F) -> anyhow::Result<()>
 where
     F: FnMut() -> Fut,
     Fut: Future<Output = bool>,
 {
-    let deadline = Instant::now() + PATIENCE;
-    let mut look = interval(LOOK_EVERY);
+    let deadline = Instant::now() + TIMEOUT;
+    let mut poll = interval(POLL_INTERVAL);
     while !condition().await {
         if Instant::now() >= deadline {
-            bail!("timed out waiting for {what} after {PATIENCE:?}");
+            bail!("timed out waiting for {what} after {TIMEOUT:?}");
         }
-        look.tick().await;
+        poll.tick().await;
     }
     Ok(())
 }
 
 /// Awaits a future. Fails after `TIMEOUT` with an error that includes `what`.
-pub async fn within<T>(what: &str, wait: impl Future<Output = T>) -> anyhow::Result<T> {
-    let waited = timeout(PATIENCE, wait).await;
-    waited.with_context(|| format!("timed out waiting for {what} after {PATIENCE:?}"))
+pub async fn with_timeout<T>(what: &str, wait: impl Future<Output = T>) -> anyhow::Result<T> {
+    let waited = timeout(TIMEOUT, wait).await;
+    waited.with_context(|| format!("timed out waiting for {what} after {TIMEOUT:?}"))
 }

@@ -5,9 +5,9 @@
 
 use anyhow::bail;
 use client::api::{self, ErrorReason};
-use client::{AgentDesk, CallError, Client, DeskEvent, DeskLogin};
+use client::{AgentSession, CallError, Client, AgentSessionEvent, AgentLogin};
 
-use super::within;
+use super::with_timeout;
 
 /// Opens a conversation in the sample configuration's German queue, which three agents serve.
 /// Returns its ID.
@@ -37,49 +37,49 @@ pub fn message(conversation_id: &str, text: &str) -> api::SendRequest {
 }
 
 /// Signs an agent in and waits until the session is ready. Returns the session and its number.
-pub async fn seat(client: &Client, agent: &str) -> anyhow::Result<(AgentDesk, u64)> {
-    let mut desk = client.agent().desk(DeskLogin {
+pub async fn sign_in(client: &Client, agent: &str) -> anyhow::Result<(AgentSession, u64)> {
+    let mut agent_session = client.agent().start_session(AgentLogin {
         agent: agent.to_owned(),
         ready: true,
         ..Default::default()
     });
     let mut session = 0;
     loop {
-        match event(&mut desk).await? {
-            DeskEvent::Resumed { session: now, .. } => session = now,
-            DeskEvent::Ready => return Ok((desk, session)),
+        match event(&mut agent_session).await? {
+            AgentSessionEvent::Resumed { session: now, .. } => session = now,
+            AgentSessionEvent::Ready => return Ok((agent_session, session)),
             _ => {}
         }
     }
 }
 
 /// Returns the next event of an agent session. Fails if the session ends.
-pub async fn event(desk: &mut AgentDesk) -> anyhow::Result<DeskEvent> {
-    match within("an agent session event", desk.next()).await? {
-        Some(DeskEvent::Ended(error)) => bail!("the agent session ended: {error}"),
+pub async fn event(agent_session: &mut AgentSession) -> anyhow::Result<AgentSessionEvent> {
+    match with_timeout("an agent session event", agent_session.next()).await? {
+        Some(AgentSessionEvent::Ended(error)) => bail!("the agent session ended: {error}"),
         Some(event) => Ok(event),
         None => bail!("the agent session ended"),
     }
 }
 
 /// Returns the next offer of an agent session, skipping other events.
-pub async fn offer(desk: &mut AgentDesk) -> anyhow::Result<api::Offer> {
+pub async fn offer(agent_session: &mut AgentSession) -> anyhow::Result<api::Offer> {
     loop {
-        if let DeskEvent::Offer(offer) = event(desk).await? {
+        if let AgentSessionEvent::Offer(offer) = event(agent_session).await? {
             return Ok(offer);
         }
     }
 }
 
 /// Opens a conversation and has the agent accept it. Returns its ID and owner epoch.
-pub async fn taken(
+pub async fn open_and_accept(
     client: &Client,
-    desk: &mut AgentDesk,
+    agent_session: &mut AgentSession,
     customer: &str,
 ) -> anyhow::Result<(String, u64)> {
     let id = open(client, customer, "Guten Tag").await?;
-    let offered = offer(desk).await?;
-    let done = desk.accept(&offered).await?;
+    let offered = offer(agent_session).await?;
+    let done = agent_session.accept(&offered).await?;
     anyhow::ensure!(
         done.conversation_id == id,
         "the agent was offered a different conversation"
@@ -88,11 +88,11 @@ pub async fn taken(
 }
 
 /// Returns the error reason of a refused call. Panics if the call succeeded.
-pub fn reason<T: std::fmt::Debug>(answer: Result<T, CallError>) -> ErrorReason {
-    refusal(answer).reason
+pub fn reason<T: std::fmt::Debug>(result: Result<T, CallError>) -> ErrorReason {
+    refusal(result).reason
 }
 
 /// Returns the error of a refused call. Panics if the call succeeded.
-pub fn refusal<T: std::fmt::Debug>(answer: Result<T, CallError>) -> CallError {
-    answer.expect_err("the call should have been refused")
+pub fn refusal<T: std::fmt::Debug>(result: Result<T, CallError>) -> CallError {
+    result.expect_err("the call should have been refused")
 }

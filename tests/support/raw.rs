@@ -4,7 +4,7 @@
 //! reconnect.
 
 use anyhow::Context as _;
-use client::api::{self, attach_request, attach_response, work_request, work_response};
+use client::api::{self, stream_conversation_request, stream_conversation_response, agent_session_request, agent_session_response};
 use rpc::api::v1::agent_service_client::AgentServiceClient;
 use rpc::api::v1::conversation_service_client::ConversationServiceClient;
 use tokio::sync::mpsc;
@@ -12,7 +12,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Status, Streaming};
 
-use super::within;
+use super::with_timeout;
 
 /// The default HTTP/2 window size. A small window limits how much data is in flight to a client
 /// that does not read.
@@ -27,23 +27,23 @@ pub async fn connect(address: &str) -> anyhow::Result<Channel> {
 }
 
 /// A raw conversation stream.
-pub struct Attached {
+pub struct RawConversationStream {
     /// Sends requests to the server.
-    pub up: mpsc::Sender<api::AttachRequest>,
+    pub requests: mpsc::Sender<api::StreamConversationRequest>,
     /// Receives responses from the server.
-    pub down: Streaming<api::AttachResponse>,
+    pub responses: Streaming<api::StreamConversationResponse>,
 }
 
-impl Attached {
+impl RawConversationStream {
     /// Opens a stream and sends `first` as its first message, without reading a response.
-    pub async fn open(channel: Channel, first: attach_request::Request) -> Result<Self, Status> {
-        let (up, ups) = mpsc::channel(8);
+    pub async fn open(channel: Channel, first: stream_conversation_request::Request) -> Result<Self, Status> {
+        let (requests, request_queue) = mpsc::channel(8);
         let request = Some(first);
         // The channel is empty, so this send cannot fail.
-        up.try_send(api::AttachRequest { request }).ok();
+        requests.try_send(api::StreamConversationRequest { request }).ok();
         let mut stub = ConversationServiceClient::new(channel);
-        let down = stub.attach(ReceiverStream::new(ups)).await?.into_inner();
-        Ok(Self { up, down })
+        let responses = stub.stream_conversation(ReceiverStream::new(request_queue)).await?.into_inner();
+        Ok(Self { requests, responses })
     }
 
     /// Observes a conversation from its beginning, and reads the welcome.
@@ -51,15 +51,15 @@ impl Attached {
         let mut attached = Self::open(channel, begin(conversation_id, 0, true)).await?;
         let first = attached.next().await?.context("the stream ended")?;
         anyhow::ensure!(
-            matches!(first, attach_response::Response::Welcome(_)),
+            matches!(first, stream_conversation_response::Response::Welcome(_)),
             "expected a welcome, got {first:?}"
         );
         Ok(attached)
     }
 
     /// Returns the next response, or `None` at the end of the stream.
-    pub async fn next(&mut self) -> anyhow::Result<Option<attach_response::Response>> {
-        let message = within("a stream message", self.down.message()).await??;
+    pub async fn next(&mut self) -> anyhow::Result<Option<stream_conversation_response::Response>> {
+        let message = with_timeout("a stream message", self.responses.message()).await??;
         Ok(message.and_then(|message| message.response))
     }
 
@@ -67,7 +67,7 @@ impl Attached {
     pub async fn ended(&mut self) -> anyhow::Result<api::StreamEnded> {
         loop {
             let message = self.next().await?.context("the stream closed without an end message")?;
-            if let attach_response::Response::Ended(ended) = message {
+            if let stream_conversation_response::Response::Ended(ended) = message {
                 return Ok(ended);
             }
         }
@@ -75,8 +75,8 @@ impl Attached {
 }
 
 /// Builds a valid first message for a conversation stream.
-pub fn begin(conversation_id: &str, cursor: u64, observe: bool) -> attach_request::Request {
-    attach_request::Request::Begin(api::AttachBegin {
+pub fn begin(conversation_id: &str, cursor: u64, observe: bool) -> stream_conversation_request::Request {
+    stream_conversation_request::Request::Start(api::ConversationStreamStart {
         conversation_id: conversation_id.to_owned(),
         cursor,
         observe,
@@ -84,40 +84,40 @@ pub fn begin(conversation_id: &str, cursor: u64, observe: bool) -> attach_reques
 }
 
 /// A raw agent session stream.
-pub struct Desk {
-    _up: mpsc::Sender<api::WorkRequest>,
-    down: Streaming<api::WorkResponse>,
+pub struct RawAgentSession {
+    _requests: mpsc::Sender<api::AgentSessionRequest>,
+    responses: Streaming<api::AgentSessionResponse>,
 }
 
-impl Desk {
+impl RawAgentSession {
     /// Connects an additional device for an agent that is signed in, and reads only the welcome.
     pub async fn open(channel: Channel, agent: &str, device: &str) -> anyhow::Result<Self> {
-        let (up, ups) = mpsc::channel(8);
-        let hello = work_request::Request::Hello(api::LogInRequest {
+        let (requests, request_queue) = mpsc::channel(8);
+        let hello = agent_session_request::Request::Hello(api::LogInRequest {
             agent: agent.to_owned(),
             device_id: device.to_owned(),
             request_id: format!("{device}-hello"),
             ..Default::default()
         });
         let request = Some(hello);
-        up.try_send(api::WorkRequest { request })?;
+        requests.try_send(api::AgentSessionRequest { request })?;
         let mut stub = AgentServiceClient::new(channel);
-        let mut down = stub.work(ReceiverStream::new(ups)).await?.into_inner();
-        let first = within("the welcome", down.message()).await??;
+        let mut responses = stub.agent_session(ReceiverStream::new(request_queue)).await?.into_inner();
+        let first = with_timeout("the welcome", responses.message()).await??;
         let first = first.and_then(|first| first.response);
         anyhow::ensure!(
-            matches!(first, Some(work_response::Response::Welcome(_))),
+            matches!(first, Some(agent_session_response::Response::Welcome(_))),
             "expected a welcome, got {first:?}"
         );
-        Ok(Self { _up: up, down })
+        Ok(Self { _requests: requests, responses })
     }
 
     /// Reads until the server ends the stream, and returns the end message.
     pub async fn ended(&mut self) -> anyhow::Result<api::StreamEnded> {
         loop {
-            let message = within("an agent session message", self.down.message()).await??;
+            let message = with_timeout("an agent session message", self.responses.message()).await??;
             let message = message.context("the stream closed without an end message")?;
-            if let Some(work_response::Response::Ended(ended)) = message.response {
+            if let Some(agent_session_response::Response::Ended(ended)) = message.response {
                 return Ok(ended);
             }
         }

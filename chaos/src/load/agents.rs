@@ -6,46 +6,46 @@
 
 use std::collections::BTreeMap;
 
-use client::api::{Item, author, item::Content};
-use client::{AgentDesk, DeskEvent, DeskHand, DeskLogin};
+use client::api::{TranscriptItem, author, transcript_item::Content};
+use client::{AgentSession, AgentSessionEvent, AgentSessionHandle, AgentLogin};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use sim::load::agents::{Login, accept, late_reply, reply};
-use sim::load::{Ctx, readers};
+use sim::load::agents::{LoginCall, accept, stale_reply, reply};
+use sim::load::{ClientCtx, readers};
 
-use super::Hall;
-use super::customers::said;
-use super::script::dialogue::Side;
+use super::LoadSignals;
+use super::customers::next_message;
+use super::script::dialogue::Speaker;
 
 /// One in this many replies is followed by a reply with the previous owner epoch.
 const LATE_ONE_IN: u64 = 20;
 
 /// Runs one agent until the load stops, signing in again whenever the session ends.
-pub async fn run(ctx: Ctx, hall: Hall) {
-    while !hall.is_over() {
-        let login = DeskLogin {
+pub async fn run(ctx: ClientCtx, signals: LoadSignals) {
+    while !signals.is_stopped() {
+        let login = AgentLogin {
             agent: ctx.name.clone(),
             ready: true,
-            ..DeskLogin::default()
+            ..AgentLogin::default()
         };
-        let logging_in = Login::begin(&ctx, &login);
-        let desk = ctx.client.agent().desk(login);
-        let seat = Seat {
+        let logging_in = LoginCall::begin(&ctx, &login);
+        let session = ctx.client.agent().start_session(login);
+        let agent = SimulatedAgent {
             ctx: ctx.clone(),
             login: logging_in,
-            hand: desk.hand(),
-            hall: hall.clone(),
-            held: BTreeMap::new(),
-            acts: FuturesUnordered::new(),
+            handle: session.handle(),
+            signals: signals.clone(),
+            assigned: BTreeMap::new(),
+            actions: FuturesUnordered::new(),
         };
-        seat.work(desk).await;
+        agent.work(session).await;
         ctx.pause().await;
     }
 }
 
 /// A conversation that is assigned to the agent.
-struct Held {
+struct Assignment {
     customer: String,
     epoch: u64,
     /// Number of customer messages that have no reply yet.
@@ -54,35 +54,35 @@ struct Held {
 }
 
 /// A completed agent action.
-enum Acted {
+enum CompletedAction {
     /// An attempt to accept an offer finished, successfully or not.
-    Took,
+    Accepted,
     /// An attempt to reply in this conversation finished, successfully or not.
     Answered(String),
 }
 
-struct Seat {
-    ctx: Ctx,
-    login: Login,
-    hand: DeskHand,
-    hall: Hall,
-    held: BTreeMap<String, Held>,
-    acts: FuturesUnordered<BoxFuture<'static, Acted>>,
+struct SimulatedAgent {
+    ctx: ClientCtx,
+    login: LoginCall,
+    handle: AgentSessionHandle,
+    signals: LoadSignals,
+    assigned: BTreeMap<String, Assignment>,
+    actions: FuturesUnordered<BoxFuture<'static, CompletedAction>>,
 }
 
-impl Seat {
-    async fn work(mut self, mut desk: AgentDesk) {
+impl SimulatedAgent {
+    async fn work(mut self, mut session: AgentSession) {
         loop {
-            let mut stop = self.hall.stop.clone();
+            let mut stop = self.signals.stop.clone();
             tokio::select! {
                 biased;
                 _ = stop.wait_for(|stop| *stop) => break,
-                Some(acted) = self.acts.next() => self.acted(acted),
-                event = desk.next() => match event {
+                Some(acted) = self.actions.next() => self.on_completed(acted),
+                event = session.next() => match event {
                     None => break,
                     Some(event) => {
-                        let is_over = matches!(event, DeskEvent::Ended(_));
-                        self.on(event);
+                        let is_over = matches!(event, AgentSessionEvent::Ended(_));
+                        self.on_event(event);
                         if is_over {
                             break;
                         }
@@ -92,8 +92,8 @@ impl Seat {
         }
         // Wait for in-flight actions, because a call is only recorded in the history when it
         // finishes.
-        let reading = async { while desk.next().await.is_some() {} };
-        let acting = async { while self.acts.next().await.is_some() {} };
+        let reading = async { while session.next().await.is_some() {} };
+        let acting = async { while self.actions.next().await.is_some() {} };
         tokio::select! {
             biased;
             () = acting => {}
@@ -102,59 +102,59 @@ impl Seat {
         }
     }
 
-    fn on(&mut self, event: DeskEvent) {
-        self.login.hears(&event);
+    fn on_event(&mut self, event: AgentSessionEvent) {
+        self.login.on_event(&event);
         match event {
-            DeskEvent::Offer(offer) => {
-                self.hand.offer_shown(&offer.offer_id);
-                let (ctx, hand) = (self.ctx.clone(), self.hand.clone());
-                self.acts.push(Box::pin(async move {
-                    accept(&ctx, &hand, &offer).await;
-                    Acted::Took
+            AgentSessionEvent::Offer(offer) => {
+                self.handle.ack_offer(&offer.offer_id);
+                let (ctx, handle) = (self.ctx.clone(), self.handle.clone());
+                self.actions.push(Box::pin(async move {
+                    accept(&ctx, &handle, &offer).await;
+                    CompletedAction::Accepted
                 }));
             }
-            DeskEvent::Held(held) => {
+            AgentSessionEvent::Assigned(held) => {
                 let Some(summary) = held.conversation else {
                     return;
                 };
                 let id = summary.conversation_id;
-                readers::seen(&self.ctx, &id, &held.items);
-                let is_asked = held.items.iter().rev().find_map(is_customers);
-                let held = Held {
+                readers::observed(&self.ctx, &id, &held.items);
+                let has_pending_request = held.items.iter().rev().find_map(is_from_customer);
+                let held = Assignment {
                     customer: summary.customer,
                     epoch: summary.owner_epoch,
-                    unanswered: usize::from(is_asked.unwrap_or(false)),
+                    unanswered: usize::from(has_pending_request.unwrap_or(false)),
                     is_answering: false,
                 };
-                self.held.insert(id.clone(), held);
+                self.assigned.insert(id.clone(), held);
                 self.answer(&id);
             }
-            DeskEvent::Item {
+            AgentSessionEvent::Item {
                 conversation_id,
                 item,
             } => {
-                readers::seen(&self.ctx, &conversation_id, std::slice::from_ref(&item));
-                let asked = usize::from(is_customers(&item).unwrap_or(false));
-                if let Some(held) = self.held.get_mut(&conversation_id) {
-                    held.unanswered += asked;
+                readers::observed(&self.ctx, &conversation_id, std::slice::from_ref(&item));
+                let new_messages = usize::from(is_from_customer(&item).unwrap_or(false));
+                if let Some(held) = self.assigned.get_mut(&conversation_id) {
+                    held.unanswered += new_messages;
                 }
                 self.answer(&conversation_id);
             }
-            DeskEvent::Summary(summary) => {
-                if let Some(held) = self.held.get_mut(&summary.conversation_id) {
+            AgentSessionEvent::Summary(summary) => {
+                if let Some(held) = self.assigned.get_mut(&summary.conversation_id) {
                     held.epoch = summary.owner_epoch;
                 }
             }
-            DeskEvent::Gone(gone) => {
-                self.held.remove(&gone.conversation_id);
+            AgentSessionEvent::Removed(gone) => {
+                self.assigned.remove(&gone.conversation_id);
             }
             _ => {}
         }
     }
 
-    fn acted(&mut self, acted: Acted) {
-        if let Acted::Answered(id) = acted {
-            if let Some(held) = self.held.get_mut(&id) {
+    fn on_completed(&mut self, acted: CompletedAction) {
+        if let CompletedAction::Answered(id) = acted {
+            if let Some(held) = self.assigned.get_mut(&id) {
                 held.is_answering = false;
             }
             self.answer(&id);
@@ -163,7 +163,7 @@ impl Seat {
 
     /// Replies to the conversation's unanswered messages, unless a reply is already in flight.
     fn answer(&mut self, id: &str) {
-        let Some(held) = self.held.get_mut(id) else {
+        let Some(held) = self.assigned.get_mut(id) else {
             return;
         };
         if held.is_answering || held.unanswered == 0 {
@@ -171,22 +171,22 @@ impl Seat {
         }
         held.unanswered = 0;
         held.is_answering = true;
-        let text = said(&self.ctx, &self.hall, Side::Agent, &held.customer);
-        let (ctx, hand) = (self.ctx.clone(), self.hand.clone());
+        let text = next_message(&self.ctx, &self.signals, Speaker::Agent, &held.customer);
+        let (ctx, handle) = (self.ctx.clone(), self.handle.clone());
         let (id, epoch) = (id.to_owned(), held.epoch);
         let is_late_too = epoch > 0 && ctx.random.below(LATE_ONE_IN) == 0;
-        self.acts.push(Box::pin(async move {
-            reply(&ctx, &hand, (&id, epoch), &text).await;
+        self.actions.push(Box::pin(async move {
+            reply(&ctx, &handle, (&id, epoch), &text).await;
             if is_late_too {
-                late_reply(&ctx, &hand, &id, epoch - 1).await;
+                stale_reply(&ctx, &handle, &id, epoch - 1).await;
             }
-            Acted::Answered(id)
+            CompletedAction::Answered(id)
         }));
     }
 }
 
 /// Returns whether a message was written by the customer, or `None` if the item is not a message.
-fn is_customers(item: &Item) -> Option<bool> {
+fn is_from_customer(item: &TranscriptItem) -> Option<bool> {
     match &item.content {
         Some(Content::Message(message)) => {
             let author = message.author.as_ref()?;

@@ -12,10 +12,10 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use dialogue::{Dialogue, Side};
+use dialogue::{Dialogue, Speaker};
 
 /// Separates a client's name from its visit number in a customer ID.
-pub const AFTER_NAME: char = '.';
+pub const VISIT_SEPARATOR: char = '.';
 
 /// The dialogues that can be assigned to customers.
 pub type Dialogues = Vec<Arc<Dialogue>>;
@@ -25,10 +25,10 @@ pub type Dialogues = Vec<Arc<Dialogue>>;
 /// # Errors
 /// Fails if a file cannot be read or contains no dialogue.
 pub fn read(files: &[PathBuf]) -> anyhow::Result<Dialogues> {
-    let ours = ["dialogues-en.jsonl", "dialogues-zh.jsonl"];
+    let samples = ["dialogues-en.jsonl", "dialogues-zh.jsonl"];
     let folder = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/data"));
     let read = match files.is_empty() {
-        true => dialogue::read(&ours.map(|name| folder.join(name))),
+        true => dialogue::read(&samples.map(|name| folder.join(name))),
         false => dialogue::read(files),
     };
     Ok(read?)
@@ -37,13 +37,13 @@ pub fn read(files: &[PathBuf]) -> anyhow::Result<Dialogues> {
 /// The dialogue assigned to each customer.
 pub struct Scripts {
     dialogues: Dialogues,
-    parts: Mutex<BTreeMap<String, Part>>,
+    cursors: Mutex<BTreeMap<String, ScriptCursor>>,
 }
 
 /// One dialogue and the number of turns that each side has sent.
-struct Part {
+struct ScriptCursor {
     dialogue: Arc<Dialogue>,
-    said: [usize; 2],
+    turns_sent: [usize; 2],
 }
 
 impl Scripts {
@@ -51,30 +51,30 @@ impl Scripts {
     pub fn new(dialogues: &Dialogues) -> Self {
         Self {
             dialogues: dialogues.clone(),
-            parts: Mutex::default(),
+            cursors: Mutex::default(),
         }
     }
 
     /// Assigns a dialogue to a customer.
-    pub fn give(&self, customer: &str, number: usize) {
+    pub fn assign(&self, customer: &str, number: usize) {
         let dialogue = self.dialogues[number % self.dialogues.len()].clone();
-        let part = Part {
+        let cursor = ScriptCursor {
             dialogue,
-            said: [0, 0],
+            turns_sent: [0, 0],
         };
-        self.parts.lock().insert(customer.to_owned(), part);
+        self.cursors.lock().insert(customer.to_owned(), cursor);
     }
 
     /// Returns the next turn for `side` in the customer's conversation.
-    pub fn next(&self, customer: &str, side: Side) -> String {
-        let name = customer.split(AFTER_NAME).next().unwrap_or(customer);
-        let mut parts = self.parts.lock();
-        let Some(part) = parts.get_mut(name) else {
+    pub fn next(&self, customer: &str, side: Speaker) -> String {
+        let name = customer.split(VISIT_SEPARATOR).next().unwrap_or(customer);
+        let mut cursors = self.cursors.lock();
+        let Some(cursor) = cursors.get_mut(name) else {
             return String::new();
         };
-        let turns = part.dialogue.turns.iter().filter(|turn| turn.from == side);
+        let turns = cursor.dialogue.turns.iter().filter(|turn| turn.from == side);
         let texts: Vec<&String> = turns.map(|turn| &turn.text).collect();
-        let said = &mut part.said[usize::from(side == Side::Agent)];
+        let said = &mut cursor.turns_sent[usize::from(side == Speaker::Agent)];
         let text = texts.get(*said % texts.len().max(1));
         *said += 1;
         text.map(|text| (*text).clone()).unwrap_or_default()
@@ -86,7 +86,7 @@ mod tests {
     use super::dialogue::Turn;
     use super::*;
 
-    fn turn(from: Side, text: &str) -> Turn {
+    fn turn(from: Speaker, text: &str) -> Turn {
         Turn {
             from,
             text: text.to_owned(),
@@ -100,17 +100,17 @@ mod tests {
             language: "en".to_owned(),
             topics: Vec::new(),
             turns: vec![
-                turn(Side::Customer, "one"),
-                turn(Side::Agent, "yes?"),
-                turn(Side::Customer, "two"),
+                turn(Speaker::Customer, "one"),
+                turn(Speaker::Agent, "yes?"),
+                turn(Speaker::Customer, "two"),
             ],
         };
         let scripts = Scripts::new(&vec![Arc::new(dialogue)]);
-        scripts.give("ann", 5);
-        let said = || scripts.next("ann", Side::Customer);
+        scripts.assign("ann", 5);
+        let said = || scripts.next("ann", Speaker::Customer);
         assert_eq!([said(), said(), said()], ["one", "two", "one"]);
-        assert_eq!(scripts.next("ann.7", Side::Agent), "yes?");
-        assert_eq!(scripts.next("bob", Side::Agent), "", "unknown customer");
+        assert_eq!(scripts.next("ann.7", Speaker::Agent), "yes?");
+        assert_eq!(scripts.next("bob", Speaker::Agent), "", "unknown customer");
     }
 
     #[test]

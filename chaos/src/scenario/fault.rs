@@ -16,13 +16,13 @@ pub struct Fault {
     pub every_s: f64,
     /// The action to apply.
     #[serde(flatten)]
-    pub what: What,
+    pub what: FaultAction,
 }
 
 /// Selects nodes by their role at the start of the round, or by site.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(from = "String")]
-pub enum Who {
+pub enum NodeSelector {
     /// The leader of the cell.
     Leader,
     /// The node after the leader, in index order.
@@ -39,7 +39,7 @@ pub enum Who {
     Site(String),
 }
 
-impl From<String> for Who {
+impl From<String> for NodeSelector {
     fn from(name: String) -> Self {
         match name.as_str() {
             "leader" => Self::Leader,
@@ -56,84 +56,84 @@ impl From<String> for Who {
 /// A fault, a recovery action or an operator command.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(tag = "do", rename_all = "snake_case", deny_unknown_fields)]
-pub enum What {
+pub enum FaultAction {
     /// Kills the process.
     Kill {
         /// The nodes to kill.
-        node: Who,
+        node: NodeSelector,
     },
     /// Simulates a power loss: disconnects the node without resetting its connections, then kills
     /// its process. A dedicated disk loses its unsynced data. Without network namespaces,
     /// connections are reset as with `Kill`.
     PowerOff {
         /// The nodes to power off.
-        node: Who,
+        node: NodeSelector,
     },
     /// Restarts the process.
     Start {
         /// The nodes to restart.
-        node: Who,
+        node: NodeSelector,
     },
     /// Discards the node and its data. A new node joins at the same site and takes over its votes.
     Replace {
         /// The nodes to replace.
-        node: Who,
+        node: NodeSelector,
     },
     /// Discards the node and starts a new one, then runs `antiphon site replace` to give it all of
     /// the site's responsibilities.
     ReplaceSite {
         /// The only node of the site.
-        node: Who,
+        node: NodeSelector,
     },
     /// Adds a new node at the same site and on the same machine as an existing one.
     Add {
         /// The existing node.
-        node: Who,
+        node: NodeSelector,
     },
     /// Permanently removes a running node from the cluster. The node that was added alongside it
     /// takes over its role in the scenario.
     Remove {
         /// The nodes to remove.
-        node: Who,
+        node: NodeSelector,
     },
     /// Drains a node: its leaderships and clients move to other nodes.
     Drain {
         /// The nodes to drain.
-        node: Who,
+        node: NodeSelector,
     },
     /// Returns a drained node to service.
     Resume {
         /// The nodes to resume.
-        node: Who,
+        node: NodeSelector,
     },
     /// Suspends the process with `SIGSTOP`.
     Freeze {
         /// The nodes to suspend.
-        node: Who,
+        node: NodeSelector,
     },
     /// Resumes a frozen process with `SIGCONT`.
     Wake {
         /// The nodes to unfreeze.
-        node: Who,
+        node: NodeSelector,
     },
     /// Partitions a site and its clients from all other sites.
     Isolate {
         /// A node at the site to isolate.
-        node: Who,
+        node: NodeSelector,
     },
     /// Drops all packets from one node to another. The reverse direction is not affected.
     Cut {
         /// The sending nodes.
-        from: Who,
+        from: NodeSelector,
         /// The receiving nodes.
-        to: Who,
+        to: NodeSelector,
     },
     /// Degrades the link between two nodes in both directions.
     Spoil {
         /// One end of the link.
-        from: Who,
+        from: NodeSelector,
         /// The other end of the link.
-        to: Who,
+        to: NodeSelector,
         /// Percentage of packets to drop.
         loss_percent: f64,
         /// Maximum random extra delay per packet, in milliseconds.
@@ -147,54 +147,54 @@ pub enum What {
     /// Shifts the wall clock forward or backward.
     Clock {
         /// The nodes whose clock is shifted.
-        node: Who,
+        node: NodeSelector,
         /// The offset from the real time, in seconds.
         shift_s: f64,
     },
     /// Delays every file sync.
     SlowSync {
         /// The nodes whose syncs are delayed.
-        node: Who,
+        node: NodeSelector,
         /// The added delay in milliseconds.
         by_ms: f64,
     },
     /// Makes file syncs fail.
     FailSync {
         /// The nodes whose syncs fail.
-        node: Who,
+        node: NodeSelector,
         /// Number of syncs that fail.
         times: u32,
     },
     /// Fills the disk.
     Fill {
         /// The nodes whose disk is filled.
-        node: Who,
+        node: NodeSelector,
     },
     /// Frees the space that `Fill` used.
     Free {
         /// The nodes whose disk space is freed.
-        node: Who,
+        node: NodeSelector,
     },
     /// Flips a bit in the middle of the newest file of a kind. The node should be stopped.
     Flip {
         /// The nodes whose file is corrupted.
-        node: Who,
+        node: NodeSelector,
         /// The kind of file to corrupt.
-        file: Kept,
+        file: DataFile,
     },
     /// Truncates the newest file of a kind to half its length. The node should be stopped.
     Shorten {
         /// The nodes whose file is truncated.
-        node: Who,
+        node: NodeSelector,
         /// The kind of file to truncate.
-        file: Kept,
+        file: DataFile,
     },
 }
 
 /// A kind of file in a node's data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Kept {
+pub enum DataFile {
     /// Log segments.
     Log,
     /// Snapshots of Raft groups.
@@ -203,9 +203,9 @@ pub enum Kept {
     Archive,
 }
 
-impl What {
+impl FaultAction {
     /// Returns true if this is a recovery action.
-    pub fn heals(&self) -> bool {
+    pub fn is_recovery(&self) -> bool {
         matches!(
             self,
             Self::Start { .. }
@@ -219,7 +219,7 @@ impl What {
     }
 
     /// Returns true if this simulates a disk failure, after which the node is allowed to exit.
-    pub fn harms_disk(&self) -> bool {
+    pub fn is_disk_failure(&self) -> bool {
         matches!(
             self,
             Self::FailSync { .. } | Self::Flip { .. } | Self::Shorten { .. }
@@ -227,7 +227,7 @@ impl What {
     }
 
     /// Returns the selectors of the nodes that the action applies to.
-    pub fn whom(&self) -> Vec<&Who> {
+    pub fn targets(&self) -> Vec<&NodeSelector> {
         match self {
             Self::Kill { node }
             | Self::PowerOff { node }
@@ -255,7 +255,7 @@ impl What {
 }
 
 /// Expands repeated faults into individual entries, sorted by time.
-pub(super) fn unrolled(faults: &[Fault]) -> Vec<Fault> {
+pub(super) fn expand_repeats(faults: &[Fault]) -> Vec<Fault> {
     let each = faults.iter().flat_map(|fault| {
         let times = 0..=fault.again;
         times.map(move |time| Fault {
@@ -271,14 +271,14 @@ pub(super) fn unrolled(faults: &[Fault]) -> Vec<Fault> {
 }
 
 /// Returns true if every `Remove` follows an `Add` for the same node.
-pub(super) fn has_another(faults: &[Fault]) -> bool {
+pub(super) fn removals_follow_additions(faults: &[Fault]) -> bool {
     let mut added = Vec::new();
     faults.iter().all(|fault| match &fault.what {
-        What::Add { node } => {
+        FaultAction::Add { node } => {
             added.push(node);
             true
         }
-        What::Remove { node } => {
+        FaultAction::Remove { node } => {
             let found = added.iter().position(|other| *other == node);
             found.map(|at| added.remove(at)).is_some()
         }

@@ -16,7 +16,7 @@ const MILLION: u64 = 1_000_000;
 
 /// An endpoint of the network, identified by its machine index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct End(pub usize);
+pub struct EndpointId(pub usize);
 
 /// The settings for one direction between two endpoints.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -36,7 +36,7 @@ pub struct Link {
 
 /// The outcome of sending a packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fate {
+pub enum PacketOutcome {
     /// The packet arrives at this time, in nanoseconds.
     Arrives(u64),
     /// The packet was dropped by random loss.
@@ -44,12 +44,12 @@ pub enum Fate {
     /// The packet was dropped because the link is cut.
     Cut,
     /// The packet was dropped because the link's buffer is full.
-    NoRoom,
+    BufferFull,
 }
 
 /// Packet counts by outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Counts {
+pub struct PacketCounts {
     /// Packets that were or will be delivered.
     pub passed: u64,
     /// Packets dropped by random loss.
@@ -57,35 +57,35 @@ pub struct Counts {
     /// Packets dropped by a cut link.
     pub cut: u64,
     /// Packets dropped by a full buffer.
-    pub no_room: u64,
+    pub buffer_full: u64,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct LinkState {
     link: Link,
     /// The time until which the link is busy transmitting earlier packets.
     busy_until_ns: u64,
     /// Arrival time of the last packet. Later packets never arrive before it.
     last_due_ns: u64,
     waiting_bytes: usize,
-    counts: Counts,
+    counts: PacketCounts,
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Due {
+struct InFlightPacket {
     at_ns: u64,
     /// A sequence number that orders packets with the same arrival time.
     number: u64,
-    from: End,
-    to: End,
+    from: EndpointId,
+    to: EndpointId,
     packet: Vec<u8>,
 }
 
 /// All links of a network and the packets in flight on them.
 pub struct Links {
     random: Random,
-    states: BTreeMap<(End, End), State>,
-    due: BinaryHeap<Reverse<Due>>,
+    states: BTreeMap<(EndpointId, EndpointId), LinkState>,
+    due: BinaryHeap<Reverse<InFlightPacket>>,
     packets: u64,
 }
 
@@ -101,35 +101,35 @@ impl Links {
     }
 
     /// Configures one direction of a link. Packets already in flight are not affected.
-    pub fn set(&mut self, from: End, to: End, link: Link) {
+    pub fn set(&mut self, from: EndpointId, to: EndpointId, link: Link) {
         self.states.entry((from, to)).or_default().link = link;
     }
 
     /// Returns the current settings for one direction of a link.
-    pub fn get(&self, from: End, to: End) -> Link {
+    pub fn get(&self, from: EndpointId, to: EndpointId) -> Link {
         self.states
             .get(&(from, to))
             .map_or_else(Link::default, |state| state.link)
     }
 
     /// Returns the packet counts summed over all links.
-    pub fn counts(&self) -> Counts {
-        let add = |sum: Counts, state: &State| Counts {
+    pub fn counts(&self) -> PacketCounts {
+        let add = |sum: PacketCounts, state: &LinkState| PacketCounts {
             passed: sum.passed + state.counts.passed,
             lost: sum.lost + state.counts.lost,
             cut: sum.cut + state.counts.cut,
-            no_room: sum.no_room + state.counts.no_room,
+            buffer_full: sum.buffer_full + state.counts.buffer_full,
         };
-        self.states.values().fold(Counts::default(), add)
+        self.states.values().fold(PacketCounts::default(), add)
     }
 
     /// Sends a packet over a link and returns its outcome.
-    pub fn offer(&mut self, now_ns: u64, (from, to): (End, End), packet: Vec<u8>) -> Fate {
+    pub fn send(&mut self, now_ns: u64, (from, to): (EndpointId, EndpointId), packet: Vec<u8>) -> PacketOutcome {
         let state = self.states.entry((from, to)).or_default();
-        let fate = state.fate(now_ns, packet.len(), &self.random);
-        if let Fate::Arrives(at_ns) = fate {
+        let outcome = state.outcome(now_ns, packet.len(), &self.random);
+        if let PacketOutcome::Arrives(at_ns) = outcome {
             self.packets += 1;
-            self.due.push(Reverse(Due {
+            self.due.push(Reverse(InFlightPacket {
                 at_ns,
                 number: self.packets,
                 from,
@@ -137,11 +137,11 @@ impl Links {
                 packet,
             }));
         }
-        fate
+        outcome
     }
 
     /// Removes and returns the earliest packet that is due by `now_ns`, with its destination.
-    pub fn arrived(&mut self, now_ns: u64) -> Option<(End, Vec<u8>)> {
+    pub fn pop_arrived(&mut self, now_ns: u64) -> Option<(EndpointId, Vec<u8>)> {
         if self.next_ns()? > now_ns {
             return None;
         }
@@ -158,12 +158,12 @@ impl Links {
     }
 }
 
-impl State {
-    fn fate(&mut self, now_ns: u64, bytes: usize, random: &Random) -> Fate {
+impl LinkState {
+    fn outcome(&mut self, now_ns: u64, bytes: usize, random: &Random) -> PacketOutcome {
         let link = self.link;
         if link.is_cut {
             self.counts.cut += 1;
-            return Fate::Cut;
+            return PacketOutcome::Cut;
         }
         // Always draw both random numbers, so that one full link does not change the random
         // sequence of the others.
@@ -171,26 +171,26 @@ impl State {
         let jitter_us = random.below(link.jitter_us + 1);
         if is_lost {
             self.counts.lost += 1;
-            return Fate::Lost;
+            return PacketOutcome::Lost;
         }
         if self.waiting_bytes + bytes > LINK_BYTES_MAX {
-            self.counts.no_room += 1;
-            return Fate::NoRoom;
+            self.counts.buffer_full += 1;
+            return PacketOutcome::BufferFull;
         }
         let begins_ns = now_ns.max(self.busy_until_ns);
-        self.busy_until_ns = begins_ns + link.wire_ns(bytes);
+        self.busy_until_ns = begins_ns + link.transmission_ns(bytes);
         let due_ns = self.busy_until_ns + (link.delay_us + jitter_us) * 1_000;
         self.last_due_ns = due_ns.max(self.last_due_ns);
         self.waiting_bytes += bytes;
         self.counts.passed += 1;
-        Fate::Arrives(self.last_due_ns)
+        PacketOutcome::Arrives(self.last_due_ns)
     }
 }
 
 impl Link {
     /// Returns the transmission time for `bytes` in nanoseconds. At 1 kbit/s, one bit takes a
     /// million nanoseconds.
-    fn wire_ns(&self, bytes: usize) -> u64 {
+    fn transmission_ns(&self, bytes: usize) -> u64 {
         let bits = bytes as u64 * 8;
         match self.rate_kbit {
             0 => 0,

@@ -1,9 +1,9 @@
 //! Tests of the link model: delay, jitter, loss, bandwidth, cuts, buffer limits and determinism.
 
-use super::links::{Counts, End, Fate, Link, Links};
+use super::links::{PacketCounts, EndpointId, PacketOutcome, Link, Links};
 
-const A: End = End(0);
-const B: End = End(1);
+const A: EndpointId = EndpointId(0);
+const B: EndpointId = EndpointId(1);
 const MS_NS: u64 = 1_000_000;
 
 fn delayed(ms: u64) -> Link {
@@ -13,46 +13,46 @@ fn delayed(ms: u64) -> Link {
     }
 }
 
-fn with(link: Link) -> Links {
+fn links_with(link: Link) -> Links {
     let mut links = Links::new(7);
     links.set(A, B, link);
     links
 }
 
 /// Sends one packet per millisecond and returns the outcome of each.
-fn arrivals(links: &mut Links, packets: u64) -> Vec<Fate> {
+fn arrivals(links: &mut Links, packets: u64) -> Vec<PacketOutcome> {
     (0..packets)
-        .map(|at| links.offer(at * MS_NS, (A, B), vec![0; 100]))
+        .map(|at| links.send(at * MS_NS, (A, B), vec![0; 100]))
         .collect()
 }
 
 #[test]
 fn packet_arrives_exactly_after_delay() {
-    let mut links = with(delayed(80));
+    let mut links = links_with(delayed(80));
     assert_eq!(
-        links.offer(5 * MS_NS, (A, B), b"x".to_vec()),
-        Fate::Arrives(85 * MS_NS)
+        links.send(5 * MS_NS, (A, B), b"x".to_vec()),
+        PacketOutcome::Arrives(85 * MS_NS)
     );
     assert_eq!(links.next_ns(), Some(85 * MS_NS));
-    assert_eq!(links.arrived(85 * MS_NS - 1), None);
-    assert_eq!(links.arrived(85 * MS_NS), Some((B, b"x".to_vec())));
-    assert_eq!(links.arrived(u64::MAX), None);
+    assert_eq!(links.pop_arrived(85 * MS_NS - 1), None);
+    assert_eq!(links.pop_arrived(85 * MS_NS), Some((B, b"x".to_vec())));
+    assert_eq!(links.pop_arrived(u64::MAX), None);
 }
 
 #[test]
 fn directions_are_independent() {
-    let mut links = with(Link {
+    let mut links = links_with(Link {
         is_cut: true,
         ..delayed(80)
     });
-    assert_eq!(links.offer(0, (A, B), vec![1]), Fate::Cut);
-    assert_eq!(links.offer(0, (B, A), vec![1]), Fate::Arrives(0));
+    assert_eq!(links.send(0, (A, B), vec![1]), PacketOutcome::Cut);
+    assert_eq!(links.send(0, (B, A), vec![1]), PacketOutcome::Arrives(0));
 }
 
 #[test]
 fn cut_delivers_only_packets_already_in_flight() {
-    let mut links = with(delayed(80));
-    links.offer(0, (A, B), vec![1]);
+    let mut links = links_with(delayed(80));
+    links.send(0, (A, B), vec![1]);
     links.set(
         A,
         B,
@@ -61,22 +61,22 @@ fn cut_delivers_only_packets_already_in_flight() {
             ..delayed(80)
         },
     );
-    assert_eq!(links.offer(1, (A, B), vec![2]), Fate::Cut);
-    assert_eq!(links.arrived(u64::MAX), Some((B, vec![1])));
-    assert_eq!(links.arrived(u64::MAX), None);
+    assert_eq!(links.send(1, (A, B), vec![2]), PacketOutcome::Cut);
+    assert_eq!(links.pop_arrived(u64::MAX), Some((B, vec![1])));
+    assert_eq!(links.pop_arrived(u64::MAX), None);
 }
 
 #[test]
 fn jitter_is_bounded_and_preserves_order() {
-    let mut links = with(Link {
+    let mut links = links_with(Link {
         jitter_us: 300_000,
         ..delayed(10)
     });
     let mut last = 0;
     let mut spread = false;
-    for (at, fate) in (0..).zip(arrivals(&mut links, 1_000)) {
-        let Fate::Arrives(due) = fate else {
-            panic!("{fate:?}")
+    for (at, outcome) in (0..).zip(arrivals(&mut links, 1_000)) {
+        let PacketOutcome::Arrives(due) = outcome else {
+            panic!("{outcome:?}")
         };
         let (from, to) = ((at + 10) * MS_NS, (at + 310) * MS_NS);
         assert!((from..=to).contains(&due), "packet {at} at {due}");
@@ -89,19 +89,19 @@ fn jitter_is_bounded_and_preserves_order() {
 
 #[test]
 fn loss_rate_matches_setting() {
-    let mut links = with(Link {
+    let mut links = links_with(Link {
         loss_ppm: 50_000,
         ..delayed(1)
     });
-    let fates = arrivals(&mut links, 10_000);
-    let lost = fates.iter().filter(|fate| **fate == Fate::Lost).count();
+    let outcomes = arrivals(&mut links, 10_000);
+    let lost = outcomes.iter().filter(|outcome| **outcome == PacketOutcome::Lost).count();
     assert!((400..600).contains(&lost), "{lost} of 10,000");
     assert_eq!(
         links.counts(),
-        Counts {
+        PacketCounts {
             passed: 10_000 - lost as u64,
             lost: lost as u64,
-            ..Counts::default()
+            ..PacketCounts::default()
         }
     );
 }
@@ -109,26 +109,26 @@ fn loss_rate_matches_setting() {
 #[test]
 fn bandwidth_limit_queues_packets() {
     // 100 bytes are 800 bits: 8 ms at 100 kbit/s.
-    let mut links = with(Link {
+    let mut links = links_with(Link {
         rate_kbit: 100,
         ..delayed(1)
     });
-    let due = |at| Fate::Arrives(at * MS_NS);
-    assert_eq!(links.offer(0, (A, B), vec![0; 100]), due(9));
-    assert_eq!(links.offer(0, (A, B), vec![0; 100]), due(17));
-    assert_eq!(links.offer(50 * MS_NS, (A, B), vec![0; 100]), due(59));
+    let due = |at| PacketOutcome::Arrives(at * MS_NS);
+    assert_eq!(links.send(0, (A, B), vec![0; 100]), due(9));
+    assert_eq!(links.send(0, (A, B), vec![0; 100]), due(17));
+    assert_eq!(links.send(50 * MS_NS, (A, B), vec![0; 100]), due(59));
 }
 
 #[test]
 fn full_buffer_drops_packets_until_drained() {
-    let mut links = with(delayed(1));
+    let mut links = links_with(delayed(1));
     let mebibyte = || vec![0; 1024 * 1024];
     for _ in 0..16 {
-        assert_eq!(links.offer(0, (A, B), mebibyte()), Fate::Arrives(MS_NS));
+        assert_eq!(links.send(0, (A, B), mebibyte()), PacketOutcome::Arrives(MS_NS));
     }
-    assert_eq!(links.offer(0, (A, B), vec![1]), Fate::NoRoom);
-    assert!(links.arrived(MS_NS).is_some());
-    assert_eq!(links.offer(0, (A, B), mebibyte()), Fate::Arrives(MS_NS));
+    assert_eq!(links.send(0, (A, B), vec![1]), PacketOutcome::BufferFull);
+    assert!(links.pop_arrived(MS_NS).is_some());
+    assert_eq!(links.send(0, (A, B), mebibyte()), PacketOutcome::Arrives(MS_NS));
 }
 
 #[test]

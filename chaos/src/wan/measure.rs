@@ -18,7 +18,7 @@ use super::{Link, Namespace, Switch, enter};
 /// The UDP port of the echo server.
 const PORT: u16 = 7_777;
 /// Interval between packets.
-const EVERY: Duration = Duration::from_millis(20);
+const PROBE_INTERVAL: Duration = Duration::from_millis(20);
 /// A packet that has not returned after this time counts as lost.
 const LOST_AFTER: Duration = Duration::from_secs(2);
 /// The addresses of the two machines.
@@ -30,16 +30,16 @@ const MACHINES: [Ipv4Addr; 2] = [Ipv4Addr::new(10, 77, 251, 1), Ipv4Addr::new(10
 /// # Errors
 /// Fails without root or network namespaces.
 pub fn round_trips(link: Link, packets: usize, seed: u64) -> anyhow::Result<Vec<f64>> {
-    let (one, here) = Namespace::make("measure-1", MACHINES[0])?;
-    let (other, there) = Namespace::make("measure-2", MACHINES[1])?;
+    let (one, here) = Namespace::create("measure-1", MACHINES[0])?;
+    let (other, there) = Namespace::create("measure-2", MACHINES[1])?;
     let switch = Switch::start(seed, vec![(MACHINES[0], here), (MACHINES[1], there)])?;
     let [from, to] = [switch.ends()[0], switch.ends()[1]];
     switch.set(from, to, link);
     switch.set(to, from, link);
-    let answers = spawn(other.path(), move || answer(packets))?;
-    let asks = spawn(one.path(), move || ask(packets))?;
-    let asked = asks.join().ok().context("the sender thread panicked")?;
-    let _answered = answers.join();
+    let echo_thread = spawn(other.path(), move || echo(packets))?;
+    let probe_thread = spawn(one.path(), move || send_probes(packets))?;
+    let asked = probe_thread.join().ok().context("the sender thread panicked")?;
+    let _answered = echo_thread.join();
     Ok(asked?)
 }
 
@@ -57,7 +57,7 @@ fn spawn<T: Send + 'static>(
     })
 }
 
-fn answer(packets: usize) -> io::Result<()> {
+fn echo(packets: usize) -> io::Result<()> {
     let socket = UdpSocket::bind((MACHINES[1], PORT))?;
     // Stop when no more packets arrive.
     socket.set_read_timeout(Some(LOST_AFTER * 2))?;
@@ -70,27 +70,27 @@ fn answer(packets: usize) -> io::Result<()> {
 }
 
 /// Sends the probes and reads the replies between sends, on a single thread.
-fn ask(packets: usize) -> io::Result<Vec<f64>> {
+fn send_probes(packets: usize) -> io::Result<Vec<f64>> {
     let socket = UdpSocket::bind((MACHINES[0], 0))?;
     let began = Instant::now();
     let mut sent = Vec::new();
-    let mut took = Vec::new();
-    let due = |number: usize| began + EVERY * u32::try_from(number).unwrap_or(u32::MAX);
+    let mut rtts_ms = Vec::new();
+    let due = |number: usize| began + PROBE_INTERVAL * u32::try_from(number).unwrap_or(u32::MAX);
     for number in 0..packets {
         sent.push(Instant::now());
         socket.send_to(&(number as u64).to_ne_bytes(), (MACHINES[1], PORT))?;
-        hear(&socket, due(number + 1), &sent, &mut took)?;
+        receive_replies(&socket, due(number + 1), &sent, &mut rtts_ms)?;
     }
-    hear(&socket, Instant::now() + LOST_AFTER, &sent, &mut took)?;
-    Ok(took)
+    receive_replies(&socket, Instant::now() + LOST_AFTER, &sent, &mut rtts_ms)?;
+    Ok(rtts_ms)
 }
 
 /// Reads replies and records their round-trip times until the deadline.
-fn hear(
+fn receive_replies(
     socket: &UdpSocket,
     until: Instant,
     sent: &[Instant],
-    took: &mut Vec<f64>,
+    rtts_ms: &mut Vec<f64>,
 ) -> io::Result<()> {
     let mut packet = [0; 8];
     loop {
@@ -103,7 +103,7 @@ fn hear(
             Ok(_) => {
                 let number = usize::try_from(u64::from_ne_bytes(packet)).unwrap_or(usize::MAX);
                 let asked = sent.get(number);
-                took.extend(asked.map(|at| at.elapsed().as_secs_f64() * 1e3));
+                rtts_ms.extend(asked.map(|at| at.elapsed().as_secs_f64() * 1e3));
             }
             Err(error) if is_timeout(&error) => return Ok(()),
             Err(error) => return Err(error),

@@ -14,6 +14,6 @@ mod namespace;
 mod switch;
 mod tun;
 
-pub use links::{Counts, End, Link};
-pub use namespace::{Namespace, enter, is_possible, sweep};
+pub use links::{PacketCounts, EndpointId, Link};
+pub use namespace::{Namespace, enter, check_support, remove_stale};
 pub use switch::Switch;

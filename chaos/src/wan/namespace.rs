@@ -32,15 +32,15 @@ impl Namespace {
     ///
     /// # Errors
     /// Fails without root, or if the kernel lacks namespace or TUN support.
-    pub fn make(label: &str, address: Ipv4Addr) -> anyhow::Result<(Self, OwnedFd)> {
+    pub fn create(label: &str, address: Ipv4Addr) -> anyhow::Result<(Self, OwnedFd)> {
         let name = format!("{PREFIX}{}-{label}", std::process::id());
         ip(&["netns", "add", &name])?;
         let made = Self { name, address };
         let device = made.device()?;
-        let wide = format!("{address}/16");
+        let cidr = format!("{address}/16");
         let name = made.name.as_str();
         ip(&["-n", name, "link", "set", "lo", "up"])?;
-        ip(&["-n", name, "addr", "add", &wide, "dev", DEVICE])?;
+        ip(&["-n", name, "addr", "add", &cidr, "dev", DEVICE])?;
         ip(&["-n", name, "link", "set", DEVICE, "up"])?;
         Ok((made, device))
     }
@@ -95,21 +95,21 @@ pub fn enter(path: &std::path::Path) -> std::io::Result<()> {
 ///
 /// # Errors
 /// Returns an error that describes the missing prerequisite.
-pub fn is_possible() -> anyhow::Result<()> {
+pub fn check_support() -> anyhow::Result<()> {
     ensure!(
         rustix::process::geteuid().is_root(),
         "network namespaces require root"
     );
-    let tried = Namespace::make("trial", Ipv4Addr::new(10, 77, 255, 1));
+    let tried = Namespace::create("trial", Ipv4Addr::new(10, 77, 255, 1));
     tried.map(drop).context("cannot create a network namespace")
 }
 
 /// Removes the namespaces of earlier runs whose process no longer exists.
-pub fn sweep() {
+pub fn remove_stale() {
     for name in names() {
         let owner = name[PREFIX.len()..].split('-').next().unwrap_or_default();
-        let lives = std::path::Path::new("/proc").join(owner).exists();
-        if !owner.is_empty() && !lives {
+        let is_alive = std::path::Path::new("/proc").join(owner).exists();
+        if !owner.is_empty() && !is_alive {
             remove(&name);
         }
     }
@@ -144,14 +144,14 @@ fn remove(name: &str) {
 }
 
 fn ip(words: &[&str]) -> anyhow::Result<()> {
-    let said = Command::new("ip")
+    let output = Command::new("ip")
         .args(words)
         .stdin(Stdio::null())
         .output()
         .context("cannot run `ip`; install iproute2")?;
-    if !said.status.success() {
-        let why = String::from_utf8_lossy(&said.stderr).trim().to_owned();
-        bail!("`ip {}` failed with {}: {why}", words.join(" "), said.status);
+    if !output.status.success() {
+        let why = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+        bail!("`ip {}` failed with {}: {why}", words.join(" "), output.status);
     }
     Ok(())
 }

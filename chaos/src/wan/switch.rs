@@ -15,13 +15,13 @@ use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tokio::time::Instant;
 
-use super::links::{Counts, End, Link, Links};
+use super::links::{PacketCounts, EndpointId, Link, Links};
 
 /// The maximum size of an IP packet.
 const PACKET_BYTES_MAX: usize = 65_535;
 /// Maximum number of packets read from one device before moving to the next: one burst of
 /// 1,500-byte packets.
-const READ_AT_ONCE: usize = 64;
+const READ_BATCH: usize = 64;
 /// Maximum time to sleep before checking for shutdown.
 const SLEEP_NS_MAX: u64 = 50_000_000;
 /// The highest scheduling priority. The switch does little work, and every process waits for it.
@@ -32,15 +32,15 @@ const DESTINATION: std::ops::Range<usize> = 16..20;
 /// A handle to the switch thread, which runs until the handle is dropped.
 pub struct Switch {
     links: Arc<Mutex<Links>>,
-    ends: Vec<End>,
+    ends: Vec<EndpointId>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
-struct Shell {
+struct SwitchLoop {
     links: Arc<Mutex<Links>>,
     devices: Vec<OwnedFd>,
-    by_address: BTreeMap<Ipv4Addr, End>,
+    by_address: BTreeMap<Ipv4Addr, EndpointId>,
     began: Instant,
     stop: Arc<AtomicBool>,
 }
@@ -58,9 +58,9 @@ impl Switch {
     pub fn start(seed: u64, machines: Vec<(Ipv4Addr, OwnedFd)>) -> std::io::Result<Self> {
         let links = Arc::new(Mutex::new(Links::new(seed)));
         let stop = Arc::new(AtomicBool::new(false));
-        let ends: Vec<End> = (0..machines.len()).map(End).collect();
+        let ends: Vec<EndpointId> = (0..machines.len()).map(EndpointId).collect();
         let addresses = machines.iter().map(|(address, _)| *address);
-        let shell = Shell {
+        let switch_loop = SwitchLoop {
             links: links.clone(),
             by_address: addresses.zip(ends.iter().copied()).collect(),
             devices: machines.into_iter().map(|(_, device)| device).collect(),
@@ -68,7 +68,7 @@ impl Switch {
             stop: stop.clone(),
         };
         let thread = std::thread::Builder::new().name("switch".to_owned());
-        let thread = thread.spawn(move || shell.run())?;
+        let thread = thread.spawn(move || switch_loop.run())?;
         Ok(Self {
             links,
             ends,
@@ -78,22 +78,22 @@ impl Switch {
     }
 
     /// Returns the endpoints, in the order of the machines passed to `start`.
-    pub fn ends(&self) -> &[End] {
+    pub fn ends(&self) -> &[EndpointId] {
         &self.ends
     }
 
     /// Configures one direction of a link.
-    pub fn set(&self, from: End, to: End, link: Link) {
+    pub fn set(&self, from: EndpointId, to: EndpointId, link: Link) {
         self.links.lock().set(from, to, link);
     }
 
     /// Returns the current settings for one direction of a link.
-    pub fn get(&self, from: End, to: End) -> Link {
+    pub fn get(&self, from: EndpointId, to: EndpointId) -> Link {
         self.links.lock().get(from, to)
     }
 
     /// Returns the packet counts so far.
-    pub fn counts(&self) -> Counts {
+    pub fn counts(&self) -> PacketCounts {
         self.links.lock().counts()
     }
 }
@@ -107,7 +107,7 @@ impl Drop for Switch {
     }
 }
 
-impl Shell {
+impl SwitchLoop {
     fn run(self) {
         // At normal priority, a busy host delays this thread by whole scheduler ticks. If the
         // priority cannot be raised, continue anyway.
@@ -118,11 +118,11 @@ impl Shell {
             self.deliver();
             self.wait();
             for (at, device) in self.devices.iter().enumerate() {
-                for _ in 0..READ_AT_ONCE {
+                for _ in 0..READ_BATCH {
                     let Ok(bytes) = rustix::io::read(device, &mut packet[..]) else {
                         break;
                     };
-                    self.take(End(at), &packet[..bytes]);
+                    self.route(EndpointId(at), &packet[..bytes]);
                 }
             }
         }
@@ -136,7 +136,7 @@ impl Shell {
     /// network card.
     fn deliver(&self) {
         loop {
-            let arrived = self.links.lock().arrived(self.now_ns());
+            let arrived = self.links.lock().pop_arrived(self.now_ns());
             let Some((to, packet)) = arrived else {
                 return;
             };
@@ -162,14 +162,14 @@ impl Shell {
 
     /// Routes a packet onto its link. Packets for unknown destinations, such as multicast, are
     /// dropped.
-    fn take(&self, from: End, packet: &[u8]) {
+    fn route(&self, from: EndpointId, packet: &[u8]) {
         let Some(to) = destination(packet).and_then(|to| self.by_address.get(&to)) else {
             return;
         };
         let now_ns = self.now_ns();
         self.links
             .lock()
-            .offer(now_ns, (from, *to), packet.to_vec());
+            .send(now_ns, (from, *to), packet.to_vec());
     }
 }
 

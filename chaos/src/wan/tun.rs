@@ -22,7 +22,7 @@ const SET_DEVICE: rustix::ioctl::Opcode = opcode::write::<i32>(b'T', 202);
 
 /// `struct ifreq`: a name followed by a 24-byte union whose first two bytes are the flags.
 #[repr(C)]
-struct Request {
+struct IfReq {
     name: [u8; NAME_BYTES],
     flags: u16,
     rest: [u8; 22],
@@ -46,7 +46,7 @@ pub fn enter(namespace: &Path) -> io::Result<()> {
 pub fn open(name: &str) -> io::Result<OwnedFd> {
     let flags = OFlags::RDWR | OFlags::NONBLOCK | OFlags::CLOEXEC;
     let file = rustix::fs::open("/dev/net/tun", flags, Mode::empty())?;
-    let mut request = Request {
+    let mut request = IfReq {
         name: [0; NAME_BYTES],
         flags: FLAGS,
         rest: [0; 22],
@@ -63,9 +63,9 @@ pub fn open(name: &str) -> io::Result<OwnedFd> {
     unsafe_code,
     reason = "this ioctl is the only way to create a TUN device, and it has no safe wrapper"
 )]
-fn set_device(file: &OwnedFd, request: Request) -> io::Result<()> {
+fn set_device(file: &OwnedFd, request: IfReq) -> io::Result<()> {
     // SAFETY: `IfReq` has the size and layout of `struct ifreq`, which `TUNSETIFF` reads and does
     // not retain.
-    unsafe { rustix::ioctl::ioctl(file, Setter::<SET_DEVICE, Request>::new(request)) }?;
+    unsafe { rustix::ioctl::ioctl(file, Setter::<SET_DEVICE, IfReq>::new(request)) }?;
     Ok(())
 }

@@ -16,18 +16,18 @@
 //! system through the traits in `ports`, and does not depend on `raft` or `storage`. Leader
 //! discovery is in `forward`, and business rules are in `acd`.
 
-mod browsers;
-pub mod check;
+mod grpc_web;
+pub mod validate;
 pub mod convert;
 pub mod edge;
 pub mod errors;
-mod hours;
+mod shifts;
 pub mod limits;
 pub mod metrics;
-pub mod owner;
-pub mod plan_changes;
+pub mod leader;
+pub mod config_diff;
 pub mod server;
 
-pub use edge::{Edge, EdgeParts, Floor, FloorDetail, Homes, LocalFloor, OneCell, Streams};
-pub use owner::{CellOwner, Place, Quotes, WAIT_QUOTES, archive_query, closed_now};
+pub use edge::{Edge, EdgeDeps, StatsSource, StatsDetail, CellLocator, LocalStats, SingleCell, StreamRegistry};
+pub use leader::{LeaderHandler, PageCursor, EwtAccuracy, EWT_PREDICTIONS, archive_query, refusal_if_closed};
 pub use server::{Health, RoutesError, routes};

@@ -17,9 +17,9 @@ pub const SHORT_BYTES_MAX: usize = 128;
 /// Maximum number of topics per conversation.
 pub const TOPICS_MAX: usize = 16;
 /// Maximum number of customer attributes in an `Open` request.
-pub const ATTRIBUTES_MAX: usize = domain::plan::ATTRIBUTES_MAX;
+pub const ATTRIBUTES_MAX: usize = domain::routing_config::ATTRIBUTES_MAX;
 /// Maximum size of a routing configuration file, in bytes.
-pub const PLAN_BYTES_MAX: usize = 1024 * 1024;
+pub const ROUTING_CONFIG_BYTES_MAX: usize = 1024 * 1024;
 
 /// Maximum size of a request, in bytes: four times the 64 KiB text limit, to leave room for the
 /// other fields.
@@ -44,7 +44,7 @@ pub const DEADLINE_MARGIN: Duration = Duration::from_millis(500);
 pub const CELLS_WAIT: Duration = Duration::from_secs(5);
 /// How long routing configuration validation waits for the active version before it falls back to
 /// this node's copy.
-pub const CHECK_PLAN_WAIT: Duration = Duration::from_secs(2);
+pub const CHECK_CONFIG_WAIT: Duration = Duration::from_secs(2);
 /// How long the edge waits for a stream's first message before it ends the stream.
 pub const FIRST_MESSAGE_WAIT: Duration = Duration::from_secs(10);
 /// How long the edge waits for the leader to accept a stream before it refuses the stream.
@@ -55,16 +55,16 @@ pub const OPEN_STREAM_WAIT: Duration = Duration::from_secs(10);
 pub const STREAMS_MAX: usize = 20_000;
 /// Maximum number of unread edge refusals per stream. At the limit, the edge stops reading from the
 /// client.
-pub const STREAM_REFUSED_BOUND: usize = 16;
+pub const STREAM_REFUSALS_MAX: usize = 16;
 /// Maximum number of actions per stream that are proposed and awaiting a response. At the limit,
 /// the next action waits.
-pub const STREAM_ACTS_MAX: usize = 128;
+pub const STREAM_ACTIONS_MAX: usize = 128;
 /// Maximum time for which the leader stops reading from a rate-limited stream. Reading resumes
 /// earlier if the rate limit allows it.
-pub const FLOOD_HELD_MAX: Duration = Duration::from_secs(1);
+pub const RATE_LIMIT_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// How long an ending stream waits for the results of actions that were already proposed. Long
 /// enough for a few commits.
-pub const LAST_ANSWERS_WAIT: Duration = Duration::from_millis(500);
+pub const FINAL_RESPONSES_WAIT: Duration = Duration::from_millis(500);
 
 /// Retry hint for a leader change, in milliseconds: about one election under the `lan` profile.
 pub const RETRY_LEADER_MS: u64 = 150;
@@ -76,32 +76,32 @@ pub const RETRY_BUSY_MS: u64 = 250;
 pub const RETRY_ARCHIVE_MS: u64 = 1_000;
 /// Retry hint for a draining or full node, in milliseconds. Clients should move to another node
 /// promptly, but not all at the same instant.
-pub const RETRY_ELSEWHERE_MS: u64 = 100;
+pub const RETRY_OTHER_NODE_MS: u64 = 100;
 
 /// Default and maximum number of transcript items per page.
-pub const TRANSCRIPT_PAGE: Page = Page {
-    usual: 500,
-    most: 1_000,
+pub const TRANSCRIPT_PAGE: PageLimits = PageLimits {
+    default: 500,
+    max: 1_000,
 };
 /// Default and maximum number of conversations per page.
-pub const CONVERSATIONS_PAGE: Page = Page {
-    usual: 100,
-    most: 1_000,
+pub const CONVERSATIONS_PAGE: PageLimits = PageLimits {
+    default: 100,
+    max: 1_000,
 };
 /// Default and maximum number of agents per page.
-pub const AGENTS_PAGE: Page = Page {
-    usual: 200,
-    most: 1_000,
+pub const AGENTS_PAGE: PageLimits = PageLimits {
+    default: 200,
+    max: 1_000,
 };
 /// Default and maximum number of a customer's earlier conversations per response.
-pub const EARLIER_PAGE: Page = Page {
-    usual: 20,
-    most: 100,
+pub const EARLIER_PAGE: PageLimits = PageLimits {
+    default: 20,
+    max: 100,
 };
 /// Default and maximum number of archived conversations per page.
-pub const ARCHIVE_PAGE: Page = Page {
-    usual: 50,
-    most: ports::ARCHIVE_PAGE_MAX,
+pub const ARCHIVE_PAGE: PageLimits = PageLimits {
+    default: 50,
+    max: ports::ARCHIVE_PAGE_MAX,
 };
 /// Number of text bytes after which a transcript page ends early.
 pub const TRANSCRIPT_PAGE_BYTES: usize = 2 * 1024 * 1024;
@@ -109,7 +109,7 @@ pub const TRANSCRIPT_PAGE_BYTES: usize = 2 * 1024 * 1024;
 /// millisecond.
 pub const LISTING_SCAN_MAX: usize = 4_096;
 /// Maximum number of waiting conversations returned from the head of a queue.
-pub const LINE_HEAD_MAX: usize = 100;
+pub const QUEUE_HEAD_MAX: usize = 100;
 /// Maximum number of transcript changes in a conversation's explanation: four times the number of
 /// routing decisions that a conversation keeps.
 pub const CHANGES_EXPLAINED_MAX: usize = 32;
@@ -121,18 +121,18 @@ pub const DIFFERENCES_BYTES_MAX: usize = 1024 * 1024;
 
 /// How long a statistics stream waits for any node with a replica to respond. The stream then ends
 /// so that the client can reconnect to another node.
-pub const FLOOR_SILENCE_MAX: Duration = Duration::from_secs(10);
+pub const STATS_UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of intervals without a state change after which a statistics stream sends an update
 /// anyway, to refresh durations.
-pub const FLOOR_QUIET_TURNS: u32 = 10;
+pub const STATS_IDLE_INTERVALS: u32 = 10;
 /// Timeout for fetching real-time statistics from other nodes.
-pub const FLOOR_ASK_MAX: Duration = Duration::from_secs(1);
+pub const STATS_FETCH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Minimum interval between updates on a statistics stream, in milliseconds.
-pub const FLOOR_EVERY_MS_MIN: u32 = 250;
+pub const STATS_INTERVAL_MS_MIN: u32 = 250;
 /// Default interval between updates on a statistics stream, in milliseconds.
-pub const FLOOR_EVERY_MS_USUAL: u32 = 1_000;
+pub const STATS_INTERVAL_MS_DEFAULT: u32 = 1_000;
 /// Maximum interval between updates on a statistics stream, in milliseconds.
-pub const FLOOR_EVERY_MS_MAX: u32 = 60_000;
+pub const STATS_INTERVAL_MS_MAX: u32 = 60_000;
 
 /// Maximum number of concurrent HTTP/2 streams per connection.
 pub const SERVER_STREAMS_PER_CONNECTION: u32 = 256;
@@ -145,7 +145,7 @@ pub const SERVER_LOCAL_RESETS_MAX: usize = 256;
 /// Maximum size of a request's header list, in bytes.
 pub const SERVER_HEADER_BYTES_MAX: u32 = 8 * 1024;
 /// Interval between HTTP/2 keepalive pings to an idle client.
-pub const SERVER_KEEPALIVE_EVERY: Duration = Duration::from_secs(10);
+pub const SERVER_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// How long the server waits for a ping response before it closes the connection.
 pub const SERVER_KEEPALIVE_WAIT: Duration = Duration::from_secs(5);
 /// Timeout for a call, including reading its request. For a stream, it applies only until the
@@ -158,25 +158,25 @@ pub const SERVER_HANDSHAKE_WAIT: Duration = Duration::from_secs(5);
 ///
 /// The gap is the longer of the idle and unreachable timeouts, plus the interval and fetch that
 /// detect the condition. Each update carries this value, and clients must wait at least that long.
-pub fn floor_silence_max(every: Duration) -> Duration {
-    FLOOR_SILENCE_MAX.max(every * FLOOR_QUIET_TURNS) + every + FLOOR_ASK_MAX
+pub fn stats_gap_max(every: Duration) -> Duration {
+    STATS_UNREACHABLE_TIMEOUT.max(every * STATS_IDLE_INTERVALS) + every + STATS_FETCH_TIMEOUT
 }
 
 /// The default and maximum size of a page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Page {
+pub struct PageLimits {
     /// The size used if the request specifies 0.
-    pub usual: usize,
+    pub default: usize,
     /// The maximum size. Larger requests are capped, not refused.
-    pub most: usize,
+    pub max: usize,
 }
 
-impl Page {
+impl PageLimits {
     /// Returns the page size to use for the requested size.
-    pub fn size(self, asked: u32) -> usize {
-        match asked {
-            0 => self.usual,
-            asked => usize::try_from(asked).unwrap_or(self.most).min(self.most),
+    pub fn size(self, requested: u32) -> usize {
+        match requested {
+            0 => self.default,
+            requested => usize::try_from(requested).unwrap_or(self.max).min(self.max),
         }
     }
 }

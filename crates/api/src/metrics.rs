@@ -16,31 +16,31 @@ use futures::future::MapOk;
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
 use runtime::Tracer;
-use runtime::measure::{CALL_BOUNDS_US, Counter, Histogram, Kind, Series};
-use runtime::trace::{OpenSpan, SpanKind, TRACEPARENT, TraceParent};
+use runtime::metrics::{CALL_BOUNDS_US, Counter, Histogram, MetricKind, MetricDesc};
+use runtime::trace::{ActiveSpan, SpanKind, TRACEPARENT, TraceParent};
 use tokio::time::Instant;
 use tonic::codegen::http::{HeaderMap, HeaderValue, Request, Response};
 use tonic::{Code, Status};
 use tower::{Layer, Service};
 
 /// Counter of completed calls, by status code.
-pub const REQUESTS: Series = Series {
+pub const REQUESTS: MetricDesc = MetricDesc {
     name: "antiphon_rpc_requests_total",
-    kind: Kind::Counter,
+    kind: MetricKind::Counter,
     help: "Completed public API calls, by gRPC status code. A stream counts as one call.",
     labels: &["service", "method", "code"],
 };
 /// Histogram of unary call latency.
-pub const DURATION: Series = Series {
+pub const DURATION: MetricDesc = MetricDesc {
     name: "antiphon_rpc_duration_seconds",
-    kind: Kind::Histogram,
+    kind: MetricKind::Histogram,
     help: "Latency of unary public API calls, from the request headers to the final status. Excludes streams.",
     labels: &["service", "method"],
 };
 /// Gauge of open client streams.
-pub const OPEN_STREAMS: Series = Series {
+pub const OPEN_STREAMS: MetricDesc = MetricDesc {
     name: "antiphon_rpc_open_streams",
-    kind: Kind::Gauge,
+    kind: MetricKind::Gauge,
     help: "Open customer, agent and real-time statistics streams.",
     labels: &[],
 };
@@ -70,32 +70,32 @@ const OTHER: &str = "other";
 
 /// The metrics of one RPC method.
 #[derive(Debug)]
-pub struct Method {
+pub struct MethodMetrics {
     /// The full service name, such as `antiphon.api.v1.ConversationService`.
     pub service: String,
     /// The method name, such as `Send`.
     pub method: String,
     path: String,
-    ended: [Counter; CODES.len()],
+    completed: [Counter; CODES.len()],
     /// The latency histogram, or `None` for a streaming method.
-    pub took: Option<Histogram>,
+    pub latency: Option<Histogram>,
 }
 
-impl Method {
+impl MethodMetrics {
     fn new(service: &str, method: &str, is_unary: bool) -> Self {
         Self {
             service: service.to_owned(),
             method: method.to_owned(),
             path: format!("/{service}/{method}"),
-            ended: Default::default(),
-            took: is_unary.then(|| Histogram::new(CALL_BOUNDS_US)),
+            completed: Default::default(),
+            latency: is_unary.then(|| Histogram::new(CALL_BOUNDS_US)),
         }
     }
 
     /// Returns the number of completed calls per status code name, omitting codes with a count of
     /// zero.
-    pub fn ended(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
-        let counts = self.ended.iter().map(Counter::get);
+    pub fn completed(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
+        let counts = self.completed.iter().map(Counter::get);
         CODES
             .into_iter()
             .zip(counts)
@@ -107,8 +107,8 @@ impl Method {
 #[derive(Debug)]
 pub struct RpcMetrics {
     /// Sorted by request path.
-    methods: Vec<Method>,
-    other: Method,
+    methods: Vec<MethodMetrics>,
+    other: MethodMetrics,
 }
 
 impl RpcMetrics {
@@ -129,27 +129,27 @@ impl RpcMetrics {
                 let name = format!("{}.{}", file.package(), service.name());
                 methods.extend(service.method.iter().map(|method| {
                     let is_unary = !method.client_streaming() && !method.server_streaming();
-                    Method::new(&name, method.name(), is_unary)
+                    MethodMetrics::new(&name, method.name(), is_unary)
                 }));
             }
         }
         methods.sort_by(|a, b| a.path.cmp(&b.path));
         Ok(Self {
             methods,
-            other: Method::new(OTHER, OTHER, false),
+            other: MethodMetrics::new(OTHER, OTHER, false),
         })
     }
 
     /// Returns the metrics of every method, followed by the entry for unknown paths.
-    pub fn methods(&self) -> impl Iterator<Item = &Method> {
+    pub fn methods(&self) -> impl Iterator<Item = &MethodMetrics> {
         self.methods.iter().chain([&self.other])
     }
 
     /// Counts a call that was refused before it reached a service.
-    pub fn refused(&self, path: &str, code: Code) {
+    pub fn count_refused(&self, path: &str, code: Code) {
         let method = self.at(self.find(path));
-        if let Some(count) = method.ended.get(code as usize) {
-            count.count();
+        if let Some(count) = method.completed.get(code as usize) {
+            count.increment();
         }
     }
 
@@ -160,7 +160,7 @@ impl RpcMetrics {
             .ok()
     }
 
-    fn at(&self, found: Option<usize>) -> &Method {
+    fn at(&self, found: Option<usize>) -> &MethodMetrics {
         found.map_or(&self.other, |at| &self.methods[at])
     }
 }
@@ -170,32 +170,32 @@ impl RpcMetrics {
 /// It is stored in the request extensions and must be set before the service future is dropped.
 /// Otherwise a dropped call is counted as canceled by the client.
 #[derive(Debug, Clone, Default)]
-pub struct Verdict(Arc<OnceLock<Code>>);
+pub struct StatusOverride(Arc<OnceLock<Code>>);
 
-impl Verdict {
+impl StatusOverride {
     /// Sets the status code of the call. Only the first value is kept.
-    pub fn give(&self, code: Code) {
+    pub fn set(&self, code: Code) {
         // Later values are ignored.
         let _ = self.0.set(code);
     }
 
-    fn given(&self) -> Option<Code> {
+    fn get(&self) -> Option<Code> {
         self.0.get().copied()
     }
 }
 
 /// A layer that records metrics for every call, and spans for traced calls.
 #[derive(Debug, Clone)]
-pub(crate) struct CountedLayer {
+pub(crate) struct MetricsLayer {
     pub(crate) metrics: Arc<RpcMetrics>,
     pub(crate) tracer: Tracer,
 }
 
-impl<S> Layer<S> for CountedLayer {
-    type Service = CountedService<S>;
+impl<S> Layer<S> for MetricsLayer {
+    type Service = MetricsService<S>;
 
-    fn layer(&self, inner: S) -> CountedService<S> {
-        CountedService {
+    fn layer(&self, inner: S) -> MetricsService<S> {
+        MetricsService {
             inner,
             layer: self.clone(),
         }
@@ -203,27 +203,27 @@ impl<S> Layer<S> for CountedLayer {
 }
 
 /// Wraps a service so that its calls are counted but not traced.
-pub fn counted<S>(metrics: Arc<RpcMetrics>, service: S) -> CountedService<S> {
+pub fn counted<S>(metrics: Arc<RpcMetrics>, service: S) -> MetricsService<S> {
     let tracer = Tracer::default();
-    CountedLayer { metrics, tracer }.layer(service)
+    MetricsLayer { metrics, tracer }.layer(service)
 }
 
 /// A service that records metrics for its calls.
 #[derive(Debug, Clone)]
-pub struct CountedService<S> {
+pub struct MetricsService<S> {
     inner: S,
-    layer: CountedLayer,
+    layer: MetricsLayer,
 }
 
-type Watch<B> = Box<dyn FnOnce(Response<B>) -> Response<CountedBody<B>> + Send>;
+type ResponseHook<B> = Box<dyn FnOnce(Response<B>) -> Response<MetricsBody<B>> + Send>;
 
-impl<S, A, B> Service<Request<A>> for CountedService<S>
+impl<S, A, B> Service<Request<A>> for MetricsService<S>
 where
     S: Service<Request<A>, Response = Response<B>>,
 {
-    type Response = Response<CountedBody<B>>;
+    type Response = Response<MetricsBody<B>>;
     type Error = S::Error;
-    type Future = MapOk<S::Future, Watch<B>>;
+    type Future = MapOk<S::Future, ResponseHook<B>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         self.inner.poll_ready(context)
@@ -231,8 +231,8 @@ where
 
     fn call(&mut self, mut request: Request<A>) -> Self::Future {
         // If the call is dropped before it has a status, it is counted as canceled.
-        let mut call = Call::begin(&self.layer, request.uri().path(), request.headers());
-        call.verdict = request.extensions().get().cloned();
+        let mut call = CallTracker::begin(&self.layer, request.uri().path(), request.headers());
+        call.status_override = request.extensions().get().cloned();
         // Make this span the parent of all downstream spans.
         if let Some(span) = &call.span
             && let Ok(ours) = HeaderValue::try_from(span.trace().to_string())
@@ -240,54 +240,54 @@ where
             request.headers_mut().insert(TRACEPARENT, ours);
         }
         self.inner.call(request).map_ok(Box::new(move |response| {
-            call.heard(response.headers());
-            response.map(|body| CountedBody { body, call })
+            call.observe_headers(response.headers());
+            response.map(|body| MetricsBody { body, call })
         }))
     }
 }
 
 /// Parses the `traceparent` header. Returns `None` if it is missing or invalid.
-pub(crate) fn asked(headers: &HeaderMap) -> Option<TraceParent> {
+pub(crate) fn trace_parent(headers: &HeaderMap) -> Option<TraceParent> {
     headers.get(TRACEPARENT)?.to_str().ok()?.parse().ok()
 }
 
 /// Tracks one call and counts it exactly once.
 #[derive(Debug)]
-struct Call {
-    layer: CountedLayer,
+struct CallTracker {
+    layer: MetricsLayer,
     method: Option<usize>,
-    begun: Instant,
+    started_at: Instant,
     counted: bool,
     /// True if the client sent a valid `traceparent` header.
-    was_asked: bool,
+    has_trace_parent: bool,
     /// The status code that the listener may set in place of the service's.
-    verdict: Option<Verdict>,
+    status_override: Option<StatusOverride>,
     /// The span of a traced unary call. Streams have one span per message instead.
-    span: Option<OpenSpan>,
+    span: Option<ActiveSpan>,
 }
 
-impl Call {
-    fn begin(layer: &CountedLayer, path: &str, headers: &HeaderMap) -> Self {
+impl CallTracker {
+    fn begin(layer: &MetricsLayer, path: &str, headers: &HeaderMap) -> Self {
         let method = layer.metrics.find(path);
         let mut call = Self {
             layer: layer.clone(),
             method,
-            begun: Instant::now(),
+            started_at: Instant::now(),
             counted: false,
-            was_asked: false,
-            verdict: None,
+            has_trace_parent: false,
+            status_override: None,
             span: None,
         };
-        if layer.tracer.is_on() && layer.metrics.at(method).took.is_some() {
-            let asked = asked(headers);
-            call.was_asked = asked.is_some();
-            call.span = layer.tracer.begin(asked, path, SpanKind::Server);
+        if layer.tracer.is_enabled() && layer.metrics.at(method).latency.is_some() {
+            let asked = trace_parent(headers);
+            call.has_trace_parent = asked.is_some();
+            call.span = layer.tracer.start_span(asked, path, SpanKind::Server);
         }
         call
     }
 
     /// Counts the call if these headers or trailers contain its status.
-    fn heard(&mut self, headers: &HeaderMap) {
+    fn observe_headers(&mut self, headers: &HeaderMap) {
         if let Some(status) = Status::from_header_map(headers) {
             self.end(status.code());
         }
@@ -299,26 +299,26 @@ impl Call {
         }
         let metrics = self.layer.metrics.clone();
         let method = metrics.at(self.method);
-        if let Some(count) = method.ended.get(code as usize) {
-            count.count();
+        if let Some(count) = method.completed.get(code as usize) {
+            count.increment();
         }
-        let lasted = self.begun.elapsed();
+        let duration = self.started_at.elapsed();
         tracing::debug!(
             path = method.path,
             ?code,
-            took_ms = lasted.as_secs_f64() * 1_000.0,
+            took_ms = duration.as_secs_f64() * 1_000.0,
             "call completed"
         );
-        if let Some(took) = &method.took {
-            took.count(lasted);
+        if let Some(latency) = &method.latency {
+            latency.observe(duration);
             self.end_span(code, method);
         }
     }
 
     /// Ends the call's span. A call that failed because of a server error gets a span even if it
     /// was not sampled.
-    fn end_span(&mut self, code: Code, method: &Method) {
-        let is_ours = matches!(
+    fn end_span(&mut self, code: Code, method: &MethodMetrics) {
+        let is_in_test_trace = matches!(
             code,
             Code::Unknown
                 | Code::DeadlineExceeded
@@ -328,34 +328,34 @@ impl Call {
         );
         let tracer = &self.layer.tracer;
         let mut span = self.span.take();
-        if span.is_none() && is_ours && !self.was_asked {
-            span = tracer.late(self.begun, &method.path, SpanKind::Server);
+        if span.is_none() && is_in_test_trace && !self.has_trace_parent {
+            span = tracer.start_backdated_span(self.started_at, &method.path, SpanKind::Server);
         }
         if let Some(span) = &mut span {
             let name = CODES.get(code as usize).copied().unwrap_or(OTHER);
-            span.text("rpc.response.status_code", name);
-            if is_ours {
-                span.fail(name);
+            span.set_text("rpc.response.status_code", name);
+            if is_in_test_trace {
+                span.set_error(name);
             }
         }
     }
 }
 
-impl Drop for Call {
+impl Drop for CallTracker {
     fn drop(&mut self) {
-        let verdict = self.verdict.as_ref().and_then(Verdict::given);
-        self.end(verdict.unwrap_or(Code::Cancelled));
+        let status_override = self.status_override.as_ref().and_then(StatusOverride::get);
+        self.end(status_override.unwrap_or(Code::Cancelled));
     }
 }
 
 /// A response body that records the status code from its trailers.
 #[derive(Debug)]
-pub struct CountedBody<B> {
+pub struct MetricsBody<B> {
     body: B,
-    call: Call,
+    call: CallTracker,
 }
 
-impl<B: http_body::Body + Unpin> http_body::Body for CountedBody<B> {
+impl<B: http_body::Body + Unpin> http_body::Body for MetricsBody<B> {
     type Data = B::Data;
     type Error = B::Error;
 
@@ -368,7 +368,7 @@ impl<B: http_body::Body + Unpin> http_body::Body for CountedBody<B> {
             .as_ref()
             .and_then(|frame| frame.as_ref().ok()?.trailers_ref())
         {
-            self.call.heard(trailers);
+            self.call.observe_headers(trailers);
         }
         Poll::Ready(frame)
     }

@@ -17,11 +17,11 @@ async fn node() -> (Routes, Arc<RpcMetrics>) {
 }
 
 /// Returns a method's call counts by status code and its number of latency samples.
-fn counted(metrics: &RpcMetrics, method: &str) -> (Vec<(&'static str, u64)>, u64) {
+fn recorded(metrics: &RpcMetrics, method: &str) -> (Vec<(&'static str, u64)>, u64) {
     let found = metrics.methods().find(|known| known.method == method);
     let found = found.expect("a method of the schema");
-    let timed = found.took.as_ref().map_or(0, |took| took.read().count());
-    (found.ended().collect(), timed)
+    let timed = found.latency.as_ref().map_or(0, |took| took.snapshot().count());
+    (found.completed().collect(), timed)
 }
 
 #[tokio::test]
@@ -34,7 +34,7 @@ async fn calls_are_counted_by_status_including_oversized_requests() {
             .await
             .expect("the call succeeds");
     }
-    assert_eq!(counted(&metrics, "GetStatus"), (vec![("OK", 2)], 2));
+    assert_eq!(recorded(&metrics, "GetStatus"), (vec![("OK", 2)], 2));
     let mut customer = ConversationServiceClient::new(routes);
     let send = |text: &str| SendRequest {
         text: text.to_owned(),
@@ -50,7 +50,7 @@ async fn calls_are_counted_by_status_including_oversized_requests() {
         .await
         .expect_err("the request is too large");
     assert_eq!(
-        counted(&metrics, "Send"),
+        recorded(&metrics, "Send"),
         (vec![("INVALID_ARGUMENT", 2)], 2)
     );
 }
@@ -67,7 +67,7 @@ async fn dropped_call_is_counted_once() {
         .expect("well formed");
     let response = routes.call(request).await.expect("the call starts");
     drop(response);
-    let (ended, _) = counted(&metrics, "Send");
+    let (ended, _) = recorded(&metrics, "Send");
     assert_eq!(
         ended.iter().map(|(_, count)| count).sum::<u64>(),
         1,
@@ -88,7 +88,7 @@ async fn unknown_paths_share_one_label() {
             .expect("well formed");
         drop(routes.call(request).await.expect("the call gets a response"));
     }
-    let (ended, _) = counted(&metrics, OTHER);
+    let (ended, _) = recorded(&metrics, OTHER);
     assert_eq!(
         ended.iter().map(|(_, count)| count).sum::<u64>(),
         3,

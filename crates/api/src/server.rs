@@ -6,26 +6,26 @@
 //!
 //! The `server` crate accepts the connections, using the `limits::SERVER_*` constants.
 
-mod pages;
-mod undecoded;
+mod cors;
+mod decode_errors;
 
 use prost::Message;
 use prost_types::FileDescriptorSet;
 use rpc::api::v1::agent_service_server::AgentServiceServer;
 use rpc::api::v1::cluster_service_server::ClusterServiceServer;
 use rpc::api::v1::conversation_service_server::ConversationServiceServer;
-use rpc::api::v1::floor_service_server::FloorServiceServer;
+use rpc::api::v1::supervisor_service_server::SupervisorServiceServer;
 use tonic::server::NamedService;
 use tonic::service::Routes;
 use tonic_health::ServingStatus;
 use tonic_health::server::{HealthReporter, HealthService};
 use tonic_web::GrpcWebLayer;
 
-use self::pages::PagesLayer;
-use self::undecoded::UndecodedLayer;
-use crate::edge::{Agents, Clusters, Conversations, Edge, Floors};
+use self::cors::OriginFilterLayer;
+use self::decode_errors::DecodeErrorsLayer;
+use crate::edge::{AgentApi, ClusterApi, ConversationApi, Edge, SupervisorApi};
 use crate::limits;
-use crate::metrics::CountedLayer;
+use crate::metrics::MetricsLayer;
 
 /// The only protobuf package exposed through reflection.
 pub(crate) const PUBLIC_PACKAGE: &str = "antiphon.api.v1";
@@ -34,10 +34,10 @@ const LIVENESS: &str = "liveness";
 /// The health check name that reports whether the node accepts client calls.
 const READINESS: &str = "readiness";
 
-type ConversationsServer = ConversationServiceServer<Conversations>;
-type AgentsServer = AgentServiceServer<Agents>;
-type FloorsServer = FloorServiceServer<Floors>;
-type ClustersServer = ClusterServiceServer<Clusters>;
+type ConversationsServer = ConversationServiceServer<ConversationApi>;
+type AgentsServer = AgentServiceServer<AgentApi>;
+type SupervisorServer = SupervisorServiceServer<SupervisorApi>;
+type ClusterServer = ClusterServiceServer<ClusterApi>;
 
 /// The health check names that follow readiness. The empty name stands for the whole server.
 const READY_NAMES: [&str; 6] = [
@@ -45,8 +45,8 @@ const READY_NAMES: [&str; 6] = [
     READINESS,
     ConversationsServer::NAME,
     AgentsServer::NAME,
-    FloorsServer::NAME,
-    ClustersServer::NAME,
+    SupervisorServer::NAME,
+    ClusterServer::NAME,
 ];
 
 /// An error building the routes, caused by an invalid embedded protobuf schema.
@@ -101,16 +101,16 @@ impl Health {
 ///
 /// Fails if the embedded protobuf descriptors cannot be served through reflection.
 pub fn routes(edge: &Edge, health: &Health, origins: &[String]) -> Result<Routes, RoutesError> {
-    let conversations = ConversationServiceServer::new(Conversations(edge.clone()))
+    let conversations = ConversationServiceServer::new(ConversationApi(edge.clone()))
         .max_decoding_message_size(limits::RECEIVE_BYTES_MAX)
         .max_encoding_message_size(limits::SEND_BYTES_MAX);
-    let agents = AgentServiceServer::new(Agents(edge.clone()))
+    let agents = AgentServiceServer::new(AgentApi(edge.clone()))
         .max_decoding_message_size(limits::RECEIVE_BYTES_MAX)
         .max_encoding_message_size(limits::SEND_BYTES_MAX);
-    let floors = FloorServiceServer::new(Floors(edge.clone()))
+    let supervisor = SupervisorServiceServer::new(SupervisorApi(edge.clone()))
         .max_decoding_message_size(limits::RECEIVE_BYTES_MAX)
         .max_encoding_message_size(limits::SEND_BYTES_MAX);
-    let clusters = ClusterServiceServer::new(Clusters(edge.clone()))
+    let cluster = ClusterServiceServer::new(ClusterApi(edge.clone()))
         .max_decoding_message_size(limits::RECEIVE_CLUSTER_BYTES_MAX)
         .max_encoding_message_size(limits::SEND_BYTES_MAX);
     let health = HealthService::from_health_reporter(health.reporter.clone());
@@ -123,20 +123,20 @@ pub fn routes(edge: &Edge, health: &Health, origins: &[String]) -> Result<Routes
         .include_reflection_service(false);
     let routes = Routes::new(conversations)
         .add_service(agents)
-        .add_service(floors)
-        .add_service(clusters)
+        .add_service(supervisor)
+        .add_service(cluster)
         .add_service(tonic_health::pb::health_server::HealthServer::new(health))
         .add_service(reflection.build_v1()?)
         .add_service(reflection_alpha.build_v1alpha()?);
     let router = routes
         .into_axum_router()
-        .layer(UndecodedLayer)
-        .layer(CountedLayer {
+        .layer(DecodeErrorsLayer)
+        .layer(MetricsLayer {
             metrics: edge.rpc().clone(),
             tracer: edge.tracer().clone(),
         })
         .layer(GrpcWebLayer::new())
-        .layer(PagesLayer::new(origins));
+        .layer(OriginFilterLayer::new(origins));
     Ok(Routes::from(router).prepare())
 }
 

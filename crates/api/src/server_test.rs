@@ -1,6 +1,6 @@
 //! Tests for the routes of a node's API listener.
 
-use pb::api::v1::{CheckFloorPlanRequest, OpenRequest, SendRequest};
+use pb::api::v1::{CheckRoutingConfigRequest, OpenRequest, SendRequest};
 use rpc::api::v1::cluster_service_client::ClusterServiceClient;
 use rpc::api::v1::conversation_service_client::ConversationServiceClient;
 use tonic::body::Body;
@@ -41,12 +41,12 @@ fn reflection_exposes_only_the_public_package() {
 }
 
 /// The only allowed origin.
-const DESK: &str = "https://desk.example";
+const ALLOWED_ORIGIN: &str = "https://desk.example";
 
 /// Returns a node's routes, which can be called without a network.
 async fn node() -> Routes {
     let (edge, _fake) = fake::edge();
-    let made = routes(&edge, &Health::new().await, &[DESK.to_owned()]);
+    let made = routes(&edge, &Health::new().await, &[ALLOWED_ORIGIN.to_owned()]);
     made.expect("the schema is well formed")
 }
 
@@ -84,42 +84,42 @@ async fn oversized_request_is_refused_with_reason_and_limit() {
 #[tokio::test]
 async fn routing_config_has_a_larger_size_limit() {
     let mut client = ClusterServiceClient::new(node().await);
-    let plan = CheckFloorPlanRequest {
+    let plan = CheckRoutingConfigRequest {
         toml: "x".repeat(limits::RECEIVE_CLUSTER_BYTES_MAX),
     };
     let expected = too_large(limits::RECEIVE_CLUSTER_BYTES_MAX);
-    assert_eq!(refused(client.check_floor_plan(plan).await), expected);
+    assert_eq!(refused(client.check_routing_config(plan).await), expected);
 }
 
 /// Sends a request with an empty gRPC message and returns the HTTP status and headers.
-async fn told(request: request::Builder) -> (StatusCode, HeaderMap) {
+async fn http_call(request: request::Builder) -> (StatusCode, HeaderMap) {
     let body = Body::new("\0\0\0\0\0".to_owned());
     let answer = node().await.call(request.body(body).expect("a request"));
     let (head, _) = answer.await.expect("an answer").into_parts();
     (head.status, head.headers)
 }
 
-fn a_drain(of: &str) -> request::Builder {
+fn drain_request(content_type: &str) -> request::Builder {
     Request::post("/antiphon.api.v1.ClusterService/Drain")
         .version(Version::HTTP_2)
-        .header("content-type", of)
+        .header("content-type", content_type)
         .header("te", "trailers")
 }
 
 #[tokio::test]
 async fn only_allowed_origins_can_call() {
-    let ask = Request::options("/antiphon.api.v1.ClusterService/Drain")
+    let preflight = Request::options("/antiphon.api.v1.ClusterService/Drain")
         .header("access-control-request-method", "POST")
         .header("access-control-request-headers", "content-type,x-grpc-web");
-    let (status, headers) = told(ask.header("origin", DESK)).await;
+    let (status, headers) = http_call(preflight.header("origin", ALLOWED_ORIGIN)).await;
     assert_eq!(status, StatusCode::OK);
-    assert_eq!(headers["access-control-allow-origin"], DESK);
+    assert_eq!(headers["access-control-allow-origin"], ALLOWED_ORIGIN);
     assert_eq!(headers["access-control-allow-methods"], "POST");
     assert_eq!(
         headers["access-control-allow-headers"],
         "content-type,x-grpc-web"
     );
-    let (status, headers) = told(a_drain("application/grpc-web").header("origin", DESK)).await;
+    let (status, headers) = http_call(drain_request("application/grpc-web").header("origin", ALLOWED_ORIGIN)).await;
     assert_eq!(
         (status, headers["grpc-status"].as_bytes()),
         (StatusCode::OK, &b"3"[..])
@@ -130,7 +130,7 @@ async fn only_allowed_origins_can_call() {
     // needs no preflight. Both must be rejected.
     for origin in ["http://desk.example", "http://hostile.example:7400", "null"] {
         for kind in ["application/grpc-web", "application/grpc", "text/plain"] {
-            let (status, headers) = told(a_drain(kind).header("origin", origin)).await;
+            let (status, headers) = http_call(drain_request(kind).header("origin", origin)).await;
             assert_eq!(status, StatusCode::FORBIDDEN, "{origin} {kind}");
             assert!(!headers.contains_key("access-control-allow-origin"));
         }
@@ -139,14 +139,14 @@ async fn only_allowed_origins_can_call() {
 
 #[tokio::test]
 async fn request_without_origin_gets_no_cors_headers() {
-    let (status, headers) = told(a_drain("application/grpc")).await;
+    let (status, headers) = http_call(drain_request("application/grpc")).await;
     assert_eq!(
         (status, headers["grpc-status"].as_bytes()),
         (StatusCode::OK, &b"3"[..])
     );
-    let of_pages = |name: &str| name.starts_with("access-control") || name == "vary";
+    let with_cors = |name: &str| name.starts_with("access-control") || name == "vary";
     assert!(
-        !headers.keys().any(|name| of_pages(name.as_str())),
+        !headers.keys().any(|name| with_cors(name.as_str())),
         "{headers:?}"
     );
 }

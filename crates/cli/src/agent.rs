@@ -5,142 +5,142 @@
 //! are defined in the routing configuration.
 
 mod explain;
-mod live;
+mod watch;
 
 use pb::api::v1::{self as api, LeaseState};
 
-use crate::args::{AgentArgs, AgentCommand, AgentMoveArgs, AgentSetArgs, Output};
-use crate::failure::{self, Exit, Failure};
+use crate::args::{AgentArgs, AgentCommand, AgentMoveArgs, AgentSetArgs, OutputFormat};
+use crate::error::{self, Exit, CliError};
 use crate::json;
-use crate::prefix::{self, Wanted};
-use crate::reach::Reach;
-use crate::table::{clock, columns, grouped, indented, or_dash};
-use crate::terminal::{Terminal, staff};
+use crate::prefix::{self, ResolveMode};
+use crate::connection::CliConnection;
+use crate::table::{format_clock, new_table, format_number, render_table, or_dash};
+use crate::terminal::{Terminal, current_user};
 
-pub async fn run(args: AgentArgs, terminal: Terminal) -> Result<Exit, Failure> {
+pub async fn run(args: AgentArgs, terminal: Terminal) -> Result<Exit, CliError> {
     match args.command {
-        AgentCommand::List { site, reach } => list(&Reach::of(&reach)?, &site, terminal).await,
-        AgentCommand::Show { name, reach } => {
-            let reach = Reach::of(&reach)?;
-            let name = prefix::agent(&reach, name, Wanted::Looking).await?;
-            show(&reach, name, terminal).await
+        AgentCommand::List { site, conn } => list(&CliConnection::from_args(&conn)?, &site, terminal).await,
+        AgentCommand::Show { name, conn } => {
+            let conn = CliConnection::from_args(&conn)?;
+            let name = prefix::agent(&conn, name, ResolveMode::Read).await?;
+            show(&conn, name, terminal).await
         }
-        AgentCommand::Watch { site, reach } => {
-            live::run(&Reach::of(&reach)?, &site, terminal).await
+        AgentCommand::Watch { site, conn } => {
+            watch::run(&CliConnection::from_args(&conn)?, &site, terminal).await
         }
-        AgentCommand::Explain { name, reach } => {
-            let reach = Reach::of(&reach)?;
-            let name = prefix::agent(&reach, name, Wanted::Looking).await?;
-            explain::run(&reach, name).await
+        AgentCommand::Explain { name, conn } => {
+            let conn = CliConnection::from_args(&conn)?;
+            let name = prefix::agent(&conn, name, ResolveMode::Read).await?;
+            explain::run(&conn, name).await
         }
-        AgentCommand::Set(args) => set(args, terminal).await,
-        AgentCommand::Move(args) => put(args, terminal).await,
+        AgentCommand::Set(args) => set_status(args, terminal).await,
+        AgentCommand::Move(args) => move_agent(args, terminal).await,
     }
 }
 
-async fn list(reach: &Reach, site: &str, terminal: Terminal) -> Result<Exit, Failure> {
-    let listed = reach.client.supervisor().agents(site).await?;
-    match reach.output {
-        Output::Json => json::print("ListAgentsResponse", &listed)?,
-        Output::Table => out!("{}", rows(&listed.agents, terminal)),
+async fn list(conn: &CliConnection, site: &str, terminal: Terminal) -> Result<Exit, CliError> {
+    let response = conn.client.supervisor().agents(site).await?;
+    match conn.output {
+        OutputFormat::Json => json::print("ListAgentsResponse", &response)?,
+        OutputFormat::Table => out!("{}", agent_table(&response.agents, terminal)),
     }
-    Ok(failure::whole(&listed.missing_cells))
+    Ok(error::exit_for_missing_cells(&response.missing_cells))
 }
 
-async fn show(reach: &Reach, agent: String, terminal: Terminal) -> Result<Exit, Failure> {
+async fn show(conn: &CliConnection, agent: String, terminal: Terminal) -> Result<Exit, CliError> {
     let request = api::GetAgentRequest { agent };
-    let shown = reach.client.supervisor().get_agent(request).await?;
-    if reach.output == Output::Json {
-        json::print("GetAgentResponse", &shown)?;
+    let response = conn.client.supervisor().get_agent(request).await?;
+    if conn.output == OutputFormat::Json {
+        json::print("GetAgentResponse", &response)?;
         return Ok(Exit::Ok);
     }
-    let agent = shown.agent.unwrap_or_default();
-    out!("{}", rows(std::slice::from_ref(&agent), terminal));
-    if !agent.set_by.is_empty() {
-        outln!("  status set by {}: {}", agent.set_by, agent.set_why);
+    let agent = response.agent.unwrap_or_default();
+    out!("{}", agent_table(std::slice::from_ref(&agent), terminal));
+    if !agent.status_set_by.is_empty() {
+        outln!("  status set by {}: {}", agent.status_set_by, agent.status_set_reason);
     }
-    if !agent.moved_by.is_empty() {
-        outln!("  moved by {}: {}", agent.moved_by, agent.moved_why);
+    if !agent.reassigned_by.is_empty() {
+        outln!("  moved by {}: {}", agent.reassigned_by, agent.reassign_reason);
     }
-    let mut table = columns(&["CONVERSATION", "STATE", "QUEUE", "CUSTOMER", "AGE>"]);
-    for one in &shown.conversations {
+    let mut table = new_table(&["CONVERSATION", "STATE", "QUEUE", "CUSTOMER", "AGE>"]);
+    for conversation in &response.conversations {
         table.add_row([
-            one.conversation_id.clone(),
-            crate::conversation::state_word(one.state()).to_owned(),
-            one.queue.clone(),
-            one.customer.clone(),
-            clock(one.age_ms),
+            conversation.conversation_id.clone(),
+            crate::conversation::state_label(conversation.state()).to_owned(),
+            conversation.queue.clone(),
+            conversation.customer.clone(),
+            format_clock(conversation.age_ms),
         ]);
     }
-    if !shown.conversations.is_empty() {
-        out!("{}", indented(&table));
+    if !response.conversations.is_empty() {
+        out!("{}", render_table(&table));
     }
-    eprintln!("as of log index {}", shown.applied_index);
+    eprintln!("as of log index {}", response.applied_index);
     Ok(Exit::Ok)
 }
 
-async fn set(args: AgentSetArgs, terminal: Terminal) -> Result<Exit, Failure> {
-    let reach = Reach::of(&args.reach)?;
-    let agent = prefix::agent(&reach, args.name, Wanted::to_act(args.yes)).await?;
-    let (intent, said) = match args.not_ready {
+async fn set_status(args: AgentSetArgs, terminal: Terminal) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.conn)?;
+    let agent = prefix::agent(&conn, args.name, ResolveMode::for_change(args.yes)).await?;
+    let (status, status_label) = match args.not_ready {
         Some(reason) => (
-            api::Intent {
+            api::AgentStatus {
                 ready: false,
                 reason,
             },
             "not ready",
         ),
         None => (
-            api::Intent {
+            api::AgentStatus {
                 ready: true,
                 reason: String::new(),
             },
             "ready",
         ),
     };
-    terminal.confirm(&format!("Set agent {agent} to {said}?"), args.yes)?;
-    let request = api::SetAgentIntentRequest {
+    terminal.confirm(&format!("Set agent {agent} to {status_label}?"), args.yes)?;
+    let request = api::SetAgentStatusRequest {
         agent: agent.clone(),
-        staff: staff(),
-        reason: args.reason.unwrap_or_else(|| intent.reason.clone()),
-        intent: Some(intent),
-        request_id: args.once.request_id,
+        supervisor: current_user(),
+        reason: args.reason.unwrap_or_else(|| status.reason.clone()),
+        status: Some(status),
+        request_id: args.idempotency.request_id,
     };
-    let done = reach.client.supervisor().set_agent_intent(request).await?;
-    match reach.output {
-        Output::Json => json::print("SetAgentIntentResponse", &done)?,
-        Output::Table => eprintln!("{agent} is now {said}"),
+    let response = conn.client.supervisor().set_agent_status(request).await?;
+    match conn.output {
+        OutputFormat::Json => json::print("SetAgentStatusResponse", &response)?,
+        OutputFormat::Table => eprintln!("{agent} is now {status_label}"),
     }
     Ok(Exit::Ok)
 }
 
-async fn put(args: AgentMoveArgs, terminal: Terminal) -> Result<Exit, Failure> {
-    let reach = Reach::of(&args.reach)?;
-    let agent = prefix::agent(&reach, args.name, Wanted::to_act(args.yes)).await?;
-    let whither = match args.to.back {
+async fn move_agent(args: AgentMoveArgs, terminal: Terminal) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.conn)?;
+    let agent = prefix::agent(&conn, args.name, ResolveMode::for_change(args.yes)).await?;
+    let destination = match args.to.reset {
         true => "back to their configured assignment",
         false => "to a new assignment for this login session",
     };
-    terminal.confirm(&format!("Move agent {agent} {whither}?"), args.yes)?;
-    let request = api::SetAgentGroupRequest {
+    terminal.confirm(&format!("Move agent {agent} {destination}?"), args.yes)?;
+    let request = api::ReassignAgentRequest {
         agent: agent.clone(),
-        staff: staff(),
+        supervisor: current_user(),
         reason: args.reason,
         team: args.to.team.unwrap_or_default(),
         pool: args.to.pool.unwrap_or_default(),
         skills: args.to.skills.into_iter().collect(),
-        request_id: args.once.request_id,
+        request_id: args.idempotency.request_id,
     };
-    let done = reach.client.supervisor().set_agent_group(request).await?;
-    match reach.output {
-        Output::Json => json::print("SetAgentGroupResponse", &done)?,
-        Output::Table => eprintln!("moved {agent} {whither}"),
+    let response = conn.client.supervisor().reassign_agent(request).await?;
+    match conn.output {
+        OutputFormat::Json => json::print("ReassignAgentResponse", &response)?,
+        OutputFormat::Table => eprintln!("moved {agent} {destination}"),
     }
     Ok(Exit::Ok)
 }
 
-fn rows(agents: &[api::AgentSummary], terminal: Terminal) -> String {
-    let mut table = columns(&[
+fn agent_table(agents: &[api::AgentSummary], terminal: Terminal) -> String {
+    let mut table = new_table(&[
         "AGENT",
         "NAME",
         "SITE",
@@ -159,32 +159,32 @@ fn rows(agents: &[api::AgentSummary], terminal: Terminal) -> String {
             agent.agent.clone(),
             agent.display_name.clone(),
             agent.site.clone(),
-            team(agent),
+            format_team(agent),
             lease(agent.lease(), terminal),
-            intent(agent),
-            format!("{}/{}", agent.used, agent.capacity),
+            status(agent),
+            format!("{}/{}", agent.used_units, agent.capacity),
             agent.conversations.to_string(),
-            clock(agent.idle_ms),
-            grouped(agent.handled),
-            levels(&agent.languages),
-            levels(&agent.skills),
+            format_clock(agent.idle_ms),
+            format_number(agent.handled),
+            format_levels(&agent.languages),
+            format_levels(&agent.skills),
         ]);
     }
-    indented(&table)
+    render_table(&table)
 }
 
 /// Formats the agent's team, followed by the pool if it is not the default one, and by the
 /// supervisor who moved the agent, if any.
-fn team(agent: &api::AgentSummary) -> String {
+fn format_team(agent: &api::AgentSummary) -> String {
     let pool = Some(agent.pool.as_str()).filter(|pool| !matches!(*pool, "" | "frontline"));
-    let words: Vec<&str> = [agent.team.as_str()]
+    let parts: Vec<&str> = [agent.team.as_str()]
         .into_iter()
         .chain(pool)
-        .filter(|word| !word.is_empty())
+        .filter(|label| !label.is_empty())
         .collect();
-    match agent.moved_by.as_str() {
-        "" => or_dash(&words.join(", ")),
-        staff => format!("{} (by {staff})", or_dash(&words.join(", "))),
+    match agent.reassigned_by.as_str() {
+        "" => or_dash(&parts.join(", ")),
+        staff => format!("{} (by {staff})", or_dash(&parts.join(", "))),
     }
 }
 
@@ -197,28 +197,28 @@ fn lease(lease: LeaseState, terminal: Terminal) -> String {
     }
 }
 
-fn intent(agent: &api::AgentSummary) -> String {
-    let intent = agent.intent.clone().unwrap_or_default();
-    let word = match (agent.session, intent.ready) {
+fn status(agent: &api::AgentSummary) -> String {
+    let status = agent.status.clone().unwrap_or_default();
+    let label = match (agent.session, status.ready) {
         (0, _) => "-",
         (_, true) => "ready",
         (_, false) => "not ready",
     };
-    let set_by = match agent.set_by.as_str() {
+    let set_by = match agent.status_set_by.as_str() {
         "" => String::new(),
         staff => format!(" (by {staff})"),
     };
-    match intent.reason.as_str() {
-        "" => format!("{word}{set_by}"),
-        reason => format!("{word}: {reason}{set_by}"),
+    match status.reason.as_str() {
+        "" => format!("{label}{set_by}"),
+        reason => format!("{label}: {reason}{set_by}"),
     }
 }
 
-fn levels(by_name: &std::collections::HashMap<String, u32>) -> String {
-    let mut words: Vec<String> = by_name
+fn format_levels(by_name: &std::collections::HashMap<String, u32>) -> String {
+    let mut parts: Vec<String> = by_name
         .iter()
         .map(|(name, level)| format!("{name} {level}"))
         .collect();
-    words.sort();
-    or_dash(&words.join(", "))
+    parts.sort();
+    or_dash(&parts.join(", "))
 }

@@ -8,39 +8,39 @@ use client::api;
 use runtime::WallClock;
 use runtime::real::SystemClock;
 
-use crate::args::{Output, SearchArgs};
-use crate::conversation::flagged;
+use crate::args::{OutputFormat, SearchArgs};
+use crate::conversation::state_with_flags;
 use crate::date::{self, DAY_MS};
-use crate::failure::{self, Exit, Failure};
+use crate::error::{self, Exit, CliError};
 use crate::json;
-use crate::reach::Reach;
-use crate::table::{columns, counted, indented, or_dash, short, span};
+use crate::connection::CliConnection;
+use crate::table::{new_table, pluralize, render_table, or_dash, truncate, format_duration};
 
 /// The maximum width of a queue or customer name in the table, in characters.
-const CELL_CHARS: usize = 24;
+const MAX_COLUMN_WIDTH: usize = 24;
 
-pub async fn search(args: SearchArgs) -> Result<Exit, Failure> {
-    let reach = Reach::of(&args.reach)?;
+pub async fn search(args: SearchArgs) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.conn)?;
     let now_ms = SystemClock.now_ms();
-    let back_ms = args.days.map(|days| u64::from(days) * DAY_MS);
+    let lookback_ms = args.days.map(|days| u64::from(days) * DAY_MS);
     let request = api::SearchArchiveRequest {
         customer: args.customer,
         account: args.account,
         agent: args.agent,
-        from_ms: match back_ms {
-            Some(back) => now_ms.saturating_sub(back),
+        from_ms: match lookback_ms {
+            Some(lookback) => now_ms.saturating_sub(lookback),
             None => args.from.unwrap_or_default(),
         },
         to_ms: args.to.unwrap_or_default(),
         page_size: args.limit,
-        page_token: args.after,
+        page_token: args.page_token,
     };
-    let found = reach.client.supervisor().search_archive(request).await?;
-    match reach.output {
-        Output::Json => json::print("SearchArchiveResponse", &found)?,
-        Output::Table => show(&found),
+    let found = conn.client.supervisor().search_archive(request).await?;
+    match conn.output {
+        OutputFormat::Json => json::print("SearchArchiveResponse", &found)?,
+        OutputFormat::Table => print_results(&found),
     }
-    match left_out(&found) {
+    match incomplete_warning(&found) {
         Some(line) => {
             eprintln!("{line}");
             Ok(Exit::Degraded)
@@ -51,14 +51,14 @@ pub async fn search(args: SearchArgs) -> Result<Exit, Failure> {
 
 /// Returns warnings about results that are missing from the page, with suggested next steps, or
 /// `None` if the page is complete.
-fn left_out(found: &api::SearchArchiveResponse) -> Option<String> {
-    let silent = failure::silent(&found.missing_cells);
-    let lines = [silent, lost(found), damaged(found)];
+fn incomplete_warning(found: &api::SearchArchiveResponse) -> Option<String> {
+    let unreachable = error::missing_cells_warning(&found.missing_cells);
+    let lines = [unreachable, lost_warning(found), damaged(found)];
     let lines: Vec<String> = lines.into_iter().flatten().collect();
     (!lines.is_empty()).then(|| lines.join("\n"))
 }
 
-fn lost(found: &api::SearchArchiveResponse) -> Option<String> {
+fn lost_warning(found: &api::SearchArchiveResponse) -> Option<String> {
     let names = found.lost.join(", ");
     (!found.lost.is_empty()).then(|| {
         format!(
@@ -73,8 +73,8 @@ fn damaged(found: &api::SearchArchiveResponse) -> Option<String> {
         0 => return None,
         1 => "omitted 1 conversation that is corrupt in this node's archive"
             .to_owned(),
-        many => format!(
-            "omitted {many} conversations that are corrupt in this node's archive"
+        count => format!(
+            "omitted {count} conversations that are corrupt in this node's archive"
         ),
     };
     Some(format!(
@@ -83,8 +83,8 @@ fn damaged(found: &api::SearchArchiveResponse) -> Option<String> {
     ))
 }
 
-fn show(found: &api::SearchArchiveResponse) {
-    let mut table = columns(&[
+fn print_results(found: &api::SearchArchiveResponse) {
+    let mut table = new_table(&[
         "CONVERSATION",
         "STATE",
         "QUEUE",
@@ -94,22 +94,22 @@ fn show(found: &api::SearchArchiveResponse) {
         "AGENT",
         "ITEMS>",
     ]);
-    for one in &found.conversations {
+    for conversation in &found.conversations {
         table.add_row([
-            one.conversation_id.clone(),
-            flagged(one),
-            short(&one.queue, CELL_CHARS),
-            date::shown(one.ended_wall_ms),
-            span(one.age_ms),
-            short(&one.customer, CELL_CHARS),
-            or_dash(&one.agent),
-            one.last_sequence.to_string(),
+            conversation.conversation_id.clone(),
+            state_with_flags(conversation),
+            truncate(&conversation.queue, MAX_COLUMN_WIDTH),
+            date::format_timestamp(conversation.ended_wall_ms),
+            format_duration(conversation.age_ms),
+            truncate(&conversation.customer, MAX_COLUMN_WIDTH),
+            or_dash(&conversation.agent),
+            conversation.last_sequence.to_string(),
         ]);
     }
-    out!("{}", indented(&table));
-    let many = found.conversations.len() as u64;
-    let many = counted(many, "conversation", "conversations");
-    eprintln!("{many} found");
+    out!("{}", render_table(&table));
+    let count = found.conversations.len() as u64;
+    let count = pluralize(count, "conversation", "conversations");
+    eprintln!("{count} found");
     if !found.next_page_token.is_empty() {
         eprintln!(
             "more results available; try: the same command with --page-token {}",
@@ -128,22 +128,22 @@ mod tests {
             damaged,
             ..Default::default()
         };
-        assert_eq!(left_out(&page(0)), None);
-        let said = left_out(&page(3)).expect("a warning for corrupt conversations");
+        assert_eq!(incomplete_warning(&page(0)), None);
+        let warning = incomplete_warning(&page(3)).expect("a warning for corrupt conversations");
         assert!(
-            said.starts_with("omitted 3 conversations that are corrupt"),
-            "{said}"
+            warning.starts_with("omitted 3 conversations that are corrupt"),
+            "{warning}"
         );
-        assert!(said.contains("\ntry: the same command"), "{said}");
-        let said = left_out(&api::SearchArchiveResponse {
+        assert!(warning.contains("\ntry: the same command"), "{warning}");
+        let warning = incomplete_warning(&api::SearchArchiveResponse {
             lost: vec!["c1-7".to_owned()],
             ..Default::default()
         });
-        let said = said.expect("a warning for lost conversations");
-        assert!(said.starts_with("omitted because every archive copy is corrupt"), "{said}");
+        let warning = warning.expect("a warning for lost conversations");
+        assert!(warning.starts_with("omitted because every archive copy is corrupt"), "{warning}");
         assert!(
-            said.contains("corrupt: c1-7\ntry: antiphon status"),
-            "{said}"
+            warning.contains("corrupt: c1-7\ntry: antiphon status"),
+            "{warning}"
         );
     }
 }

@@ -6,10 +6,10 @@
 
 mod agent;
 mod cluster;
-mod floor;
-mod hands;
-mod operate;
-mod play;
+mod routing;
+mod supervisor;
+mod tools;
+mod load;
 
 use std::path::PathBuf;
 
@@ -17,26 +17,26 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 
 pub use agent::{AgentArgs, AgentCommand, AgentMoveArgs};
 pub use cluster::{
-    CellArgs, CellCommand, DrillArgs, DrillCommand, DrillEndArgs, DrillSiteArgs, DropStoredArgs,
-    EmptyArgs, LayoutApplyArgs, LayoutArgs, LayoutCommand, NodeCommand, NodeRemoveArgs, NodesArgs,
-    ServeAgainArgs, SiteCommand, SiteReplaceArgs, SitesArgs, SpoolArgs, SpoolCommand,
+    CellArgs, CellCommand, DrillArgs, DrillCommand, DrillEndArgs, DrillSiteArgs, SpoolDropArgs,
+    DrainArgs, LayoutApplyArgs, LayoutArgs, LayoutCommand, NodeCommand, NodeRemoveArgs, NodesArgs,
+    ResumeArgs, SiteCommand, SiteReplaceArgs, SitesArgs, SpoolArgs, SpoolCommand,
 };
-pub use floor::{
-    AssessArgs, FloorArgs, FloorCommand, IntentsArgs, IntentsCommand, ShiftArgs, ShiftCommand,
+pub use routing::{
+    EvaluateArgs, RoutingConfigArgs, RoutingCommand, IntentsArgs, IntentsCommand, ShiftArgs, ShiftCommand,
 };
-pub use hands::{ActArgs, AgentSetArgs, AssignArgs, OnceArgs, PassOnArgs, QueueActArgs};
-pub use operate::{
+pub use supervisor::{ConversationActionArgs, AgentSetArgs, AssignArgs, IdempotencyArgs, TransferArgs, QueueActionArgs};
+pub use tools::{
     CompletionArgs, ConfigArgs, ConfigCommand, LogArgs, LogCommand, ManArgs, ReportByArg,
-    ReportOutput, SumsArgs, SupportBundleArgs, WhatifArgs,
+    ReportOutput, HistoricalReportArgs, SupportBundleArgs, WhatifArgs,
 };
 
-pub use play::{
-    ArchiveArgs, BenchArgs, BenchCommand, IdleArgs, MessagesArgs, ReplayArgs, RoutingArgs, Speed,
-    StreamsArgs,
+pub use load::{
+    BenchArchiveArgs, BenchArgs, BenchCommand, BenchIdleArgs, BenchMessagesArgs, ReplayArgs, BenchRoutingArgs, ReplaySpeed,
+    BenchStreamsArgs,
 };
 
 /// The default API address: the first node on this machine.
-const ADDR_DEFAULT: &str = "127.0.0.1:7400";
+const DEFAULT_ADDR: &str = "127.0.0.1:7400";
 
 /// An open-source, multi-region contact center server.
 #[derive(Debug, Parser)]
@@ -85,9 +85,9 @@ pub enum Command {
     /// violation, and with code 3 if a replica is unreachable.
     Verify(VerifyArgs),
     /// Check for problems that would prevent this node from starting.
-    Check(CheckArgs),
+    Preflight(PreflightArgs),
     /// Manage the routing configuration: queues, skills, agents and rules.
-    Floor(FloorArgs),
+    Routing(RoutingConfigArgs),
     /// Evaluate the intent classifier.
     Intents(IntentsArgs),
     /// List, pause and resume queues.
@@ -126,7 +126,7 @@ pub enum Command {
     /// Show historical reports by queue, site, agent, channel, topic or attribute.
     ///
     /// Each conversation counts toward the UTC day on which it ended.
-    Report(SumsArgs),
+    Report(HistoricalReportArgs),
     /// Collect diagnostics from the whole cluster into one file.
     ///
     /// The bundle contains the cluster status, the routing configuration, and each node's
@@ -142,7 +142,7 @@ pub enum Command {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub enum Output {
+pub enum OutputFormat {
     /// Human-readable text.
     #[default]
     Table,
@@ -152,20 +152,20 @@ pub enum Output {
 
 /// The addresses used to connect to a cluster.
 #[derive(Clone, Debug, Args)]
-pub struct AtArgs {
+pub struct AddrArgs {
     /// Comma-separated API addresses of cluster nodes, in order of preference.
-    #[arg(long, env = "ANTIPHON_ADDR", default_value = ADDR_DEFAULT, value_delimiter = ',', value_name = "HOST:PORT")]
+    #[arg(long, env = "ANTIPHON_ADDR", default_value = DEFAULT_ADDR, value_delimiter = ',', value_name = "HOST:PORT")]
     pub addr: Vec<String>,
 }
 
 /// Options shared by the commands that connect to a cluster.
 #[derive(Clone, Debug, Args)]
-pub struct ReachArgs {
+pub struct ConnectionArgs {
     #[command(flatten)]
-    pub at: AtArgs,
+    pub nodes: AddrArgs,
     /// Output format.
     #[arg(long, value_enum, default_value_t)]
-    pub output: Output,
+    pub output: OutputFormat,
 }
 
 #[derive(Debug, Args)]
@@ -206,7 +206,7 @@ pub enum ProfileArg {
 }
 
 impl ProfileArg {
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Lan => "lan",
             Self::Regional => "regional",
@@ -220,7 +220,7 @@ impl ProfileArg {
 /// In order of precedence, a value comes from a flag, an environment variable (such as
 /// `ANTIPHON_SITE_NAME`), the configuration file, or the default.
 #[derive(Clone, Debug, Default, Args)]
-pub struct NodeArgs {
+pub struct NodeConfigArgs {
     /// Node configuration file. Defaults to `antiphon.toml` if that file exists.
     #[arg(long, env = "ANTIPHON_CONFIG", value_name = "FILE")]
     pub config: Option<PathBuf>,
@@ -254,13 +254,13 @@ pub struct NodeArgs {
 #[derive(Debug, Args)]
 pub struct InitArgs {
     #[command(flatten)]
-    pub node: NodeArgs,
+    pub node: NodeConfigArgs,
     /// Timing profile, chosen by the network latency between sites. Cannot be changed later.
     #[arg(long, value_enum, default_value_t)]
     pub profile: ProfileArg,
     /// Initial routing configuration. Defaults to the built-in sample.
     #[arg(long, value_name = "FILE")]
-    pub floor: Option<PathBuf>,
+    pub routing: Option<PathBuf>,
     /// Use one cell for all sites. Cannot be changed later.
     ///
     /// This suits a small number of agents in one region. By default, each site has its own cell,
@@ -272,17 +272,17 @@ pub struct InitArgs {
 #[derive(Debug, Args)]
 pub struct ServeArgs {
     #[command(flatten)]
-    pub node: NodeArgs,
+    pub node: NodeConfigArgs,
 }
 
 #[derive(Debug, Args)]
 pub struct RecoverArgs {
     #[command(flatten)]
-    pub node: NodeArgs,
+    pub node: NodeConfigArgs,
     /// Confirm that all other nodes are permanently abandoned and that any data missing from this
     /// node is lost.
     #[arg(long)]
-    pub i_lose_data: bool,
+    pub accept_data_loss: bool,
 }
 
 #[derive(Debug, Args)]
@@ -291,13 +291,13 @@ pub struct JoinArgs {
     #[arg(required = true, value_delimiter = ',', value_name = "HOST:PORT")]
     pub members: Vec<String>,
     #[command(flatten)]
-    pub node: NodeArgs,
+    pub node: NodeConfigArgs,
 }
 
 #[derive(Debug, Args)]
 pub struct StatusArgs {
     #[command(flatten)]
-    pub reach: ReachArgs,
+    pub conn: ConnectionArgs,
     /// Refresh every second.
     #[arg(long)]
     pub watch: bool,
@@ -317,16 +317,16 @@ pub struct VerifyArgs {
     #[arg(long, conflicts_with = "data", value_name = "CELL")]
     pub cell: Option<String>,
     #[command(flatten)]
-    pub reach: ReachArgs,
+    pub conn: ConnectionArgs,
 }
 
 #[derive(Debug, Args)]
-pub struct CheckArgs {
+pub struct PreflightArgs {
     #[command(flatten)]
-    pub node: NodeArgs,
+    pub node: NodeConfigArgs,
     /// Output format.
     #[arg(long, value_enum, default_value_t)]
-    pub output: Output,
+    pub output: OutputFormat,
 }
 
 #[derive(Debug, Args)]
@@ -340,15 +340,15 @@ pub enum QueueCommand {
     /// List queues with real-time statistics, worst first.
     List {
         #[command(flatten)]
-        reach: ReachArgs,
+        conn: ConnectionArgs,
     },
     /// Pause a queue.
     ///
     /// A paused queue accepts no new conversations and makes no offers. Waiting conversations keep
     /// their queue positions.
-    Pause(QueueActArgs),
+    Pause(QueueActionArgs),
     /// Resume a queue that a supervisor paused.
-    Resume(QueueActArgs),
+    Resume(QueueActionArgs),
 }
 
 #[derive(Debug, Args)]
@@ -362,8 +362,8 @@ pub enum StateArg {
     Queued,
     Offered,
     Active,
-    Held,
-    Wrapup,
+    OnHold,
+    WrapUp,
     Closed,
     Abandoned,
 }
@@ -391,9 +391,9 @@ pub enum ConversationCommand {
             hide_default_value = true,
             value_name = "TOKEN"
         )]
-        after: String,
+        page_token: String,
         #[command(flatten)]
-        reach: ReachArgs,
+        conn: ConnectionArgs,
     },
     /// Search the archive of ended conversations, newest first.
     Search(SearchArgs),
@@ -402,35 +402,35 @@ pub enum ConversationCommand {
         /// Conversation ID or unique prefix.
         id: String,
         #[command(flatten)]
-        reach: ReachArgs,
+        conn: ConnectionArgs,
     },
     /// Follow the transcript of a conversation until it ends.
     Tail {
         /// Conversation ID or unique prefix.
         id: String,
         #[command(flatten)]
-        reach: ReachArgs,
+        conn: ConnectionArgs,
     },
     /// Explain why a conversation is waiting and how it was routed.
     Explain {
         /// Conversation ID or unique prefix.
         id: String,
         #[command(flatten)]
-        reach: ReachArgs,
+        conn: ConnectionArgs,
     },
     /// Transfer a conversation to a queue or an agent.
-    Transfer(PassOnArgs),
+    Transfer(TransferArgs),
     /// Remove a conversation from its agent and return it to its original queue position.
-    Requeue(ActArgs),
+    Requeue(ConversationActionArgs),
     /// Offer a waiting conversation to a specific agent, ahead of the queue.
     Assign(AssignArgs),
     /// Return a quarantined conversation to its original queue position.
     ///
     /// A conversation is quarantined when processing it causes an internal error.
-    Release(ActArgs),
+    Unquarantine(ConversationActionArgs),
     /// Close a conversation.
     #[command(visible_alias = "end")]
-    Close(ActArgs),
+    Close(ConversationActionArgs),
 }
 
 /// Filters for `antiphon conversation search`.
@@ -475,16 +475,16 @@ pub struct SearchArgs {
         hide_default_value = true,
         value_name = "TOKEN"
     )]
-    pub after: String,
+    pub page_token: String,
     #[command(flatten)]
-    pub reach: ReachArgs,
+    pub conn: ConnectionArgs,
 }
 
 #[derive(Debug, Args)]
 pub struct VersionArgs {
     /// Output format.
     #[arg(long, value_enum, default_value_t)]
-    pub output: Output,
+    pub output: OutputFormat,
 }
 
 #[cfg(test)]
@@ -520,7 +520,7 @@ mod tests {
     }
 
     /// Replaces the uppercase placeholders in a documented command with values that parse.
-    fn filled_in(line: &str) -> String {
+    fn fill_placeholders(line: &str) -> String {
         let fill = |word: &str| match word {
             "INDEX" | "VERSION" => "7".to_owned(),
             "HOST:PORT" => "127.0.0.1:7400".to_owned(),
@@ -539,14 +539,14 @@ mod tests {
             .collect();
         assert!(lines.len() >= 12, "{lines:?}");
         for line in lines {
-            let parsed = parse(&filled_in(line));
+            let parsed = parse(&fill_placeholders(line));
             assert!(parsed.is_ok(), "`{line}`: {}", parsed.unwrap_err());
         }
         // The runbook must not describe actions that have no command.
-        for act in ["drain the", "remove it", "remove the"] {
+        for action in ["drain the", "remove it", "remove the"] {
             assert!(
-                !runbook.to_lowercase().contains(act),
-                "the runbook contains: {act}"
+                !runbook.to_lowercase().contains(action),
+                "the runbook contains: {action}"
             );
         }
     }
@@ -558,25 +558,25 @@ mod tests {
         let Command::Replay(args) = cli.command else {
             panic!("expected the replay command")
         };
-        assert_eq!(args.reach.at.addr, ["h1:1", "h2:2", "h3:3"]);
-        assert_eq!(args.speed, Speed::Times(4.0));
+        assert_eq!(args.conn.nodes.addr, ["h1:1", "h2:2", "h3:3"]);
+        assert_eq!(args.speed, ReplaySpeed::Times(4.0));
         assert_eq!(args.agents, Some(8));
     }
 
     #[test]
     fn conversation_list_accepts_page_token() {
-        let after = |line| {
+        let page_token = |line| {
             let Command::Conversation(args) = parse(line).unwrap().command else {
                 panic!("expected the conversation command")
             };
-            let ConversationCommand::List { after, .. } = args.command else {
+            let ConversationCommand::List { page_token, .. } = args.command else {
                 panic!("expected the list subcommand")
             };
-            after
+            page_token
         };
-        assert_eq!(after("antiphon conversation list"), "");
+        assert_eq!(page_token("antiphon conversation list"), "");
         let second = "antiphon conversation list --limit 5 --page-token 1.ff.2a";
-        assert_eq!(after(second), "1.ff.2a");
+        assert_eq!(page_token(second), "1.ff.2a");
     }
 
     #[test]

@@ -5,40 +5,40 @@
 
 use client::api;
 
-use crate::args::{CellArgs, CellCommand, Output};
-use crate::failure::{Exit, Failure};
+use crate::args::{CellArgs, CellCommand, OutputFormat};
+use crate::error::{Exit, CliError};
 use crate::json;
-use crate::reach::Reach;
-use crate::table::{columns, grouped, indented, or_dash, span};
-use crate::terminal::{Terminal, staff};
+use crate::connection::CliConnection;
+use crate::table::{new_table, format_number, render_table, or_dash, format_duration};
+use crate::terminal::{Terminal, current_user};
 
-pub async fn run(args: CellArgs, terminal: Terminal) -> Result<Exit, Failure> {
+pub async fn run(args: CellArgs, terminal: Terminal) -> Result<Exit, CliError> {
     match args.command {
-        CellCommand::Show { reach } => show(&Reach::of(&reach)?, terminal).await,
-        CellCommand::GiveUp {
+        CellCommand::Show { conn } => show(&CliConnection::from_args(&conn)?, terminal).await,
+        CellCommand::Abandon {
             cell,
-            i_lose_data,
-            once,
-            reach,
+            accept_data_loss,
+            idempotency,
+            conn,
         } => {
-            if !i_lose_data {
-                return Err(unconfirmed(&cell));
+            if !accept_data_loss {
+                return Err(data_loss_not_accepted(&cell));
             }
-            let request = api::GiveUpCellRequest {
-                request_id: once.request_id,
+            let request = api::AbandonCellRequest {
+                request_id: idempotency.request_id,
                 cell,
-                staff: staff(),
+                requested_by: current_user(),
             };
-            give_up(&Reach::of(&reach)?, request).await
+            abandon(&CliConnection::from_args(&conn)?, request).await
         }
         CellCommand::Skip {
             cell,
             index,
             reason,
             yes,
-            reach,
+            conn,
         } => {
-            let reach = Reach::of(&reach)?;
+            let conn = CliConnection::from_args(&conn)?;
             let question = format!(
                 "Permanently skip log entry {index} of cell {cell} on every replica? Its changes \
                  will never be applied."
@@ -47,30 +47,30 @@ pub async fn run(args: CellArgs, terminal: Terminal) -> Result<Exit, Failure> {
             let request = api::SkipEntryRequest {
                 cell,
                 index,
-                staff: staff(),
+                requested_by: current_user(),
                 reason,
             };
-            skip(&reach, request).await
+            skip(&conn, request).await
         }
     }
 }
 
-fn unconfirmed(cell: &str) -> Failure {
-    let sentence = format!(
+fn data_loss_not_accepted(cell: &str) -> CliError {
+    let message = format!(
         "nothing was changed: abandoning {cell} loses all its conversations, including any \
          messages that its nodes still accept if they are only partitioned"
     );
-    Failure::plain(sentence).with_exit(Exit::Refused).with_next(
+    CliError::new(message).with_exit(Exit::Refused).with_hint(
         "restoring a majority of its nodes; if that is impossible, the same command with --accept-data-loss",
     )
 }
 
-async fn give_up(reach: &Reach, request: api::GiveUpCellRequest) -> Result<Exit, Failure> {
+async fn abandon(conn: &CliConnection, request: api::AbandonCellRequest) -> Result<Exit, CliError> {
     let cell = request.cell.clone();
-    let given_up = reach.client.operator().give_up_cell(request).await?;
-    match reach.output {
-        Output::Json => json::print("GiveUpCellResponse", &given_up)?,
-        Output::Table => {
+    let response = conn.client.operator().abandon_cell(request).await?;
+    match conn.output {
+        OutputFormat::Json => json::print("AbandonCellResponse", &response)?,
+        OutputFormat::Table => {
             eprintln!("abandoned {cell}; its customers and agents will move to another cell");
             eprintln!("next, remove each lost node: antiphon node remove NODE");
         }
@@ -78,14 +78,14 @@ async fn give_up(reach: &Reach, request: api::GiveUpCellRequest) -> Result<Exit,
     Ok(Exit::Ok)
 }
 
-async fn show(reach: &Reach, terminal: Terminal) -> Result<Exit, Failure> {
-    let operator = reach.client.operator();
+async fn show(conn: &CliConnection, terminal: Terminal) -> Result<Exit, CliError> {
+    let operator = conn.client.operator();
     let status = operator.get_status(api::GetStatusRequest {}).await?;
-    match reach.output {
-        Output::Json => json::print("GetStatusResponse", &status)?,
-        Output::Table => {
-            out!("{}", rows(&status.groups, terminal));
-            for next in status.next.iter().filter(|next| next.starts_with("antiphon cell ")) {
+    match conn.output {
+        OutputFormat::Json => json::print("GetStatusResponse", &status)?,
+        OutputFormat::Table => {
+            out!("{}", replica_table(&status.groups, terminal));
+            for next in status.next_steps.iter().filter(|next| next.starts_with("antiphon cell ")) {
                 eprintln!("{next}");
             }
         }
@@ -99,13 +99,13 @@ async fn show(reach: &Reach, terminal: Terminal) -> Result<Exit, Failure> {
 }
 
 /// Renders one row per replica, followed by the halt reason of each halted replica.
-fn rows(groups: &[api::GroupView], terminal: Terminal) -> String {
-    let mut table = columns(&["CELL", "NODE", "ROLE", "LAG>", "CHECKPOINT>", "STATE"]);
+fn replica_table(groups: &[api::GroupView], terminal: Terminal) -> String {
+    let mut table = new_table(&["CELL", "NODE", "ROLE", "LAG>", "CHECKPOINT>", "STATE"]);
     let mut reasons = String::new();
     for group in groups {
         let checkpoint = match group.checkpoint {
             0 => "-".to_owned(),
-            index => format!("{} ({} ago)", grouped(index), span(group.checkpoint_age_ms)),
+            index => format!("{} ({} ago)", format_number(index), format_duration(group.checkpoint_age_ms)),
         };
         for member in &group.members {
             let role = match (member.voter, member.node == group.leader) {
@@ -119,7 +119,7 @@ fn rows(groups: &[api::GroupView], terminal: Terminal) -> String {
                         "\n{} {}: {}\n",
                         group.group, member.node, halt.reason
                     ));
-                    terminal.bad(&format!("x halted at {}", grouped(halt.index)))
+                    terminal.bad(&format!("x halted at {}", format_number(halt.index)))
                 }
                 (None, true) => terminal.good("o running"),
                 (None, false) => terminal.warn("? unreachable"),
@@ -128,35 +128,35 @@ fn rows(groups: &[api::GroupView], terminal: Terminal) -> String {
                 group.group.clone(),
                 member.node.clone(),
                 role.to_owned(),
-                or_dash(&member.trails.map(grouped).unwrap_or_default()),
+                or_dash(&member.lag.map(format_number).unwrap_or_default()),
                 checkpoint.clone(),
                 state,
             ]);
         }
     }
-    format!("{}{reasons}", indented(&table))
+    format!("{}{reasons}", render_table(&table))
 }
 
-async fn skip(reach: &Reach, request: api::SkipEntryRequest) -> Result<Exit, Failure> {
+async fn skip(conn: &CliConnection, request: api::SkipEntryRequest) -> Result<Exit, CliError> {
     let (cell, index) = (request.cell.clone(), request.index);
-    let skipped = reach.client.operator().skip_entry(request).await?;
-    if reach.output == Output::Json {
+    let skipped = conn.client.operator().skip_entry(request).await?;
+    if conn.output == OutputFormat::Json {
         json::print("SkipEntryResponse", &skipped)?;
     } else {
         eprintln!(
             "skipped entry {index} of cell {cell} (recorded at log index {}); replicas resumed: {}",
-            skipped.logged,
-            or_dash(&skipped.going_on.join(", "))
+            skipped.marker_index,
+            or_dash(&skipped.resumed_nodes.join(", "))
         );
     }
-    if skipped.behind.is_empty() {
+    if skipped.pending_nodes.is_empty() {
         return Ok(Exit::Ok);
     }
-    let behind = skipped.behind.join(", ");
-    let sentence =
+    let behind = skipped.pending_nodes.join(", ");
+    let message =
         format!("entry {index} was skipped, but these replicas have not resumed yet: {behind}");
-    let failure = Failure::plain(sentence).with_exit(Exit::TimedOut);
-    Err(failure.with_next("antiphon cell show"))
+    let failure = CliError::new(message).with_exit(Exit::TimedOut);
+    Err(failure.with_hint("antiphon cell show"))
 }
 
 #[cfg(test)]
@@ -185,7 +185,7 @@ mod tests {
             members: vec![member("sha-n1", None), member("fra-n1", Some(halt))],
             ..Default::default()
         };
-        let text = rows(&[group], Terminal::plain());
+        let text = replica_table(&[group], Terminal::plain());
         assert!(
             text.contains("leader") && text.contains("o running"),
             "{text}"

@@ -4,79 +4,79 @@
 //! missing transcript items. Supervisor actions are in `actions`. Agents reply to customers through
 //! their own client, not through the CLI.
 
-mod acts;
+mod actions;
 pub mod explain;
 
-use client::Event;
+use client::ConversationEvent;
 use client::api::{self, ConversationState};
 
-use crate::args::{ConversationArgs, ConversationCommand, Output, StateArg};
+use crate::args::{ConversationArgs, ConversationCommand, OutputFormat, StateArg};
 use crate::date;
-use crate::failure::{self, Exit, Failure};
+use crate::error::{self, Exit, CliError};
 use crate::json;
-use crate::prefix::{self, Wanted};
-use crate::reach::Reach;
-use crate::table::{clock, columns, counted, indented, line, or_dash, short, span};
+use crate::prefix::{self, ResolveMode};
+use crate::connection::CliConnection;
+use crate::table::{format_clock, new_table, pluralize, render_table, sanitize, or_dash, truncate, format_duration};
 use crate::terminal::Terminal;
 
 /// The maximum width of a queue or customer name in the table, in characters.
-const CELL_CHARS: usize = 24;
+const MAX_COLUMN_WIDTH: usize = 24;
 
-pub async fn run(args: ConversationArgs, terminal: Terminal) -> Result<Exit, Failure> {
+pub async fn run(args: ConversationArgs, terminal: Terminal) -> Result<Exit, CliError> {
     match args.command {
         ConversationCommand::List {
             queue,
             agent,
             state,
             limit,
-            after,
-            reach,
+            page_token,
+            conn,
         } => {
-            let reach = Reach::of(&reach)?;
+            let conn = CliConnection::from_args(&conn)?;
             let request = api::ListConversationsRequest {
-                queue: prefix::queue(&reach, queue, Wanted::Looking).await?,
-                agent: prefix::agent(&reach, agent, Wanted::Looking).await?,
+                queue: prefix::queue(&conn, queue, ResolveMode::Read).await?,
+                agent: prefix::agent(&conn, agent, ResolveMode::Read).await?,
                 state: state
-                    .map_or(ConversationState::Unspecified, state_of)
+                    .map_or(ConversationState::Unspecified, to_api_state)
                     .into(),
                 page_size: limit,
-                page_token: after,
+                page_token: page_token,
             };
-            list(&reach, request).await
+            list(&conn, request).await
         }
         ConversationCommand::Search(args) => crate::archive::search(args).await,
-        ConversationCommand::Show { id, reach } => {
-            let reach = Reach::of(&reach)?;
-            let id = prefix::conversation(&reach, id, Wanted::Looking).await?;
-            show(&reach, id).await
+        ConversationCommand::Show { id, conn } => {
+            let conn = CliConnection::from_args(&conn)?;
+            let id = prefix::conversation(&conn, id, ResolveMode::Read).await?;
+            show(&conn, id).await
         }
-        ConversationCommand::Tail { id, reach } => {
-            let reach = Reach::of(&reach)?;
-            let id = prefix::conversation(&reach, id, Wanted::Looking).await?;
-            tail(&reach, &id).await
+        ConversationCommand::Tail { id, conn } => {
+            let conn = CliConnection::from_args(&conn)?;
+            let id = prefix::conversation(&conn, id, ResolveMode::Read).await?;
+            tail(&conn, &id).await
         }
-        ConversationCommand::Explain { id, reach } => {
-            let reach = Reach::of(&reach)?;
-            let id = prefix::conversation(&reach, id, Wanted::Looking).await?;
-            explain::run(&reach, id).await
+        ConversationCommand::Explain { id, conn } => {
+            let conn = CliConnection::from_args(&conn)?;
+            let id = prefix::conversation(&conn, id, ResolveMode::Read).await?;
+            explain::run(&conn, id).await
         }
-        command => acts::run(command, terminal).await,
+        command => actions::run(command, terminal).await,
     }
 }
 
-fn state_of(state: StateArg) -> ConversationState {
+fn to_api_state(state: StateArg) -> ConversationState {
     match state {
         StateArg::Queued => ConversationState::Queued,
         StateArg::Offered => ConversationState::Offered,
         StateArg::Active => ConversationState::Active,
-        StateArg::Held => ConversationState::OnHold,
-        StateArg::Wrapup => ConversationState::WrapUp,
+        StateArg::OnHold => ConversationState::OnHold,
+        StateArg::WrapUp => ConversationState::WrapUp,
         StateArg::Closed => ConversationState::Closed,
         StateArg::Abandoned => ConversationState::Abandoned,
     }
 }
 
-pub fn state_word(state: ConversationState) -> &'static str {
+pub fn state_label(state: ConversationState) -> &'static str {
     match state {
         ConversationState::Unspecified => "unknown",
         ConversationState::Bot => "bot",
@@ -90,17 +90,17 @@ pub fn state_word(state: ConversationState) -> &'static str {
     }
 }
 
-async fn list(reach: &Reach, request: api::ListConversationsRequest) -> Result<Exit, Failure> {
-    let listed = reach
+async fn list(conn: &CliConnection, request: api::ListConversationsRequest) -> Result<Exit, CliError> {
+    let response = conn
         .client
         .supervisor()
         .list_conversations(request)
         .await?;
-    if reach.output == Output::Json {
-        json::print("ListConversationsResponse", &listed)?;
-        return Ok(failure::whole(&listed.missing_cells));
+    if conn.output == OutputFormat::Json {
+        json::print("ListConversationsResponse", &response)?;
+        return Ok(error::exit_for_missing_cells(&response.missing_cells));
     }
-    let mut table = columns(&[
+    let mut table = new_table(&[
         "CONVERSATION",
         "STATE",
         "QUEUE",
@@ -111,180 +111,180 @@ async fn list(reach: &Reach, request: api::ListConversationsRequest) -> Result<E
         "AGENT",
         "ITEMS>",
     ]);
-    for one in &listed.conversations {
-        let place = match one.position {
+    for conversation in &response.conversations {
+        let position = match conversation.position {
             0 => "-".to_owned(),
-            place => place.to_string(),
+            position => position.to_string(),
         };
         table.add_row([
-            one.conversation_id.clone(),
-            flagged(one),
-            short(&one.queue, CELL_CHARS),
-            place,
-            clock(one.waited_ms),
-            span(one.age_ms),
-            short(&one.customer, CELL_CHARS),
-            or_dash(&one.agent),
-            one.last_sequence.to_string(),
+            conversation.conversation_id.clone(),
+            state_with_flags(conversation),
+            truncate(&conversation.queue, MAX_COLUMN_WIDTH),
+            position,
+            format_clock(conversation.waited_ms),
+            format_duration(conversation.age_ms),
+            truncate(&conversation.customer, MAX_COLUMN_WIDTH),
+            or_dash(&conversation.agent),
+            conversation.last_sequence.to_string(),
         ]);
     }
-    out!("{}", indented(&table));
-    let many = listed.conversations.len() as u64;
-    let many = counted(many, "conversation", "conversations");
-    eprintln!("{many} as of log index {}", listed.applied_index);
-    if !listed.next_page_token.is_empty() {
+    out!("{}", render_table(&table));
+    let count = response.conversations.len() as u64;
+    let count = pluralize(count, "conversation", "conversations");
+    eprintln!("{count} as of log index {}", response.applied_index);
+    if !response.next_page_token.is_empty() {
         eprintln!(
             "more results available; try: the same command with --page-token {}",
-            listed.next_page_token
+            response.next_page_token
         );
     }
-    Ok(failure::whole(&listed.missing_cells))
+    Ok(error::exit_for_missing_cells(&response.missing_cells))
 }
 
-pub fn flagged(one: &api::ConversationSummary) -> String {
-    let word = state_word(one.state());
-    match one.quarantined {
-        true => format!("{word} (quarantined)"),
-        false => word.to_owned(),
+pub fn state_with_flags(conversation: &api::ConversationSummary) -> String {
+    let label = state_label(conversation.state());
+    match conversation.quarantined {
+        true => format!("{label} (quarantined)"),
+        false => label.to_owned(),
     }
 }
 
-async fn show(reach: &Reach, conversation_id: String) -> Result<Exit, Failure> {
-    let supervisor = reach.client.supervisor();
+async fn show(conn: &CliConnection, conversation_id: String) -> Result<Exit, CliError> {
+    let supervisor = conn.client.supervisor();
     let request = api::GetConversationRequest {
         conversation_id: conversation_id.clone(),
     };
-    let shown = supervisor.get_conversation(request).await?;
-    let customer = reach.client.customer();
+    let response = supervisor.get_conversation(request).await?;
+    let customer = conn.client.customer();
     let transcript = customer.transcript_with_notes(&conversation_id).await?;
-    if reach.output == Output::Json {
-        let mut whole = json::of("GetConversationResponse", &shown)?;
+    if conn.output == OutputFormat::Json {
+        let mut output = json::to_value("GetConversationResponse", &response)?;
         let read = api::GetTranscriptResponse {
             conversation: Some(transcript.conversation),
             items: transcript.items,
-            more: false,
+            has_more: false,
             notes: transcript.notes,
         };
-        whole["transcript"] = json::of("GetTranscriptResponse", &read)?;
-        outln!("{whole:#}");
+        output["transcript"] = json::to_value("GetTranscriptResponse", &read)?;
+        outln!("{output:#}");
         return Ok(Exit::Ok);
     }
-    print_summary(&shown.conversation.unwrap_or_default());
-    print_receipts(&shown.receipts);
+    print_summary(&response.conversation.unwrap_or_default());
+    print_decisions(&response.routing_decisions);
     outln!("TRANSCRIPT (times in UTC)");
     transcript
         .items
         .iter()
-        .for_each(|item| outln!("  {}", item_line(item)));
+        .for_each(|item| outln!("  {}", format_item(item)));
     if !transcript.notes.is_empty() {
         outln!("NOTES");
         for note in &transcript.notes {
-            let author = author_word(note.author.as_ref());
+            let author = format_author(note.author.as_ref());
             outln!(
                 "  {}  after item {:>4}  {author}: {}",
-                date::shown(note.wall_ms),
+                date::format_timestamp(note.wall_ms),
                 note.after_sequence,
-                line(&note.text)
+                sanitize(&note.text)
             );
         }
     }
     Ok(Exit::Ok)
 }
 
-fn print_summary(one: &api::ConversationSummary) {
+fn print_summary(conversation: &api::ConversationSummary) {
     outln!(
         "CONVERSATION  {}   {}   {}",
-        one.conversation_id,
-        flagged(one),
-        span(one.age_ms)
+        conversation.conversation_id,
+        state_with_flags(conversation),
+        format_duration(conversation.age_ms)
     );
     outln!(
         "  opened      {}   ended {}   (UTC)",
-        date::shown(one.opened_wall_ms),
-        date::shown(one.ended_wall_ms)
+        date::format_timestamp(conversation.opened_wall_ms),
+        date::format_timestamp(conversation.ended_wall_ms)
     );
-    outln!("  queue       {}", or_dash(&one.queue));
+    outln!("  queue       {}", or_dash(&conversation.queue));
     outln!(
         "  customer    {}   account {}   site {}",
-        or_dash(&one.customer),
-        or_dash(&one.account),
-        or_dash(&one.site)
+        or_dash(&conversation.customer),
+        or_dash(&conversation.account),
+        or_dash(&conversation.site)
     );
     outln!(
         "  language    {}   topics {}",
-        or_dash(&one.language),
-        or_dash(&one.topics.join(", "))
+        or_dash(&conversation.language),
+        or_dash(&conversation.topics.join(", "))
     );
-    if !one.attributes.is_empty() {
-        outln!("  attributes  {}", known_words(one));
+    if !conversation.attributes.is_empty() {
+        outln!("  attributes  {}", format_attributes(conversation));
     }
     outln!(
         "  agent       {}   owner epoch {}",
-        or_dash(&one.agent),
-        one.owner_epoch
+        or_dash(&conversation.agent),
+        conversation.owner_epoch
     );
-    if one.position > 0 {
+    if conversation.position > 0 {
         outln!(
             "  position    {}   waited {}",
-            one.position,
-            clock(one.waited_ms)
+            conversation.position,
+            format_clock(conversation.waited_ms)
         );
     }
-    if let Some(wait) = &one.wait_estimate {
+    if let Some(wait) = &conversation.wait_estimate {
         outln!(
             "  EWT         {} to {}",
-            clock(wait.p50_ms),
-            clock(wait.p80_ms)
+            format_clock(wait.p50_ms),
+            format_clock(wait.p80_ms)
         );
     }
-    if one.score > 0 {
-        outln!("  CSAT        {} of 5", one.score);
+    if conversation.score > 0 {
+        outln!("  CSAT        {} of 5", conversation.score);
     }
 }
 
 /// Formats the customer's attributes, such as `level gold, tag vip`.
-pub fn known_words(one: &api::ConversationSummary) -> String {
-    let known = one.attributes.iter();
-    let known = known.map(|known| format!("{} {}", known.name, known.value));
-    line(&known.collect::<Vec<_>>().join(", "))
+pub fn format_attributes(conversation: &api::ConversationSummary) -> String {
+    let attribute = conversation.attributes.iter();
+    let attribute = attribute.map(|attribute| format!("{} {}", attribute.name, attribute.value));
+    sanitize(&attribute.collect::<Vec<_>>().join(", "))
 }
 
-fn print_receipts(receipts: &[api::Receipt]) {
-    if receipts.is_empty() {
+fn print_decisions(decisions: &[api::RoutingDecision]) {
+    if decisions.is_empty() {
         return;
     }
     outln!("ROUTING DECISIONS");
-    for line in receipts.iter().flat_map(explain::receipt_lines) {
+    for line in decisions.iter().flat_map(explain::decision_lines) {
         outln!("  {line}");
     }
 }
 
-async fn tail(reach: &Reach, id: &str) -> Result<Exit, Failure> {
-    let mut followed = reach.client.customer().observe(id, 0);
-    let mut tail = Tail::default();
-    while let Some(event) = followed.next().await {
-        let over = tail.is_over_after(&event);
+async fn tail(conn: &CliConnection, id: &str) -> Result<Exit, CliError> {
+    let mut stream = conn.client.customer().observe(id, 0);
+    let mut tail = TailProgress::default();
+    while let Some(event) = stream.next().await {
+        let finished = tail.is_finished_after(&event);
         match event {
-            Event::Item(item) => match reach.output {
-                Output::Json => json::print_line("Item", &item)?,
-                Output::Table => outln!("{}", item_line(&item)),
+            ConversationEvent::Item(item) => match conn.output {
+                OutputFormat::Json => json::print_line("Item", &item)?,
+                OutputFormat::Table => outln!("{}", format_item(&item)),
             },
-            Event::Interrupted { .. } => {
+            ConversationEvent::Interrupted { .. } => {
                 eprintln!("connection lost; reconnecting")
             }
-            Event::Resumed { address, .. } => eprintln!("reconnected to {address}"),
-            Event::Ended(error) if error.reason == api::ErrorReason::ConversationClosed => {
+            ConversationEvent::Resumed { address, .. } => eprintln!("reconnected to {address}"),
+            ConversationEvent::Ended(error) if error.reason == api::ErrorReason::ConversationClosed => {
                 return Ok(Exit::Ok);
             }
-            Event::Ended(error) => return Err(error.into()),
-            Event::Acked(_)
-            | Event::Refused(_)
-            | Event::StoredAt { .. }
-            | Event::Marker(_)
-            | Event::Summary(_)
-            | Event::Continued { .. } => {}
+            ConversationEvent::Ended(error) => return Err(error.into()),
+            ConversationEvent::Acked(_)
+            | ConversationEvent::Refused(_)
+            | ConversationEvent::Spooled { .. }
+            | ConversationEvent::Indicator(_)
+            | ConversationEvent::Summary(_)
+            | ConversationEvent::Continued { .. } => {}
         }
-        if over {
+        if finished {
             eprintln!("the conversation has ended");
             return Ok(Exit::Ok);
         }
@@ -295,59 +295,59 @@ async fn tail(reach: &Reach, id: &str) -> Result<Exit, Failure> {
 /// Tracks the progress of `conversation tail`. A summary can report that the conversation has ended
 /// before its last transcript items arrive.
 #[derive(Default)]
-struct Tail {
+struct TailProgress {
     /// The sequence number of the last item received.
-    seen: u64,
+    last_received: u64,
     /// The sequence number of the final item, once the conversation is known to have ended.
-    last: Option<u64>,
+    final_sequence: Option<u64>,
 }
 
-impl Tail {
+impl TailProgress {
     /// Records `event` and returns true if no more transcript items will follow.
-    fn is_over_after(&mut self, event: &Event) -> bool {
+    fn is_finished_after(&mut self, event: &ConversationEvent) -> bool {
         match event {
             // The stream switches to a new conversation, which has its own sequence numbers and
             // end.
-            Event::Item(item) if goes_on(item) => *self = Self::default(),
-            Event::Item(item) => self.seen = item.sequence,
-            Event::Summary(summary) => {
+            ConversationEvent::Item(item) if is_continuation(item) => *self = Self::default(),
+            ConversationEvent::Item(item) => self.last_received = item.sequence,
+            ConversationEvent::Summary(summary) => {
                 let ended = matches!(
                     summary.state(),
                     ConversationState::Closed | ConversationState::Abandoned
                 );
-                self.last = ended.then_some(summary.last_sequence);
+                self.final_sequence = ended.then_some(summary.last_sequence);
             }
             _ => {}
         }
-        self.last.is_some_and(|last| self.seen >= last)
+        self.final_sequence.is_some_and(|last| self.last_received >= last)
     }
 }
 
 /// Returns true if `item` continues the conversation under a new ID, which the client then follows.
-fn goes_on(item: &api::Item) -> bool {
+fn is_continuation(item: &api::TranscriptItem) -> bool {
     matches!(
         &item.content,
-        Some(api::item::Content::Change(change))
-            if change.kind() == api::change::Kind::Continued && !change.conversation_id.is_empty()
+        Some(api::transcript_item::Content::Change(change))
+            if change.kind() == api::conversation_change::Kind::Continued && !change.conversation_id.is_empty()
     )
 }
 
-fn item_line(item: &api::Item) -> String {
-    let words = match &item.content {
-        Some(api::item::Content::Message(message)) => {
-            let author = author_word(message.author.as_ref());
+fn format_item(item: &api::TranscriptItem) -> String {
+    let text = match &item.content {
+        Some(api::transcript_item::Content::Message(message)) => {
+            let author = format_author(message.author.as_ref());
             format!("{author}: {}", message.text)
         }
-        Some(api::item::Content::Change(change)) => {
-            format!("-- {}", explain::change_words(change))
+        Some(api::transcript_item::Content::Change(change)) => {
+            format!("-- {}", explain::describe_change(change))
         }
         None => "-".to_owned(),
     };
-    let at = date::shown(item.wall_ms);
-    format!("{at}  {:>4}  {}", item.sequence, line(&words))
+    let at = date::format_timestamp(item.wall_ms);
+    format!("{at}  {:>4}  {}", item.sequence, sanitize(&text))
 }
 
-fn author_word(author: Option<&api::Author>) -> String {
+fn format_author(author: Option<&api::Author>) -> String {
     let Some(author) = author else {
         return "-".to_owned();
     };
@@ -358,7 +358,7 @@ fn author_word(author: Option<&api::Author>) -> String {
         .to_lowercase();
     match (author.display_name.as_str(), author.name.as_str()) {
         ("", "") => kind,
-        ("", name) | (name, _) => format!("{kind} {}", line(name)),
+        ("", name) | (name, _) => format!("{kind} {}", sanitize(name)),
     }
 }
 
@@ -376,34 +376,34 @@ mod tests {
             }),
             ..Default::default()
         };
-        let said = item_line(&api::Item {
-            content: Some(api::item::Content::Message(message)),
+        let text = format_item(&api::TranscriptItem {
+            content: Some(api::transcript_item::Content::Message(message)),
             ..Default::default()
         });
-        assert!(!said.contains(char::is_control), "{said:?}");
-        assert!(said.contains("agent ana: refunded"));
+        assert!(!text.contains(char::is_control), "{text:?}");
+        assert!(text.contains("agent ana: refunded"));
     }
 
-    fn item(sequence: u64) -> Event {
-        Event::Item(api::Item {
+    fn item(sequence: u64) -> ConversationEvent {
+        ConversationEvent::Item(api::TranscriptItem {
             sequence,
             ..Default::default()
         })
     }
 
-    fn summary(state: ConversationState, last_sequence: u64) -> Event {
-        Event::Summary(api::ConversationSummary {
+    fn summary(state: ConversationState, last_sequence: u64) -> ConversationEvent {
+        ConversationEvent::Summary(api::ConversationSummary {
             state: state.into(),
             last_sequence,
             ..Default::default()
         })
     }
 
-    fn overs(events: &[Event]) -> Vec<bool> {
-        let mut tail = Tail::default();
+    fn finished_flags(events: &[ConversationEvent]) -> Vec<bool> {
+        let mut tail = TailProgress::default();
         events
             .iter()
-            .map(|event| tail.is_over_after(event))
+            .map(|event| tail.is_finished_after(event))
             .collect()
     }
 
@@ -411,7 +411,7 @@ mod tests {
     fn tail_of_ended_conversation_prints_all_items() {
         let closed = summary(ConversationState::Closed, 2);
         assert_eq!(
-            overs(&[closed, item(1), item(2)]),
+            finished_flags(&[closed, item(1), item(2)]),
             [false, false, true],
             "the summary arrives before the backlog"
         );
@@ -425,19 +425,19 @@ mod tests {
             item(2),
             summary(ConversationState::Abandoned, 2),
         ];
-        assert_eq!(overs(&events), [false, false, false, true]);
+        assert_eq!(finished_flags(&events), [false, false, false, true]);
     }
 
     #[test]
     fn tail_follows_continued_conversation() {
-        let change = api::Change {
-            kind: api::change::Kind::Continued.into(),
+        let change = api::ConversationChange {
+            kind: api::conversation_change::Kind::Continued.into(),
             conversation_id: "c1-9".into(),
             ..Default::default()
         };
-        let continued = Event::Item(api::Item {
+        let continued = ConversationEvent::Item(api::TranscriptItem {
             sequence: 2,
-            content: Some(api::item::Content::Change(change)),
+            content: Some(api::transcript_item::Content::Change(change)),
             ..Default::default()
         });
         let events = [
@@ -447,7 +447,7 @@ mod tests {
             summary(ConversationState::Closed, 1),
             item(1),
         ];
-        assert_eq!(overs(&events), [false, false, false, false, true]);
+        assert_eq!(finished_flags(&events), [false, false, false, false, true]);
     }
 
     #[test]
@@ -457,7 +457,7 @@ mod tests {
             name: "ana".into(),
             display_name: String::new(),
         });
-        let item = |content| api::Item {
+        let item = |content| api::TranscriptItem {
             sequence: 3,
             wall_ms: 1_797_669_005_000,
             content: Some(content),
@@ -468,17 +468,17 @@ mod tests {
             text: "Hello".into(),
             ..Default::default()
         };
-        let change = api::Change {
-            kind: api::change::Kind::Joined.into(),
+        let change = api::ConversationChange {
+            kind: api::conversation_change::Kind::Joined.into(),
             by: author,
             ..Default::default()
         };
         assert_eq!(
-            item_line(&item(api::item::Content::Message(message))),
+            format_item(&item(api::transcript_item::Content::Message(message))),
             "2026-12-19 08:30:05     3  agent ana: Hello"
         );
         assert_eq!(
-            item_line(&item(api::item::Content::Change(change))),
+            format_item(&item(api::transcript_item::Content::Change(change))),
             "2026-12-19 08:30:05     3  -- agent ana joined"
         );
     }

@@ -6,13 +6,13 @@
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, SerializeOptions};
 
-use crate::failure::Failure;
+use crate::error::CliError;
 
 const PACKAGE: &str = "antiphon.api.v1";
 
 /// Converts an API message to JSON. `name` is the message's name in the schema, without the
 /// package.
-pub fn of<M: Message>(name: &str, message: &M) -> Result<serde_json::Value, Failure> {
+pub fn to_value<M: Message>(name: &str, message: &M) -> Result<serde_json::Value, CliError> {
     let convert = || -> anyhow::Result<serde_json::Value> {
         let pool = DescriptorPool::decode(pb::DESCRIPTORS)?;
         let descriptor = pool
@@ -26,14 +26,14 @@ pub fn of<M: Message>(name: &str, message: &M) -> Result<serde_json::Value, Fail
 }
 
 /// Prints an API message as indented JSON.
-pub fn print<M: Message>(name: &str, message: &M) -> Result<(), Failure> {
-    outln!("{:#}", of(name, message)?);
+pub fn print<M: Message>(name: &str, message: &M) -> Result<(), CliError> {
+    outln!("{:#}", to_value(name, message)?);
     Ok(())
 }
 
 /// Prints an API message as JSON on a single line.
-pub fn print_line<M: Message>(name: &str, message: &M) -> Result<(), Failure> {
-    outln!("{}", of(name, message)?);
+pub fn print_line<M: Message>(name: &str, message: &M) -> Result<(), CliError> {
+    outln!("{}", to_value(name, message)?);
     Ok(())
 }
 
@@ -51,7 +51,7 @@ mod tests {
             age_ms: 12,
             ..Default::default()
         };
-        let json = of("ConversationSummary", &summary).unwrap();
+        let json = to_value("ConversationSummary", &summary).unwrap();
         assert_eq!(json["conversationId"], "main-7");
         assert_eq!(json["state"], "CONVERSATION_STATE_QUEUED");
         assert_eq!(json["ageMs"], "12");

@@ -8,59 +8,59 @@ use client::api::stage_layout_request::Change;
 use client::api::{self, CellLayout, GetLayoutResponse};
 use tokio::time::{Duration, Instant, sleep};
 
-use crate::args::{LayoutApplyArgs, LayoutArgs, LayoutCommand, Output};
-use crate::failure::{Exit, Failure};
+use crate::args::{LayoutApplyArgs, LayoutArgs, LayoutCommand, OutputFormat};
+use crate::error::{Exit, CliError};
 use crate::json;
-use crate::reach::Reach;
-use crate::table::{columns, indented, span};
-use crate::terminal::{Terminal, staff};
+use crate::connection::CliConnection;
+use crate::table::{new_table, render_table, format_duration};
+use crate::terminal::{Terminal, current_user};
 
 /// The interval between polls while voters are moving.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-pub async fn run(args: LayoutArgs, terminal: Terminal) -> Result<Exit, Failure> {
+pub async fn run(args: LayoutArgs, terminal: Terminal) -> Result<Exit, CliError> {
     match args.command {
-        LayoutCommand::Show { reach } => show(&Reach::of(&reach)?).await,
-        LayoutCommand::History { reach } => history(&Reach::of(&reach)?).await,
+        LayoutCommand::Show { conn } => show(&CliConnection::from_args(&conn)?).await,
+        LayoutCommand::History { conn } => history(&CliConnection::from_args(&conn)?).await,
         LayoutCommand::Assign {
             cell,
             sites,
-            any: _,
-            once,
-            reach,
+            auto: _,
+            idempotency,
+            conn,
         } => {
-            let change = Change::Assign(api::CellVotes { cell, sites });
-            stage(&Reach::of(&reach)?, change, once.request_id).await
+            let change = Change::Assign(api::CellVoterSites { cell, sites });
+            stage(&CliConnection::from_args(&conn)?, change, idempotency.request_id).await
         }
-        LayoutCommand::Revert { to, once, reach } => {
+        LayoutCommand::Revert { to, idempotency, conn } => {
             let change = match to {
                 Some(version) => Change::Restore(version),
                 None => Change::Discard(api::DiscardLayout {}),
             };
-            stage(&Reach::of(&reach)?, change, once.request_id).await
+            stage(&CliConnection::from_args(&conn)?, change, idempotency.request_id).await
         }
         LayoutCommand::Apply(args) => apply(args, terminal).await,
     }
 }
 
-async fn look(reach: &Reach) -> Result<GetLayoutResponse, Failure> {
-    let operator = reach.client.operator();
+async fn fetch_layout(conn: &CliConnection) -> Result<GetLayoutResponse, CliError> {
+    let operator = conn.client.operator();
     Ok(operator.get_layout(api::GetLayoutRequest {}).await?)
 }
 
-async fn show(reach: &Reach) -> Result<Exit, Failure> {
-    let layout = look(reach).await?;
-    match reach.output {
-        Output::Json => json::print("GetLayoutResponse", &layout)?,
-        Output::Table => {
+async fn show(conn: &CliConnection) -> Result<Exit, CliError> {
+    let layout = fetch_layout(conn).await?;
+    match conn.output {
+        OutputFormat::Json => json::print("GetLayoutResponse", &layout)?,
+        OutputFormat::Table => {
             out!("{}", table(&layout));
-            say_staged(&layout);
+            print_staged_hint(&layout);
         }
     }
     Ok(Exit::Ok)
 }
 
-fn say_staged(layout: &GetLayoutResponse) {
+fn print_staged_hint(layout: &GetLayoutResponse) {
     match layout.staged_version {
         0 => eprintln!(
             "no changes are staged; try: antiphon layout assign CELL --site A --site B --site C"
@@ -76,9 +76,9 @@ fn table(layout: &GetLayoutResponse) -> String {
     let is_staged = layout.staged_version > 0;
     let mut names = vec!["CELL", "HOME", "CURRENT VOTERS", "TARGET VOTERS"];
     names.extend(is_staged.then_some("STAGED VOTERS"));
-    let mut table = columns(&names);
+    let mut table = new_table(&names);
     for cell in &layout.cells {
-        let otherwise = |sites: &[String], than: &[String]| match sites == than {
+        let format_if_changed = |sites: &[String], baseline: &[String]| match sites == baseline {
             true => "unchanged".to_owned(),
             false => sites.join(", "),
         };
@@ -86,97 +86,97 @@ fn table(layout: &GetLayoutResponse) -> String {
             cell.cell.clone(),
             cell.home.clone(),
             cell.sites.join(", "),
-            otherwise(&cell.wanted, &cell.sites),
+            format_if_changed(&cell.target_sites, &cell.sites),
         ];
-        row.extend(is_staged.then(|| otherwise(&cell.after, &cell.wanted)));
+        row.extend(is_staged.then(|| format_if_changed(&cell.staged_sites, &cell.target_sites)));
         table.add_row(row);
     }
-    indented(&table)
+    render_table(&table)
 }
 
-async fn history(reach: &Reach) -> Result<Exit, Failure> {
-    let layout = look(reach).await?;
-    match reach.output {
-        Output::Json => json::print("GetLayoutResponse", &layout)?,
-        Output::Table if layout.history.is_empty() => {
+async fn history(conn: &CliConnection) -> Result<Exit, CliError> {
+    let layout = fetch_layout(conn).await?;
+    match conn.output {
+        OutputFormat::Json => json::print("GetLayoutResponse", &layout)?,
+        OutputFormat::Table if layout.history.is_empty() => {
             eprintln!("no layout has been applied; the cluster has placed all voters automatically; try: \
              antiphon layout show");
         }
-        Output::Table => {
-            let mut table = columns(&["VERSION>", "APPLIED", "BY", "VOTERS"]);
+        OutputFormat::Table => {
+            let mut table = new_table(&["VERSION>", "APPLIED", "BY", "VOTERS"]);
             for version in &layout.history {
-                let age = span(layout.wall_ms.saturating_sub(version.applied_wall_ms));
+                let age = format_duration(layout.wall_ms.saturating_sub(version.applied_wall_ms));
                 let (when, by) = match version.version {
                     0 => ("initial".to_owned(), "-".to_owned()),
-                    _ => (format!("{age} ago"), version.staff.clone()),
+                    _ => (format!("{age} ago"), version.applied_by.clone()),
                 };
-                let votes = version.votes.iter();
-                let votes = votes.map(|one| format!("{}: {}", one.cell, one.sites.join(", ")));
+                let votes = version.voter_sites.iter();
+                let votes = votes.map(|entry| format!("{}: {}", entry.cell, entry.sites.join(", ")));
                 let votes: Vec<String> = votes.collect();
                 table.add_row([version.version.to_string(), when, by, votes.join("; ")]);
             }
-            out!("{}", indented(&table));
+            out!("{}", render_table(&table));
         }
     }
     Ok(Exit::Ok)
 }
 
-async fn stage(reach: &Reach, change: Change, request_id: String) -> Result<Exit, Failure> {
+async fn stage(conn: &CliConnection, change: Change, request_id: String) -> Result<Exit, CliError> {
     let request = api::StageLayoutRequest {
         request_id,
         change: Some(change),
-        staff: staff(),
+        requested_by: current_user(),
     };
-    reach.client.operator().stage_layout(request).await?;
-    show(reach).await
+    conn.client.operator().stage_layout(request).await?;
+    show(conn).await
 }
 
-async fn apply(args: LayoutApplyArgs, terminal: Terminal) -> Result<Exit, Failure> {
-    let reach = Reach::of(&args.act.reach)?;
-    if !args.act.yes {
-        eprint!("{}", table(&look(&reach).await?));
+async fn apply(args: LayoutApplyArgs, terminal: Terminal) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.operation.conn)?;
+    if !args.operation.yes {
+        eprint!("{}", table(&fetch_layout(&conn).await?));
     }
     let question = format!("Apply layout version {}?", args.version);
-    terminal.confirm(&question, args.act.yes)?;
+    terminal.confirm(&question, args.operation.yes)?;
     let request = api::ApplyLayoutRequest {
-        request_id: args.act.once.request_id,
+        request_id: args.operation.idempotency.request_id,
         version: args.version,
-        staff: staff(),
+        requested_by: current_user(),
     };
-    reach.client.operator().apply_layout(request).await?;
+    conn.client.operator().apply_layout(request).await?;
     eprintln!(
         "layout version {} is active; moving voters one at a time",
         args.version
     );
-    let began = Instant::now();
-    let mut said = Vec::new();
+    let started = Instant::now();
+    let mut printed = Vec::new();
     loop {
         // A failed poll may just mean that a leader election is in progress.
-        if let Ok(layout) = look(&reach).await {
-            let moving: Vec<String> = layout.cells.iter().filter_map(moving).collect();
+        if let Ok(layout) = fetch_layout(&conn).await {
+            let moving: Vec<String> = layout.cells.iter().filter_map(pending_moves).collect();
             if moving.is_empty() {
                 eprintln!("all cells match the layout");
                 return Ok(Exit::Ok);
             }
-            for line in moving.iter().filter(|line| !said.contains(*line)) {
+            for line in moving.iter().filter(|line| !printed.contains(*line)) {
                 eprintln!("{line}");
             }
-            said = moving;
+            printed = moving;
         }
-        if began.elapsed() >= args.act.wait {
-            let failure = Failure::still_under_way("voters are still moving", args.act.wait);
+        if started.elapsed() >= args.operation.wait {
+            let failure = CliError::still_in_progress("voters are still moving", args.operation.wait);
             return Err(failure
                 .with_reason("STILL_MOVING")
-                .with_next("antiphon layout show"));
+                .with_hint("antiphon layout show"));
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Describes the voter changes in progress in a cell, or returns `None` if there are none.
-fn moving(cell: &CellLayout) -> Option<String> {
-    let new = cell.wanted.iter().filter(|site| !cell.sites.contains(site));
-    let old = cell.sites.iter().filter(|site| !cell.wanted.contains(site));
+fn pending_moves(cell: &CellLayout) -> Option<String> {
+    let new = cell.target_sites.iter().filter(|site| !cell.sites.contains(site));
+    let old = cell.sites.iter().filter(|site| !cell.target_sites.contains(site));
     let (new, old): (Vec<_>, Vec<_>) = (new.cloned().collect(), old.cloned().collect());
     let joined = |sites: &[String]| sites.join(", ");
     match (&new[..], &old[..]) {
@@ -196,7 +196,7 @@ fn moving(cell: &CellLayout) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn words(text: &str) -> Vec<String> {
+    fn site_list(text: &str) -> Vec<String> {
         text.split(' ').map(str::to_owned).collect()
     }
 
@@ -205,9 +205,9 @@ mod tests {
         let mut cell = CellLayout {
             cell: "fra-c1".into(),
             home: "fra".into(),
-            sites: words("fra iad sha"),
-            wanted: words("fra iad sha"),
-            after: words("fra lon sha"),
+            sites: site_list("fra iad sha"),
+            target_sites: site_list("fra iad sha"),
+            staged_sites: site_list("fra lon sha"),
         };
         let layout = GetLayoutResponse {
             staged_version: 4,
@@ -220,8 +220,8 @@ mod tests {
             "{text}"
         );
         assert!(text.trim_end().ends_with("fra, lon, sha"), "{text}");
-        assert_eq!(moving(&cell), None);
-        cell.wanted = cell.after.clone();
-        assert_eq!(moving(&cell).unwrap(), "fra-c1: lon is replacing iad");
+        assert_eq!(pending_moves(&cell), None);
+        cell.target_sites = cell.staged_sites.clone();
+        assert_eq!(pending_moves(&cell).unwrap(), "fra-c1: lon is replacing iad");
     }
 }

@@ -8,139 +8,139 @@ use std::time::Duration;
 
 use client::api;
 
-use crate::args::{LogArgs, LogCommand, Output};
-use crate::failure::{Exit, Failure};
+use crate::args::{LogArgs, LogCommand, OutputFormat};
+use crate::error::{Exit, CliError};
 use crate::json;
-use crate::reach::Reach;
-use crate::table::span;
-use crate::terminal::staff;
+use crate::connection::CliConnection;
+use crate::table::format_duration;
+use crate::terminal::current_user;
 
-pub async fn run(args: LogArgs) -> Result<Exit, Failure> {
+pub async fn run(args: LogArgs) -> Result<Exit, CliError> {
     let LogCommand::Level {
         filter,
-        lasts,
+        duration,
         reset,
         node,
-        reach,
+        conn,
     } = args.command;
-    let reach = Reach::of(&reach)?;
+    let conn = CliConnection::from_args(&conn)?;
     match (filter, reset) {
-        (None, false) => show(&reach, node.unwrap_or_default()).await,
-        (None, true) => set(&reach, node, (String::new(), lasts)).await,
-        (Some(filter), _) => set(&reach, node, (filter, lasts)).await,
+        (None, false) => show(&conn, node.unwrap_or_default()).await,
+        (None, true) => set(&conn, node, (String::new(), duration)).await,
+        (Some(filter), _) => set(&conn, node, (filter, duration)).await,
     }
 }
 
-async fn show(reach: &Reach, node: String) -> Result<Exit, Failure> {
+async fn show(conn: &CliConnection, node: String) -> Result<Exit, CliError> {
     let request = api::GetLogLevelRequest { node };
-    let answer = reach.client.operator().get_log_level(request).await?;
-    match reach.output {
-        Output::Json => json::print("GetLogLevelResponse", &answer)?,
-        Output::Table => print(&answer.level.unwrap_or_default()),
+    let response = conn.client.operator().get_log_level(request).await?;
+    match conn.output {
+        OutputFormat::Json => json::print("GetLogLevelResponse", &response)?,
+        OutputFormat::Table => print(&response.level.unwrap_or_default()),
     }
     Ok(Exit::Ok)
 }
 
 async fn set(
-    reach: &Reach,
+    conn: &CliConnection,
     node: Option<String>,
-    (filter, lasts): (String, Duration),
-) -> Result<Exit, Failure> {
+    (filter, duration): (String, Duration),
+) -> Result<Exit, CliError> {
     let request = api::SetLogLevelRequest {
-        node: named(reach, node).await?,
+        node: resolve_node(conn, node).await?,
         filter,
-        for_ms: u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX),
-        staff: staff(),
+        duration_ms: u64::try_from(duration.as_millis()).unwrap_or(u64::MAX),
+        requested_by: current_user(),
     };
-    let answer = reach.client.operator().set_log_level(request).await?;
-    match reach.output {
-        Output::Json => json::print("SetLogLevelResponse", &answer)?,
-        Output::Table => print(&answer.level.unwrap_or_default()),
+    let response = conn.client.operator().set_log_level(request).await?;
+    match conn.output {
+        OutputFormat::Json => json::print("SetLogLevelResponse", &response)?,
+        OutputFormat::Table => print(&response.level.unwrap_or_default()),
     }
     Ok(Exit::Ok)
 }
 
 /// Returns `node`, or looks up the name of the node at the address. A retried call may reach a
 /// different node, so changes must name their target.
-async fn named(reach: &Reach, node: Option<String>) -> Result<String, Failure> {
+async fn resolve_node(conn: &CliConnection, node: Option<String>) -> Result<String, CliError> {
     if let Some(node) = node {
         return Ok(node);
     }
     let request = api::GetLogLevelRequest::default();
-    let answer = reach.client.operator().get_log_level(request).await?;
-    Ok(answer.level.unwrap_or_default().node)
+    let response = conn.client.operator().get_log_level(request).await?;
+    Ok(response.level.unwrap_or_default().node)
 }
 
 fn print(level: &api::LogLevelView) {
     outln!("{}", level.filter);
-    eprintln!("{}", sentence(level));
+    eprintln!("{}", describe_filter(level));
 }
 
-fn sentence(level: &api::LogLevelView) -> String {
+fn describe_filter(level: &api::LogLevelView) -> String {
     let node = &level.node;
-    match level.falls_back_ms {
+    match level.reverts_in_ms {
         0 => format!("{node}: using the configured filter"),
-        left => format!(
+        remaining_ms => format!(
             "{node}: temporary for {}, then reverts to {}",
-            span(left),
+            format_duration(remaining_ms),
             level.configured
         ),
     }
 }
 
 /// Makes a node reload its configuration and prints the changes.
-pub async fn reload(reach: &Reach, node: Option<String>) -> Result<Exit, Failure> {
+pub async fn reload(conn: &CliConnection, node: Option<String>) -> Result<Exit, CliError> {
     let request = api::ReloadConfigRequest {
-        node: named(reach, node).await?,
-        staff: staff(),
+        node: resolve_node(conn, node).await?,
+        requested_by: current_user(),
     };
-    let answer = reach.client.operator().reload_config(request).await?;
-    if reach.output == Output::Json {
-        json::print("ReloadConfigResponse", &answer)?;
+    let response = conn.client.operator().reload_config(request).await?;
+    if conn.output == OutputFormat::Json {
+        json::print("ReloadConfigResponse", &response)?;
     }
-    if !answer.faults.is_empty() {
-        return Err(faulty(&answer));
+    if !response.errors.is_empty() {
+        return Err(validation_failure(&response));
     }
-    if reach.output == Output::Table {
-        out!("{}", text(&answer));
+    if conn.output == OutputFormat::Table {
+        out!("{}", render_reload(&response));
     }
     Ok(Exit::Ok)
 }
 
-fn text(answer: &api::ReloadConfigResponse) -> String {
+fn render_reload(response: &api::ReloadConfigResponse) -> String {
     let line = |what: &str, change: &api::ConfigChange| {
         let (key, old, new) = (&change.key, &change.old_value, &change.new_value);
         format!("{what} {key} {old} -> {new}\n")
     };
-    let taken = answer
-        .taken
+    let reloaded = response
+        .applied
         .iter()
         .map(|change| line("reloaded:", change));
-    let waiting = answer
-        .waiting
+    let needs_restart = response
+        .restart_required
         .iter()
         .map(|change| line("requires restart:", change));
-    match answer.taken.is_empty() && answer.waiting.is_empty() {
-        true => format!("{}: no changes\n", answer.node),
-        false => taken.chain(waiting).collect(),
+    match response.applied.is_empty() && response.restart_required.is_empty() {
+        true => format!("{}: no changes\n", response.node),
+        false => reloaded.chain(needs_restart).collect(),
     }
 }
 
-fn faulty(answer: &api::ReloadConfigResponse) -> Failure {
-    for fault in &answer.faults {
-        let meant = match fault.suggestion.as_str() {
+fn validation_failure(response: &api::ReloadConfigResponse) -> CliError {
+    for fault in &response.errors {
+        let hint = match fault.suggestion.as_str() {
             "" => String::new(),
             suggestion => format!("; did you mean {suggestion}?"),
         };
-        eprintln!("{}: {}{meant}", fault.place, fault.message);
+        eprintln!("{}: {}{hint}", fault.location, fault.message);
     }
-    let node = &answer.node;
-    Failure::plain(format!(
+    let node = &response.node;
+    CliError::new(format!(
         "the new configuration is invalid; {node} is still using the previous one"
     ))
     .with_reason("CONFIG_INVALID")
     .with_exit(Exit::Refused)
-    .with_next("antiphon config check, on the node's machine")
+    .with_hint("antiphon config check, on the node's machine")
 }
 
 #[cfg(test)]
@@ -153,11 +153,11 @@ mod tests {
             node: "fra-n1".into(),
             filter: "debug".into(),
             configured: "info".into(),
-            falls_back_ms: 600_000,
+            reverts_in_ms: 600_000,
         };
-        assert_eq!(sentence(&level), "fra-n1: temporary for 10 min, then reverts to info");
-        level.falls_back_ms = 0;
-        assert_eq!(sentence(&level), "fra-n1: using the configured filter");
+        assert_eq!(describe_filter(&level), "fra-n1: temporary for 10 min, then reverts to info");
+        level.reverts_in_ms = 0;
+        assert_eq!(describe_filter(&level), "fra-n1: using the configured filter");
     }
 
     #[test]
@@ -167,19 +167,19 @@ mod tests {
             old_value: "1".into(),
             new_value: "2".into(),
         };
-        let mut answer = api::ReloadConfigResponse {
+        let mut response = api::ReloadConfigResponse {
             node: "fra-n1".into(),
-            taken: vec![change("limits.connections")],
-            waiting: vec![change("limits.log_segment_mib")],
+            applied: vec![change("limits.connections")],
+            restart_required: vec![change("limits.log_segment_mib")],
             ..Default::default()
         };
         assert_eq!(
-            text(&answer),
+            render_reload(&response),
             "reloaded: limits.connections 1 -> 2\nrequires restart: limits.log_segment_mib 1 -> 2\n"
         );
-        answer.taken.clear();
-        answer.waiting.clear();
-        assert_eq!(text(&answer), "fra-n1: no changes\n");
-        assert_eq!(faulty(&answer).exit, Exit::Refused);
+        response.applied.clear();
+        response.restart_required.clear();
+        assert_eq!(render_reload(&response), "fra-n1: no changes\n");
+        assert_eq!(validation_failure(&response).exit, Exit::Refused);
     }
 }

@@ -10,32 +10,32 @@ mod terminal;
 mod agent;
 mod archive;
 mod args;
-mod assess;
+mod intents;
 mod bench;
 mod cell;
 mod conversation;
 mod date;
 mod drill;
-mod empty;
-mod failure;
-mod floor;
+mod drain;
+mod error;
+mod routing;
 mod json;
 mod layout;
 mod local;
 mod log;
 mod node;
-mod pages;
+mod man;
 mod prefix;
 mod progress;
 mod queue;
-mod reach;
+mod connection;
 mod replay;
-mod report;
+mod support_bundle;
 mod shift;
 mod site;
 mod status;
-mod stored;
-mod sums;
+mod spool;
+mod report;
 mod table;
 mod verify;
 mod whatif;
@@ -45,13 +45,13 @@ use std::process::ExitCode;
 use clap::Parser as _;
 
 use crate::args::{Cli, Command, ConfigCommand};
-use crate::failure::{Exit, Failure};
-use crate::reach::Reach;
+use crate::error::{Exit, CliError};
+use crate::connection::CliConnection;
 use crate::terminal::Terminal;
 
 /// Prevents a production binary from being built with mutants (deliberately injected bugs).
 const _: () = assert!(
-    !mutants::CAN_BE_PLANTED,
+    !mutants::MUTANTS_AVAILABLE,
     "`antiphon` must not be built with the `mutants` feature: run `cargo build -p sim --features \
      mutants` separately, and build this binary without it"
 );
@@ -62,15 +62,15 @@ const _: () = assert!(
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let terminal = Terminal::of_process();
+    let terminal = Terminal::detect();
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
-        Err(error) => return unparsed(error, terminal).into(),
+        Err(error) => return handle_parse_error(error, terminal).into(),
     };
     let code = match run(cli, terminal) {
         Ok(exit) => exit,
         Err(failure) => {
-            eprint!("{}", failure.render(terminal.talk()));
+            eprint!("{}", failure.render(terminal.for_stderr()));
             failure.exit
         }
     };
@@ -79,7 +79,7 @@ fn main() -> ExitCode {
 
 /// Handles a command line that clap did not parse into a command. `--help` and `--version` succeed.
 /// A missing subcommand prints the help and exits with a usage error.
-fn unparsed(error: clap::Error, terminal: Terminal) -> Exit {
+fn handle_parse_error(error: clap::Error, terminal: Terminal) -> Exit {
     use clap::error::ErrorKind;
     if !error.use_stderr() {
         error.print().ok();
@@ -89,50 +89,50 @@ fn unparsed(error: clap::Error, terminal: Terminal) -> Exit {
         error.print().ok();
         return Exit::Usage;
     }
-    let failure = Failure::from(error);
-    eprint!("{}", failure.render(terminal.talk()));
+    let failure = CliError::from(error);
+    eprint!("{}", failure.render(terminal.for_stderr()));
     failure.exit
 }
 
 /// Dispatches a command. Commands that start a node build their own runtimes, and API clients run
 /// on `client_runtime`.
-fn run(cli: Cli, terminal: Terminal) -> Result<Exit, Failure> {
+fn run(cli: Cli, terminal: Terminal) -> Result<Exit, CliError> {
     match cli.command {
         Command::Dev(args) => local::dev(args, terminal),
         Command::Init(args) => local::init(args),
         Command::Serve(args) => local::serve(args),
         Command::Join(args) => local::join(args),
         Command::Recover(args) => local::recover(&args),
-        Command::Check(args) => local::check(args, terminal),
-        Command::Verify(args) if args.data.is_some() => verify::directory(&args, terminal),
+        Command::Preflight(args) => local::check(args, terminal),
+        Command::Verify(args) if args.data.is_some() => verify::run_on_directory(&args, terminal),
         Command::Config(args) => match args.command {
-            ConfigCommand::Reload { node, reach } => {
-                client_runtime()?.block_on(log::reload(&Reach::of(&reach)?, node))
+            ConfigCommand::Reload { node, conn } => {
+                client_runtime()?.block_on(log::reload(&CliConnection::from_args(&conn)?, node))
             }
             command => local::config(command),
         },
         Command::Whatif(args) => whatif::run(&args, terminal),
-        Command::Completion(args) => Ok(pages::completion(&args)),
-        Command::Man(args) => pages::man(&args),
-        command => client_runtime()?.block_on(ask(command, terminal)),
+        Command::Completion(args) => Ok(man::completion(&args)),
+        Command::Man(args) => man::man(&args),
+        command => client_runtime()?.block_on(run_client_command(command, terminal)),
     }
 }
 
-fn client_runtime() -> Result<tokio::runtime::Runtime, Failure> {
+fn client_runtime() -> Result<tokio::runtime::Runtime, CliError> {
     tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
-        .map_err(|error| Failure::plain(format!("failed to start the async runtime: {error}")))
+        .map_err(|error| CliError::new(format!("failed to start the async runtime: {error}")))
 }
 
-async fn ask(command: Command, terminal: Terminal) -> Result<Exit, Failure> {
+async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit, CliError> {
     match command {
         Command::Status(args) => {
-            let reach = Reach::of(&args.reach)?;
-            status::run(&reach, &args, terminal).await
+            let conn = CliConnection::from_args(&args.conn)?;
+            status::run(&conn, &args, terminal).await
         }
-        Command::Floor(args) => floor::run(args, terminal).await,
-        Command::Intents(args) => assess::run(args).await,
+        Command::Routing(args) => routing::run(args, terminal).await,
+        Command::Intents(args) => intents::run(args).await,
         Command::Verify(args) => verify::run(&args, terminal).await,
         Command::Queue(args) => queue::run(args, terminal).await,
         Command::Agent(args) => agent::run(args, terminal).await,
@@ -140,34 +140,34 @@ async fn ask(command: Command, terminal: Terminal) -> Result<Exit, Failure> {
         Command::Conversation(args) => conversation::run(args, terminal).await,
         Command::Site(args) => site::run(args, terminal).await,
         Command::Node(args) => node::run(args, terminal).await,
-        Command::Spool(args) => stored::run(args, terminal).await,
+        Command::Spool(args) => spool::run(args, terminal).await,
         Command::Layout(args) => layout::run(args, terminal).await,
         Command::Drill(args) => drill::run(args, terminal).await,
         Command::Cell(args) => cell::run(args, terminal).await,
         Command::Replay(args) => replay::run(args, terminal).await,
         Command::Bench(args) => bench::run(args, terminal).await,
         Command::Log(args) => log::run(args).await,
-        Command::Report(args) => sums::run(args).await,
-        Command::SupportBundle(args) => report::run(args).await,
+        Command::Report(args) => report::run(args).await,
+        Command::SupportBundle(args) => support_bundle::run(args).await,
         Command::Version(args) => version(&args),
         Command::Dev(_)
         | Command::Init(_)
         | Command::Serve(_)
         | Command::Join(_)
         | Command::Recover(_)
-        | Command::Check(_)
+        | Command::Preflight(_)
         | Command::Config(_)
         | Command::Whatif(_)
         | Command::Completion(_)
-        | Command::Man(_) => Err(Failure::plain("this command does not connect to a cluster")),
+        | Command::Man(_) => Err(CliError::new("this command does not connect to a cluster")),
     }
 }
 
-fn version(args: &args::VersionArgs) -> Result<Exit, Failure> {
+fn version(args: &args::VersionArgs) -> Result<Exit, CliError> {
     let version = env!("CARGO_PKG_VERSION");
     match args.output {
-        args::Output::Table => outln!("antiphon {version}   api antiphon.api.v1"),
-        args::Output::Json => {
+        args::OutputFormat::Table => outln!("antiphon {version}   api antiphon.api.v1"),
+        args::OutputFormat::Json => {
             outln!(
                 "{}",
                 serde_json::json!({"version": version, "api": "antiphon.api.v1"})

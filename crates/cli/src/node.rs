@@ -9,110 +9,110 @@ use std::time::Duration;
 use client::api;
 use tokio::time::Instant;
 
-use crate::args::{NodeCommand, NodeRemoveArgs, NodesArgs, Output};
-use crate::empty::{self, Kind};
-use crate::failure::{Exit, Failure};
+use crate::args::{NodeCommand, NodeRemoveArgs, NodesArgs, OutputFormat};
+use crate::drain::{self, DrainScope};
+use crate::error::{Exit, CliError};
 use crate::json;
-use crate::reach::Reach;
-use crate::table::{columns, indented, or_dash, span};
-use crate::terminal::{Terminal, staff};
+use crate::connection::CliConnection;
+use crate::table::{new_table, render_table, or_dash, format_duration};
+use crate::terminal::{Terminal, current_user};
 
 /// The interval between status polls during a removal.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-pub async fn run(args: NodesArgs, terminal: Terminal) -> Result<Exit, Failure> {
+pub async fn run(args: NodesArgs, terminal: Terminal) -> Result<Exit, CliError> {
     match args.command {
-        NodeCommand::List { reach } => list(&Reach::of(&reach)?, terminal).await,
-        NodeCommand::Drain { empty, spread } => {
-            empty::drain(Kind::Node, empty, spread, terminal).await
+        NodeCommand::List { conn } => list(&CliConnection::from_args(&conn)?, terminal).await,
+        NodeCommand::Drain { drain, spread } => {
+            drain::drain(DrainScope::Node, drain, spread, terminal).await
         }
-        NodeCommand::Resume(again) => empty::resume(Kind::Node, again).await,
-        NodeCommand::Remove(remove) => take_out(remove, String::new(), terminal).await,
-        NodeCommand::Replace { remove, successor } => take_out(remove, successor, terminal).await,
+        NodeCommand::Resume(again) => drain::resume(DrainScope::Node, again).await,
+        NodeCommand::Remove(remove) => remove_node(remove, String::new(), terminal).await,
+        NodeCommand::Replace { remove, replacement } => remove_node(remove, replacement, terminal).await,
     }
 }
 
-async fn list(reach: &Reach, terminal: Terminal) -> Result<Exit, Failure> {
-    let operator = reach.client.operator();
+async fn list(conn: &CliConnection, terminal: Terminal) -> Result<Exit, CliError> {
+    let operator = conn.client.operator();
     let status = operator.get_status(api::GetStatusRequest {}).await?;
-    match reach.output {
-        Output::Json => json::print("GetStatusResponse", &status)?,
-        Output::Table => out!("{}", rows(&status, terminal)),
+    match conn.output {
+        OutputFormat::Json => json::print("GetStatusResponse", &status)?,
+        OutputFormat::Table => out!("{}", node_table(&status, terminal)),
     }
     Ok(Exit::Ok)
 }
 
 /// Renders one row per node, with unreachable nodes first.
-fn rows(status: &api::GetStatusResponse, terminal: Terminal) -> String {
+fn node_table(status: &api::GetStatusResponse, terminal: Terminal) -> String {
     let mut nodes: Vec<&api::NodeView> = status.nodes.iter().collect();
     nodes.sort_by_key(|node| node.reachable);
-    let mut table = columns(&[
+    let mut table = new_table(&[
         "NODE", "SITE", "STATE", "LEADER OF", "VOTER IN", "UPTIME>", "VERSION",
     ]);
     for node in nodes {
-        let state = match (node.leaving, node.reachable) {
+        let state = match (node.decommissioning, node.reachable) {
             (true, _) => terminal.warn("! leaving"),
             (false, false) => terminal.bad("x unreachable"),
             (false, true) if node.drained.is_some() => terminal.warn("! draining"),
             (false, true) => terminal.good("o up"),
         };
         let up = match node.reachable {
-            true => span(node.up_ms),
+            true => format_duration(node.uptime_ms),
             false => "-".to_owned(),
         };
         table.add_row([
             node.node.clone(),
             node.site.clone(),
             state,
-            groups(status, |group| group.leader == node.node),
-            groups(status, |group| votes(group, &node.node)),
+            group_names(status, |group| group.leader == node.node),
+            group_names(status, |group| is_voter(group, &node.node)),
             up,
             node.version.clone(),
         ]);
     }
-    indented(&table)
+    render_table(&table)
 }
 
-fn votes(group: &api::GroupView, node: &str) -> bool {
+fn is_voter(group: &api::GroupView, node: &str) -> bool {
     let mut members = group.members.iter();
     members.any(|member| member.voter && member.node == node)
 }
 
 /// Returns the comma-separated names of the groups that match `predicate`.
-fn groups(status: &api::GetStatusResponse, holds: impl Fn(&api::GroupView) -> bool) -> String {
-    let found = status.groups.iter().filter(|group| holds(group));
+fn group_names(status: &api::GetStatusResponse, predicate: impl Fn(&api::GroupView) -> bool) -> String {
+    let found = status.groups.iter().filter(|group| predicate(group));
     let names: Vec<&str> = found.map(|group| group.group.as_str()).collect();
     or_dash(&names.join(", "))
 }
 
-async fn take_out(
+async fn remove_node(
     args: NodeRemoveArgs,
-    successor: String,
+    replacement: String,
     terminal: Terminal,
-) -> Result<Exit, Failure> {
-    let reach = Reach::of(&args.act.reach)?;
+) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.operation.conn)?;
     let node = &args.node;
     let question =
         format!("Permanently remove node {node} from the cluster? Its ID can never be reused.");
-    terminal.confirm(&question, args.act.yes)?;
+    terminal.confirm(&question, args.operation.yes)?;
     let request = api::RemoveNodeRequest {
-        request_id: args.act.once.request_id,
+        request_id: args.operation.idempotency.request_id,
         node: node.clone(),
-        successor,
-        staff: staff(),
+        successor: replacement,
+        requested_by: current_user(),
     };
-    let began = Instant::now();
-    let leaving = reach.client.operator().remove_node(request).await?;
-    for vote in &leaving.votes {
+    let started = Instant::now();
+    let leaving = conn.client.operator().remove_node(request).await?;
+    for vote in &leaving.replacements {
         eprintln!(
             "{} replaces {node} as a voter in {}",
             vote.node, vote.group
         );
     }
-    until_out(&reach, std::slice::from_ref(node), (began, args.act.wait)).await?;
-    match reach.output {
-        Output::Json => json::print("RemoveNodeResponse", &leaving)?,
-        Output::Table => eprintln!("removed {node} from the cluster; its machine is safe to shut down"),
+    wait_until_removed(&conn, std::slice::from_ref(node), (started, args.operation.wait)).await?;
+    match conn.output {
+        OutputFormat::Json => json::print("RemoveNodeResponse", &leaving)?,
+        OutputFormat::Table => eprintln!("removed {node} from the cluster; its machine is safe to shut down"),
     }
     Ok(Exit::Ok)
 }
@@ -121,36 +121,36 @@ async fn take_out(
 ///
 /// # Errors
 /// Returns a timeout error if any of them is still a member `within` after `started`.
-pub async fn until_out(
-    reach: &Reach,
+pub async fn wait_until_removed(
+    conn: &CliConnection,
     nodes: &[String],
-    (began, within): (Instant, Duration),
-) -> Result<(), Failure> {
+    (started, within): (Instant, Duration),
+) -> Result<(), CliError> {
     loop {
-        let left = still_there(reach, nodes).await;
-        if left.is_empty() {
+        let remaining = remaining_members(conn, nodes).await;
+        if remaining.is_empty() {
             return Ok(());
         }
-        if began.elapsed() >= within {
-            let what = format!("removal of {} is still in progress", left.join(", "));
-            return Err(Failure::still_under_way(&what, within)
+        if started.elapsed() >= within {
+            let what = format!("removal of {} is still in progress", remaining.join(", "));
+            return Err(CliError::still_in_progress(&what, within)
                 .with_reason("STILL_LEAVING")
-                .with_next("antiphon status, to see which nodes the removal is waiting for"));
+                .with_hint("antiphon status, to see which nodes the removal is waiting for"));
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Returns those of `nodes` that are still cluster members. If the status request fails, for
 /// example during a leader election, returns all of them.
-async fn still_there(reach: &Reach, nodes: &[String]) -> Vec<String> {
-    let operator = reach.client.operator();
+async fn remaining_members(conn: &CliConnection, nodes: &[String]) -> Vec<String> {
+    let operator = conn.client.operator();
     let status = operator.get_status(api::GetStatusRequest {}).await;
-    let is_there = |node: &&String| match &status {
+    let is_member = |node: &&String| match &status {
         Ok(status) => status.nodes.iter().any(|known| known.node == **node),
         Err(_) => true,
     };
-    nodes.iter().filter(is_there).cloned().collect()
+    nodes.iter().filter(is_member).cloned().collect()
 }
 
 #[cfg(test)]
@@ -159,10 +159,10 @@ mod tests {
 
     #[test]
     fn node_row_shows_voter_groups_and_leaving_state() {
-        let node = |name: &str, leaving, reachable| api::NodeView {
+        let node = |name: &str, decommissioning, reachable| api::NodeView {
             node: name.into(),
             site: name[..3].into(),
-            leaving,
+            decommissioning,
             reachable,
             ..Default::default()
         };
@@ -188,7 +188,7 @@ mod tests {
             ],
             ..Default::default()
         };
-        let text = rows(&status, Terminal::plain());
+        let text = node_table(&status, Terminal::plain());
         let lines: Vec<Vec<&str>> = text
             .lines()
             .map(|line| line.split_whitespace().collect())

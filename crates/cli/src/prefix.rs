@@ -7,120 +7,120 @@
 
 use client::api::{self, ConversationState, ErrorReason};
 
-use crate::failure::{Exit, Failure};
-use crate::reach::Reach;
+use crate::error::{Exit, CliError};
+use crate::connection::CliConnection;
 
 /// The maximum number of candidates listed for an ambiguous prefix.
-const SHOWN_MAX: usize = 5;
+const MAX_CANDIDATES_SHOWN: usize = 5;
 /// The number of conversations requested per page.
-const PAGE: u32 = 1_000;
+const PAGE_SIZE: u32 = 1_000;
 /// The maximum number of pages searched per state. Beyond that, the user must give the full ID.
-const PAGES_MAX: usize = 20;
+const MAX_PAGES: usize = 20;
 
 /// Returns the one entry of `names` that equals or starts with `input`. `kind` is the command that
 /// lists such names.
-fn meant(kind: &str, typed: &str, names: &[String]) -> Result<String, Failure> {
-    if names.iter().any(|name| name == typed) {
-        return Ok(typed.to_owned());
+fn resolve(kind: &str, input: &str, names: &[String]) -> Result<String, CliError> {
+    if names.iter().any(|name| name == input) {
+        return Ok(input.to_owned());
     }
-    let fitting: Vec<&str> = names
+    let candidates: Vec<&str> = names
         .iter()
         .map(String::as_str)
-        .filter(|name| name.starts_with(typed))
+        .filter(|name| name.starts_with(input))
         .collect();
     let next = format!("antiphon {kind} list");
-    match fitting.as_slice() {
+    match candidates.as_slice() {
         [one] => Ok((*one).to_owned()),
-        [] => Err(Failure::plain(format!("no {kind} matches {typed}"))
+        [] => Err(CliError::new(format!("no {kind} matches {input}"))
             .with_reason(format!("{}_NOT_FOUND", kind.to_uppercase()))
             .with_exit(Exit::Refused)
-            .with_next(next)),
+            .with_hint(next)),
         several => {
-            let shown = several.iter().take(SHOWN_MAX).copied();
+            let shown = several.iter().take(MAX_CANDIDATES_SHOWN).copied();
             let shown = shown.collect::<Vec<_>>().join(", ");
-            let more = match several.len().saturating_sub(SHOWN_MAX) {
+            let more = match several.len().saturating_sub(MAX_CANDIDATES_SHOWN) {
                 0 => String::new(),
                 more => format!(" and {more} more"),
             };
-            let sentence = format!("{typed} is ambiguous; it matches {shown}{more}");
-            Err(Failure::usage(sentence).with_next(next))
+            let message = format!("{input} is ambiguous; it matches {shown}{more}");
+            Err(CliError::usage(message).with_hint(next))
         }
     }
 }
 
 /// Resolves a queue name. Returns the input unchanged if it is empty or the change is unconfirmed
 /// (`--yes`).
-pub async fn queue(reach: &Reach, typed: String, wanted: Wanted) -> Result<String, Failure> {
-    if typed.is_empty() || wanted == Wanted::Changing {
-        return Ok(typed);
+pub async fn queue(conn: &CliConnection, input: String, mode: ResolveMode) -> Result<String, CliError> {
+    if input.is_empty() || mode == ResolveMode::UnconfirmedChange {
+        return Ok(input);
     }
-    let supervisor = reach.client.supervisor();
+    let supervisor = conn.client.supervisor();
     let listed = supervisor.list_queues(api::ListQueuesRequest {}).await?;
     let names: Vec<String> = listed.queues.into_iter().map(|queue| queue.queue).collect();
-    meant("queue", &typed, &names)
+    resolve("queue", &input, &names)
 }
 
 /// Resolves an agent name. Returns the input unchanged if it is empty, if the change is unconfirmed
 /// (`--yes`), or if a cell is unreachable, because the agent list is then incomplete.
-pub async fn agent(reach: &Reach, typed: String, wanted: Wanted) -> Result<String, Failure> {
-    if typed.is_empty() || wanted == Wanted::Changing {
-        return Ok(typed);
+pub async fn agent(conn: &CliConnection, input: String, mode: ResolveMode) -> Result<String, CliError> {
+    if input.is_empty() || mode == ResolveMode::UnconfirmedChange {
+        return Ok(input);
     }
-    let listed = reach.client.supervisor().agents("").await?;
+    let listed = conn.client.supervisor().agents("").await?;
     if !listed.missing_cells.is_empty() {
-        return Ok(typed);
+        return Ok(input);
     }
     let names: Vec<String> = listed.agents.into_iter().map(|agent| agent.agent).collect();
-    meant("agent", &typed, &names)
+    resolve("agent", &input, &names)
 }
 
 /// How a name will be used, which determines whether a prefix is accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wanted {
+pub enum ResolveMode {
     /// A read-only command.
-    Looking,
+    Read,
     /// A change that follows a prompt showing the resolved name.
-    Asking,
+    ConfirmedChange,
     /// A change without a prompt.
-    Changing,
+    UnconfirmedChange,
 }
 
-impl Wanted {
+impl ResolveMode {
     /// Returns the mode for a change, given whether `--yes` was passed.
-    pub fn to_act(yes: bool) -> Self {
+    pub fn for_change(yes: bool) -> Self {
         match yes {
-            true => Self::Changing,
-            false => Self::Asking,
+            true => Self::UnconfirmedChange,
+            false => Self::ConfirmedChange,
         }
     }
 
     /// Returns true if `input` may be expanded as a prefix of a conversation ID.
-    fn takes_beginnings(self, typed: &str) -> bool {
+    fn allows_prefix(self, input: &str) -> bool {
         match self {
-            Self::Looking => true,
-            Self::Asking => !is_whole(typed),
-            Self::Changing => false,
+            Self::Read => true,
+            Self::ConfirmedChange => !is_full_id(input),
+            Self::UnconfirmedChange => false,
         }
     }
 }
 
 /// Returns true if `input` has the form of a complete ID, such as `c1-42`. It may still be a prefix
 /// of another ID, such as `c1-421`.
-fn is_whole(typed: &str) -> bool {
+fn is_full_id(input: &str) -> bool {
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    let parts = typed
+    let parts = input
         .strip_prefix('c')
         .and_then(|rest| rest.split_once('-'));
     parts.is_some_and(|(cell, index)| is_number(cell) && is_number(index))
 }
 
 /// Resolves a conversation ID. Open conversations take precedence over ended ones.
-pub async fn conversation(reach: &Reach, typed: String, wanted: Wanted) -> Result<String, Failure> {
+pub async fn conversation(conn: &CliConnection, input: String, mode: ResolveMode) -> Result<String, CliError> {
     let request = api::GetConversationRequest {
-        conversation_id: typed.clone(),
+        conversation_id: input.clone(),
     };
-    match reach.client.supervisor().get_conversation(request).await {
-        Ok(_) => return Ok(typed),
+    match conn.client.supervisor().get_conversation(request).await {
+        Ok(_) => return Ok(input),
         Err(error)
             if matches!(
                 error.reason,
@@ -128,68 +128,68 @@ pub async fn conversation(reach: &Reach, typed: String, wanted: Wanted) -> Resul
             ) => {}
         Err(error) => return Err(error.into()),
     }
-    if !wanted.takes_beginnings(&typed) {
-        return Err(not_there(&typed));
+    if !mode.allows_prefix(&input) {
+        return Err(conversation_not_found(&input));
     }
-    let mut found = beginning(reach, &typed, ConversationState::Unspecified).await?;
-    if found.ids.is_empty() && found.all_seen {
+    let mut found = find_by_prefix(conn, &input, ConversationState::Unspecified).await?;
+    if found.ids.is_empty() && found.complete {
         for state in [ConversationState::Closed, ConversationState::Abandoned] {
-            let ended = beginning(reach, &typed, state).await?;
+            let ended = find_by_prefix(conn, &input, state).await?;
             found.ids.extend(ended.ids);
-            found.all_seen &= ended.all_seen;
+            found.complete &= ended.complete;
         }
     }
-    let id = found.meant(&typed)?;
-    eprintln!("resolved {typed} to {id}");
+    let id = found.resolve(&input)?;
+    eprintln!("resolved {input} to {id}");
     Ok(id)
 }
 
-fn not_there(typed: &str) -> Failure {
-    let sentence = match is_whole(typed) {
-        true => format!("conversation {typed} not found"),
-        false => format!("{typed} is not a full conversation ID, which --yes requires"),
+fn conversation_not_found(input: &str) -> CliError {
+    let message = match is_full_id(input) {
+        true => format!("conversation {input} not found"),
+        false => format!("{input} is not a full conversation ID, which --yes requires"),
     };
-    Failure::plain(sentence)
+    CliError::new(message)
         .with_reason("CONVERSATION_NOT_FOUND")
         .with_exit(Exit::Refused)
-        .with_next("antiphon conversation list")
+        .with_hint("antiphon conversation list")
 }
 
 /// The conversation IDs that match a prefix.
 #[derive(Debug)]
-struct Found {
+struct PrefixMatches {
     ids: Vec<String>,
     /// Whether every page was searched.
-    all_seen: bool,
+    complete: bool,
 }
 
-impl Found {
+impl PrefixMatches {
     /// Returns the unique match. A single match is not known to be unique unless every page was
     /// searched.
-    fn meant(&self, typed: &str) -> Result<String, Failure> {
-        if !self.all_seen && self.ids.len() < 2 {
-            let seen = PAGE as usize * PAGES_MAX;
-            let sentence =
-                format!("cannot resolve prefix {typed}: there are more than {seen} conversations to search");
-            return Err(Failure::usage(sentence).with_next("the same command with the full ID"));
+    fn resolve(&self, input: &str) -> Result<String, CliError> {
+        if !self.complete && self.ids.len() < 2 {
+            let limit = PAGE_SIZE as usize * MAX_PAGES;
+            let message =
+                format!("cannot resolve prefix {input}: there are more than {limit} conversations to search");
+            return Err(CliError::usage(message).with_hint("the same command with the full ID"));
         }
-        meant("conversation", typed, &self.ids)
+        resolve("conversation", input, &self.ids)
     }
 }
 
 /// Finds the conversations in `state` whose IDs start with `input`. `Unspecified` selects all open
 /// conversations.
-async fn beginning(reach: &Reach, typed: &str, state: ConversationState) -> Result<Found, Failure> {
+async fn find_by_prefix(conn: &CliConnection, input: &str, state: ConversationState) -> Result<PrefixMatches, CliError> {
     let mut ids = Vec::new();
     let mut page_token = String::new();
-    for _ in 0..PAGES_MAX {
+    for _ in 0..MAX_PAGES {
         let request = api::ListConversationsRequest {
             state: state.into(),
-            page_size: PAGE,
+            page_size: PAGE_SIZE,
             page_token,
             ..Default::default()
         };
-        let page = reach
+        let page = conn
             .client
             .supervisor()
             .list_conversations(request)
@@ -198,15 +198,15 @@ async fn beginning(reach: &Reach, typed: &str, state: ConversationState) -> Resu
             .conversations
             .into_iter()
             .map(|one| one.conversation_id);
-        ids.extend(found.filter(|id| id.starts_with(typed)));
+        ids.extend(found.filter(|id| id.starts_with(input)));
         page_token = page.next_page_token;
         if page_token.is_empty() {
-            let all_seen = true;
-            return Ok(Found { ids, all_seen });
+            let complete = true;
+            return Ok(PrefixMatches { ids, complete });
         }
     }
-    let all_seen = false;
-    Ok(Found { ids, all_seen })
+    let complete = false;
+    Ok(PrefixMatches { ids, complete })
 }
 
 #[cfg(test)]
@@ -221,59 +221,59 @@ mod tests {
 
     #[test]
     fn resolves_unique_prefix_and_exact_name() {
-        assert_eq!(meant("queue", "ref", &names()).unwrap(), "refunds");
-        assert_eq!(meant("queue", "orders", &names()).unwrap(), "orders");
+        assert_eq!(resolve("queue", "ref", &names()).unwrap(), "refunds");
+        assert_eq!(resolve("queue", "orders", &names()).unwrap(), "orders");
     }
 
     #[test]
     fn ambiguous_prefix_lists_candidates() {
-        let failure = meant("queue", "or", &names()).unwrap_err();
+        let failure = resolve("queue", "or", &names()).unwrap_err();
         assert_eq!(failure.exit, Exit::Usage);
-        assert_eq!(failure.sentence, "or is ambiguous; it matches orders, orders-vip");
+        assert_eq!(failure.message, "or is ambiguous; it matches orders, orders-vip");
     }
 
     #[test]
     fn unmatched_prefix_suggests_list_command() {
-        let failure = meant("agent", "zo", &names()).unwrap_err();
+        let failure = resolve("agent", "zo", &names()).unwrap_err();
         assert_eq!(failure.exit, Exit::Refused);
         assert_eq!(failure.reason.as_deref(), Some("AGENT_NOT_FOUND"));
-        assert_eq!(failure.next.as_deref(), Some("antiphon agent list"));
+        assert_eq!(failure.hint.as_deref(), Some("antiphon agent list"));
     }
 
-    fn found(ids: &[&str], all_seen: bool) -> Found {
-        Found {
+    fn found(ids: &[&str], complete: bool) -> PrefixMatches {
+        PrefixMatches {
             ids: ids.iter().map(|id| (*id).to_owned()).collect(),
-            all_seen,
+            complete,
         }
     }
 
     #[test]
     fn single_match_is_rejected_if_search_is_incomplete() {
-        assert_eq!(found(&["c1-421"], true).meant("c1-4").unwrap(), "c1-421");
+        assert_eq!(found(&["c1-421"], true).resolve("c1-4").unwrap(), "c1-421");
         for ids in [&["c1-421"][..], &[]] {
-            let failure = found(ids, false).meant("c1-4").unwrap_err();
+            let failure = found(ids, false).resolve("c1-4").unwrap_err();
             assert_eq!(failure.exit, Exit::Usage);
-            assert!(failure.sentence.contains("cannot resolve prefix"), "{failure:?}");
+            assert!(failure.message.contains("cannot resolve prefix"), "{failure:?}");
         }
-        let several = found(&["c1-421", "c1-43"], false).meant("c1-4");
-        assert!(several.unwrap_err().sentence.contains("c1-421, c1-43"));
+        let several = found(&["c1-421", "c1-43"], false).resolve("c1-4");
+        assert!(several.unwrap_err().message.contains("c1-421, c1-43"));
     }
 
     #[test]
     fn changes_never_expand_full_conversation_id() {
-        for whole in ["c1-42", "c12-0", "c1-4"] {
-            assert!(is_whole(whole), "{whole}");
-            assert!(Wanted::Looking.takes_beginnings(whole));
-            assert!(!Wanted::to_act(false).takes_beginnings(whole), "{whole}");
-            assert!(!Wanted::to_act(true).takes_beginnings(whole), "{whole}");
+        for full_id in ["c1-42", "c12-0", "c1-4"] {
+            assert!(is_full_id(full_id), "{full_id}");
+            assert!(ResolveMode::Read.allows_prefix(full_id));
+            assert!(!ResolveMode::for_change(false).allows_prefix(full_id), "{full_id}");
+            assert!(!ResolveMode::for_change(true).allows_prefix(full_id), "{full_id}");
         }
         for prefix in ["c1-", "c1", "c", "c1-4x", "-4"] {
-            assert!(!is_whole(prefix), "{prefix}");
-            assert!(Wanted::to_act(false).takes_beginnings(prefix));
-            assert!(!Wanted::to_act(true).takes_beginnings(prefix));
+            assert!(!is_full_id(prefix), "{prefix}");
+            assert!(ResolveMode::for_change(false).allows_prefix(prefix));
+            assert!(!ResolveMode::for_change(true).allows_prefix(prefix));
         }
-        let failure = not_there("c1-42");
+        let failure = conversation_not_found("c1-42");
         assert_eq!(failure.exit, Exit::Refused);
-        assert_eq!(failure.sentence, "conversation c1-42 not found");
+        assert_eq!(failure.message, "conversation c1-42 not found");
     }
 }

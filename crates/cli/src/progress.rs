@@ -8,35 +8,35 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::terminal::Terminal;
 
 /// The escape sequence that moves to the start of the line and clears it.
-const ANEW: &str = "\r\x1b[K";
+const CLEAR_LINE: &str = "\r\x1b[K";
 
-pub struct Progress {
-    is_watched: bool,
+pub struct ProgressLine {
+    enabled: bool,
     /// The step that was last displayed.
     step: AtomicU64,
 }
 
-impl Progress {
+impl ProgressLine {
     pub fn new(terminal: Terminal) -> Self {
         Self {
-            is_watched: terminal.watched,
+            enabled: terminal.stderr_is_tty,
             step: AtomicU64::new(u64::MAX),
         }
     }
 
     /// Displays `message` unless `step` is already displayed. Safe to call from several threads.
-    pub fn tell(&self, step: u64, words: impl FnOnce() -> String) {
-        if self.is_watched && self.step.swap(step, Ordering::Relaxed) != step {
-            eprint!("{ANEW}{}", words());
+    pub fn update(&self, step: u64, message: impl FnOnce() -> String) {
+        if self.enabled && self.step.swap(step, Ordering::Relaxed) != step {
+            eprint!("{CLEAR_LINE}{}", message());
             std::io::stderr().flush().ok();
         }
     }
 }
 
-impl Drop for Progress {
+impl Drop for ProgressLine {
     fn drop(&mut self) {
-        if self.is_watched {
-            eprint!("{ANEW}");
+        if self.enabled {
+            eprint!("{CLEAR_LINE}");
         }
     }
 }
@@ -47,7 +47,7 @@ mod tests {
 
     #[test]
     fn skips_formatting_when_stderr_is_not_a_terminal() {
-        let progress = Progress::new(Terminal::plain());
-        progress.tell(1, || panic!("the message must not be formatted"));
+        let progress = ProgressLine::new(Terminal::plain());
+        progress.update(1, || panic!("the message must not be formatted"));
     }
 }

@@ -7,29 +7,29 @@ use std::cmp::Reverse;
 
 use pb::api::v1 as api;
 
-use crate::args::{Output, ShiftArgs, ShiftCommand};
+use crate::args::{OutputFormat, ShiftArgs, ShiftCommand};
 use crate::date;
-use crate::failure::{Exit, Failure};
+use crate::error::{Exit, CliError};
 use crate::json;
-use crate::reach::Reach;
-use crate::table::{columns, indented, or_dash, span};
+use crate::connection::CliConnection;
+use crate::table::{new_table, render_table, or_dash, format_duration};
 
-pub async fn run(args: ShiftArgs) -> Result<Exit, Failure> {
-    let ShiftCommand::Show { at, site, reach } = args.command;
-    let reach = Reach::of(&reach)?;
-    let mut listed = reach
+pub async fn run(args: ShiftArgs) -> Result<Exit, CliError> {
+    let ShiftCommand::Show { at, site, conn } = args.command;
+    let conn = CliConnection::from_args(&conn)?;
+    let mut response = conn
         .client
         .supervisor()
         .shifts(at.unwrap_or(0), &site)
         .await?;
-    listed.shifts.sort_by_key(called_first);
-    match reach.output {
-        Output::Json => json::print("ListShiftsResponse", &listed)?,
-        Output::Table => {
-            out!("{}", rows(&listed));
-            let (at, version) = (date::shown(listed.at_wall_ms), listed.plan_version);
+    response.shifts.sort_by_key(call_in_order);
+    match conn.output {
+        OutputFormat::Json => json::print("ListShiftsResponse", &response)?,
+        OutputFormat::Table => {
+            out!("{}", shift_table(&response));
+            let (at, version) = (date::format_timestamp(response.at_wall_ms), response.routing_config_version);
             eprintln!("as of {at} (UTC), routing configuration version {version}");
-            if listed.shifts.is_empty() {
+            if response.shifts.is_empty() {
                 eprintln!("no agents have a shift or are in reserve; configure these under [agent.NAME]");
             }
         }
@@ -39,17 +39,17 @@ pub async fn run(args: ShiftArgs) -> Result<Exit, Failure> {
 
 /// Returns a sort key that puts off-duty reserve agents first, most rested first, and leaves the
 /// others in order. An agent with no shift in the past week counts as the most rested.
-fn called_first(one: &api::ShiftView) -> (bool, Reverse<u64>) {
-    let may_be_called = one.reserve && !one.on;
-    let rested_ms = one.rested_ms.unwrap_or(u64::MAX);
-    match may_be_called {
+fn call_in_order(shift: &api::ShiftView) -> (bool, Reverse<u64>) {
+    let on_call = shift.reserve && !shift.on_shift;
+    let rested_ms = shift.rested_ms.unwrap_or(u64::MAX);
+    match on_call {
         true => (false, Reverse(rested_ms)),
         false => (true, Reverse(0)),
     }
 }
 
-fn rows(listed: &api::ListShiftsResponse) -> String {
-    let mut table = columns(&[
+fn shift_table(response: &api::ListShiftsResponse) -> String {
+    let mut table = new_table(&[
         "AGENT",
         "NAME",
         "SITE",
@@ -58,23 +58,23 @@ fn rows(listed: &api::ListShiftsResponse) -> String {
         "UNTIL (UTC)",
         "RESTED>",
     ]);
-    for one in &listed.shifts {
-        let now = match (one.on, one.reserve) {
+    for shift in &response.shifts {
+        let now = match (shift.on_shift, shift.reserve) {
             (true, _) => "on shift",
             (false, true) => "on call",
             (false, false) => "off shift",
         };
         table.add_row([
-            one.agent.clone(),
-            one.display_name.clone(),
-            one.site.clone(),
-            or_dash(&one.shift),
+            shift.agent.clone(),
+            shift.display_name.clone(),
+            shift.site.clone(),
+            or_dash(&shift.shift),
             now.to_owned(),
-            date::shown(one.changes_wall_ms),
-            one.rested_ms.map_or_else(|| "-".to_owned(), span),
+            date::format_timestamp(shift.next_change_wall_ms),
+            shift.rested_ms.map_or_else(|| "-".to_owned(), format_duration),
         ]);
     }
-    indented(&table)
+    render_table(&table)
 }
 
 #[cfg(test)]
@@ -83,9 +83,9 @@ mod tests {
 
     #[test]
     fn off_duty_reserves_sort_first_by_rest_time() {
-        let agent = |agent: &str, on, reserve, rested_ms| api::ShiftView {
+        let agent = |agent: &str, on_shift, reserve, rested_ms| api::ShiftView {
             agent: agent.to_owned(),
-            on,
+            on_shift,
             reserve,
             rested_ms,
             ..api::ShiftView::default()
@@ -97,8 +97,8 @@ mod tests {
             agent("free all week", false, true, None),
             agent("tired", false, true, Some(3_600_000)),
         ];
-        shifts.sort_by_key(called_first);
-        let order: Vec<&str> = shifts.iter().map(|one| &*one.agent).collect();
+        shifts.sort_by_key(call_in_order);
+        let order: Vec<&str> = shifts.iter().map(|shift| &*shift.agent).collect();
         assert_eq!(order, ["free all week", "rested", "tired", "works", "off"]);
     }
 }

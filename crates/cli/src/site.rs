@@ -9,58 +9,58 @@ use std::time::Duration;
 use client::api;
 use tokio::time::Instant;
 
-use crate::args::{Output, SiteCommand, SiteReplaceArgs, SitesArgs};
-use crate::empty::{self, Kind};
-use crate::failure::{Exit, Failure};
+use crate::args::{OutputFormat, SiteCommand, SiteReplaceArgs, SitesArgs};
+use crate::drain::{self, DrainScope};
+use crate::error::{Exit, CliError};
 use crate::json;
-use crate::node::until_out;
-use crate::reach::Reach;
+use crate::node::wait_until_removed;
+use crate::connection::CliConnection;
 use crate::status;
-use crate::terminal::{Terminal, staff};
+use crate::terminal::{Terminal, current_user};
 
-pub async fn run(args: SitesArgs, terminal: Terminal) -> Result<Exit, Failure> {
+pub async fn run(args: SitesArgs, terminal: Terminal) -> Result<Exit, CliError> {
     match args.command {
-        SiteCommand::List { reach } => list(&Reach::of(&reach)?, terminal).await,
-        SiteCommand::Drain { empty, spread, now } => {
+        SiteCommand::List { conn } => list(&CliConnection::from_args(&conn)?, terminal).await,
+        SiteCommand::Drain { drain, spread, now } => {
             let spread = if now { Duration::ZERO } else { spread };
-            empty::drain(Kind::Site, empty, spread, terminal).await
+            drain::drain(DrainScope::Site, drain, spread, terminal).await
         }
-        SiteCommand::Open(again) => empty::resume(Kind::Site, again).await,
+        SiteCommand::Resume(again) => drain::resume(DrainScope::Site, again).await,
         SiteCommand::Replace(lost) => replace(lost, terminal).await,
     }
 }
 
-async fn list(reach: &Reach, terminal: Terminal) -> Result<Exit, Failure> {
-    let operator = reach.client.operator();
+async fn list(conn: &CliConnection, terminal: Terminal) -> Result<Exit, CliError> {
+    let operator = conn.client.operator();
     let status = operator.get_status(api::GetStatusRequest {}).await?;
-    match reach.output {
-        Output::Json => json::print("GetStatusResponse", &status)?,
-        Output::Table => out!("{}", status::sites(&status, terminal)),
+    match conn.output {
+        OutputFormat::Json => json::print("GetStatusResponse", &status)?,
+        OutputFormat::Table => out!("{}", status::sites(&status, terminal)),
     }
     Ok(Exit::Ok)
 }
 
-async fn replace(args: SiteReplaceArgs, terminal: Terminal) -> Result<Exit, Failure> {
-    let reach = Reach::of(&args.act.reach)?;
-    let (site, successor) = (&args.site, &args.successor);
-    let operator = reach.client.operator();
-    if !args.act.yes {
+async fn replace(args: SiteReplaceArgs, terminal: Terminal) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.operation.conn)?;
+    let (site, replacement) = (&args.site, &args.replacement);
+    let operator = conn.client.operator();
+    if !args.operation.yes {
         let status = operator.get_status(api::GetStatusRequest {}).await?;
-        terminal.confirm(&question(&status, (site, successor)), false)?;
+        terminal.confirm(&replace_prompt(&status, (site, replacement)), false)?;
     }
     let request = api::ReplaceSiteRequest {
-        request_id: args.act.once.request_id,
+        request_id: args.operation.idempotency.request_id,
         site: site.clone(),
-        successor: successor.clone(),
-        staff: staff(),
+        successor: replacement.clone(),
+        requested_by: current_user(),
     };
-    let began = Instant::now();
+    let started = Instant::now();
     let replaced = operator.replace_site(request).await?;
-    eprint!("{}", told(&replaced, successor));
-    until_out(&reach, &replaced.nodes, (began, args.act.wait)).await?;
-    match reach.output {
-        Output::Json => json::print("ReplaceSiteResponse", &replaced)?,
-        Output::Table => {
+    eprint!("{}", describe_replacements(&replaced, replacement));
+    wait_until_removed(&conn, &replaced.nodes, (started, args.operation.wait)).await?;
+    match conn.output {
+        OutputFormat::Json => json::print("ReplaceSiteResponse", &replaced)?,
+        OutputFormat::Table => {
             eprintln!("replaced {site}; leadership will move to the replacement within a few minutes")
         }
     }
@@ -69,18 +69,18 @@ async fn replace(args: SiteReplaceArgs, terminal: Terminal) -> Result<Exit, Fail
 
 /// Builds the confirmation prompt. It names every node that will be removed, because a node that is
 /// only restarting is also unreachable.
-fn question(status: &api::GetStatusResponse, (site, successor): (&str, &str)) -> String {
-    let goes = |node: &&api::NodeView| {
-        let stays = successor.is_empty() && node.reachable;
+fn replace_prompt(status: &api::GetStatusResponse, (site, replacement): (&str, &str)) -> String {
+    let is_removed = |node: &&api::NodeView| {
+        let stays = replacement.is_empty() && node.reachable;
         node.site == site && !stays
     };
-    let nodes = status.nodes.iter().filter(goes);
+    let nodes = status.nodes.iter().filter(is_removed);
     let nodes: Vec<&str> = nodes.map(|node| node.node.as_str()).collect();
     let nodes = match &nodes[..] {
         [] => "no nodes".to_owned(),
         nodes => nodes.join(", "),
     };
-    let by = match successor {
+    let by = match replacement {
         "" => "its other nodes",
         by => by,
     };
@@ -88,11 +88,11 @@ fn question(status: &api::GetStatusResponse, (site, successor): (&str, &str)) ->
 }
 
 /// Lists each new voter and each cell's new home site, one per line.
-fn told(replaced: &api::ReplaceSiteResponse, successor: &str) -> String {
-    let votes = replaced.votes.iter();
+fn describe_replacements(replaced: &api::ReplaceSiteResponse, replacement: &str) -> String {
+    let votes = replaced.replacements.iter();
     let votes = votes.map(|vote| format!("{} becomes a voter in {}\n", vote.node, vote.group));
     let cells = replaced.cells.iter();
-    let cells = cells.map(|cell| format!("the home site of {cell} is now {successor}\n"));
+    let cells = cells.map(|cell| format!("the home site of {cell} is now {replacement}\n"));
     votes.chain(cells).collect()
 }
 
@@ -116,13 +116,13 @@ mod tests {
             ],
             ..Default::default()
         };
-        let asked = |successor| question(&status, ("fra", successor));
+        let prompt = |replacement| replace_prompt(&status, ("fra", replacement));
         assert_eq!(
-            asked(""),
+            prompt(""),
             "Permanently remove fra-n1 from the cluster and replace fra with its other nodes?"
         );
         assert!(
-            asked("lon")
+            prompt("lon")
                 .starts_with("Permanently remove fra-n1, fra-n2 from the cluster and replace fra with lon?")
         );
     }
@@ -131,14 +131,14 @@ mod tests {
     fn lists_new_voters_and_home_sites() {
         let replaced = api::ReplaceSiteResponse {
             nodes: vec!["fra-n1".into()],
-            votes: vec![api::VotePassedOn {
+            replacements: vec![api::VoterReplacement {
                 group: "sha-c1".into(),
                 node: "lon-n1".into(),
             }],
             cells: vec!["fra-c1".into()],
         };
         assert_eq!(
-            told(&replaced, "lon"),
+            describe_replacements(&replaced, "lon"),
             "lon-n1 becomes a voter in sha-c1\nthe home site of fra-c1 is now lon\n"
         );
     }

@@ -5,10 +5,10 @@
 
 use std::io::{IsTerminal as _, Write as _};
 
-use crate::failure::{Exit, Failure};
+use crate::error::{Exit, CliError};
 
 /// Writes to stdout. Exits successfully if the reader has closed the pipe, as `| head` does.
-pub fn put(text: std::fmt::Arguments<'_>) {
+pub fn write_stdout(text: std::fmt::Arguments<'_>) {
     let mut stdout = std::io::stdout().lock();
     let written = stdout.write_fmt(text).and_then(|()| stdout.flush());
     match written {
@@ -23,17 +23,17 @@ pub fn put(text: std::fmt::Arguments<'_>) {
 
 /// Writes to stdout without a trailing newline.
 macro_rules! out {
-    ($($text:tt)*) => { $crate::terminal::put(format_args!($($text)*)) };
+    ($($text:tt)*) => { $crate::terminal::write_stdout(format_args!($($text)*)) };
 }
 
 /// Writes a line to stdout.
 macro_rules! outln {
-    ($($text:tt)*) => { $crate::terminal::put(format_args!("{}\n", format_args!($($text)*))) };
+    ($($text:tt)*) => { $crate::terminal::write_stdout(format_args!("{}\n", format_args!($($text)*))) };
 }
 
 /// Which standard streams are terminals.
 #[derive(Clone, Copy, Default)]
-struct Screens {
+struct TtyStreams {
     stdin: bool,
     stdout: bool,
     stderr: bool,
@@ -42,14 +42,14 @@ struct Screens {
 /// The capabilities of the process's standard streams.
 #[derive(Clone, Copy, Debug)]
 pub struct Terminal {
-    coloured: bool,
-    coloured_talk: bool,
+    colored: bool,
+    stderr_colored: bool,
     /// Whether a user can answer prompts.
     pub interactive: bool,
     /// Whether stdout is a terminal that can be cleared.
-    pub screen: bool,
+    pub stdout_is_tty: bool,
     /// Whether stderr is a terminal on which a progress line can be redrawn.
-    pub watched: bool,
+    pub stderr_is_tty: bool,
 }
 
 impl Terminal {
@@ -58,35 +58,35 @@ impl Terminal {
         clippy::disallowed_methods,
         reason = "the CLI may read environment variables"
     )]
-    pub fn of_process() -> Self {
+    pub fn detect() -> Self {
         let plain = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
-        let screens = Screens {
+        let ttys = TtyStreams {
             stdin: std::io::stdin().is_terminal(),
             stdout: std::io::stdout().is_terminal(),
             stderr: std::io::stderr().is_terminal(),
         };
-        Self::of(screens, plain)
+        Self::new(ttys, plain)
     }
 
-    fn of(screens: Screens, plain: bool) -> Self {
-        let Screens {
+    fn new(ttys: TtyStreams, plain: bool) -> Self {
+        let TtyStreams {
             stdin,
             stdout,
             stderr,
-        } = screens;
+        } = ttys;
         Self {
-            coloured: stdout && !plain,
-            coloured_talk: stderr && !plain,
+            colored: stdout && !plain,
+            stderr_colored: stderr && !plain,
             interactive: stdin && stderr,
-            screen: stdout,
-            watched: stderr,
+            stdout_is_tty: stdout,
+            stderr_is_tty: stderr,
         }
     }
 
     /// Returns a copy that uses the color setting of stderr.
-    pub fn talk(self) -> Self {
+    pub fn for_stderr(self) -> Self {
         Self {
-            coloured: self.coloured_talk,
+            colored: self.stderr_colored,
             ..self
         }
     }
@@ -94,11 +94,11 @@ impl Terminal {
     /// Returns a non-interactive terminal without color.
     #[cfg(test)]
     pub fn plain() -> Self {
-        Self::of(Screens::default(), false)
+        Self::new(TtyStreams::default(), false)
     }
 
     fn paint(self, code: &str, text: &str) -> String {
-        match self.coloured {
+        match self.colored {
             true => format!("\x1b[{code}m{text}\x1b[0m"),
             false => text.to_owned(),
         }
@@ -122,15 +122,15 @@ impl Terminal {
 
     /// Prompts for confirmation before a change, unless `assume_yes` (`--yes`) is set. Fails if the
     /// user declines or the session is not interactive.
-    pub fn confirm(self, question: &str, given: bool) -> Result<(), Failure> {
-        if given {
+    pub fn confirm(self, question: &str, assume_yes: bool) -> Result<(), CliError> {
+        if assume_yes {
             return Ok(());
         }
         if !self.interactive {
-            let failure = Failure::usage("this change requires confirmation, but the session is not interactive");
+            let failure = CliError::usage("this change requires confirmation, but the session is not interactive");
             return Err(failure
                 .with_reason("NOT_CONFIRMED")
-                .with_next("the same command with --yes"));
+                .with_hint("the same command with --yes"));
         }
         eprint!("{question} [y/N] ");
         std::io::stderr().flush().ok();
@@ -138,21 +138,21 @@ impl Terminal {
         std::io::stdin().read_line(&mut answer)?;
         match answer.trim().to_ascii_lowercase().as_str() {
             "y" | "yes" => Ok(()),
-            _ => Err(Failure::plain("canceled; nothing was changed")
+            _ => Err(CliError::new("canceled; nothing was changed")
                 .with_reason("NOT_CONFIRMED")
-                .with_next("the same command, and answer y")),
+                .with_hint("the same command, and answer y")),
         }
     }
 
     /// Prompts for confirmation only in an interactive session. Use this for changes that one
     /// command can undo.
-    pub fn ask(self, question: &str, given: bool) -> Result<(), Failure> {
-        self.confirm(question, given || !self.interactive)
+    pub fn confirm_if_interactive(self, question: &str, assume_yes: bool) -> Result<(), CliError> {
+        self.confirm(question, assume_yes || !self.interactive)
     }
 
     /// Clears the screen before a refresh, if stdout is a terminal.
     pub fn clear(self) {
-        if self.screen {
+        if self.stdout_is_tty {
             out!("\x1b[H\x1b[2J");
         }
     }
@@ -163,7 +163,7 @@ impl Terminal {
     clippy::disallowed_methods,
     reason = "the CLI may read environment variables"
 )]
-pub fn staff() -> String {
+pub fn current_user() -> String {
     std::env::var("USER").unwrap_or_else(|_| "operator".to_owned())
 }
 
@@ -174,28 +174,28 @@ mod tests {
     #[test]
     fn color_does_not_change_text() {
         assert_eq!(Terminal::plain().bad("DOWN"), "DOWN");
-        let coloured = Terminal {
-            coloured: true,
+        let colored = Terminal {
+            colored: true,
             ..Terminal::plain()
         };
-        assert_eq!(coloured.bad("DOWN"), "\x1b[31;1mDOWN\x1b[0m");
+        assert_eq!(colored.bad("DOWN"), "\x1b[31;1mDOWN\x1b[0m");
     }
 
     #[test]
     fn color_is_per_stream_and_disabled_by_no_color() {
-        let coloured = |stdout, stderr, plain| {
-            let screens = Screens {
+        let colored = |stdout, stderr, plain| {
+            let ttys = TtyStreams {
                 stdin: true,
                 stdout,
                 stderr,
             };
-            let terminal = Terminal::of(screens, plain);
-            [terminal, terminal.talk()].map(|terminal| terminal.bad("x") != "x")
+            let terminal = Terminal::new(ttys, plain);
+            [terminal, terminal.for_stderr()].map(|terminal| terminal.bad("x") != "x")
         };
-        assert_eq!(coloured(true, true, false), [true, true]);
-        assert_eq!(coloured(true, false, false), [true, false], "2> errors");
-        assert_eq!(coloured(false, true, false), [false, true], "| less");
-        assert_eq!(coloured(true, true, true), [false, false], "NO_COLOR");
+        assert_eq!(colored(true, true, false), [true, true]);
+        assert_eq!(colored(true, false, false), [true, false], "2> errors");
+        assert_eq!(colored(false, true, false), [false, true], "| less");
+        assert_eq!(colored(true, true, true), [false, false], "NO_COLOR");
     }
 
     #[test]

@@ -10,87 +10,87 @@ use std::path::Path;
 use std::time::Duration;
 
 use client::Operator;
-use client::api::{self, replica_proof::State};
-use node::{CONTROL_NAME, GroupProof, VerifyError, verify_directory};
+use client::api::{self, replica_verification::State};
+use node::{CONTROL_NAME, VerifyReport, VerifyError, verify_directory};
 use runtime::real::{SystemClock, Threads};
 use runtime::{Random, WallClock};
 
-use crate::args::{Output, VerifyArgs};
-use crate::failure::{Exit, Failure};
+use crate::args::{OutputFormat, VerifyArgs};
+use crate::error::{Exit, CliError};
 use crate::json;
-use crate::reach::Reach;
-use crate::table::{columns, grouped, indented, or_dash, span};
+use crate::connection::CliConnection;
+use crate::table::{new_table, format_number, render_table, or_dash, format_duration};
 use crate::terminal::Terminal;
 
 /// Interval between polls of a running verification.
-const ASK_EVERY: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Maximum number of polls while a replica is still verifying or is busy with another verification.
 /// This amounts to ten minutes.
-const BUSY_ASKS_MAX: u32 = 2_000;
+const MAX_POLLS: u32 = 2_000;
 /// Number of leading hash characters to display.
 const HASH_CHARS: usize = 12;
 
 /// Verifies a data directory on this machine.
-pub fn directory(args: &VerifyArgs, terminal: Terminal) -> Result<Exit, Failure> {
+pub fn run_on_directory(args: &VerifyArgs, terminal: Terminal) -> Result<Exit, CliError> {
     let dir = args.data.as_deref().unwrap_or_else(|| Path::new("."));
     let production = node::production(Threads::default())?;
-    let proving = verify_directory(production.env().disk, dir);
-    let proof = production
-        .block_on(proving)
-        .map_err(|error| unreadable(&error))?;
-    let proofs = &proof.groups;
-    match args.reach.output {
-        Output::Json => outln!(
+    let verification = verify_directory(production.env().disk, dir);
+    let report = production
+        .block_on(verification)
+        .map_err(|error| read_failure(&error))?;
+    let reports = &report.groups;
+    match args.conn.output {
+        OutputFormat::Json => outln!(
             "{:#}",
             serde_json::json!({
-                "groups": serde_json::Value::from_iter(proofs.iter().map(as_json)),
-                "journal": journal::as_json(&proof.journal),
+                "groups": serde_json::Value::from_iter(reports.iter().map(as_json)),
+                "journal": journal::as_json(&report.journal),
             })
         ),
-        Output::Table => {
-            out!("{}", directory_rows(proofs, terminal));
+        OutputFormat::Table => {
+            out!("{}", directory_rows(reports, terminal));
             out!(
                 "{}",
-                journal::rows(&proof.journal, SystemClock.now_ms(), terminal)
+                journal::rows(&report.journal, SystemClock.now_ms(), terminal)
             );
         }
     }
-    match broken(proofs) {
-        None if proofs.is_empty() => Err(Failure::plain(
+    match first_violation(reports) {
+        None if reports.is_empty() => Err(CliError::new(
             "the log is empty, so there is nothing to verify",
         )),
-        None => journal::failure(&proof.journal).map_or(Ok(Exit::Ok), Err),
+        None => journal::failure(&report.journal).map_or(Ok(Exit::Ok), Err),
         Some(broken) => Err(broken),
     }
 }
 
 /// Returns the first violation in a data directory as a CLI failure, if there is one.
-pub fn broken(proofs: &[GroupProof]) -> Option<Failure> {
-    let sentence = proofs.iter().find_map(|proof| {
-        let breach = proof.breach.as_ref()?;
-        let before = breach.before().iter().map(|line| format!("\n    {line}"));
+pub fn first_violation(reports: &[VerifyReport]) -> Option<CliError> {
+    let message = reports.iter().find_map(|report| {
+        let violation = report.violation.as_ref()?;
+        let before = violation.recent_entries().iter().map(|line| format!("\n    {line}"));
         let before: String = before.collect();
-        Some(format!("{}, {breach}{before}", name_of(proof.group)))
+        Some(format!("{}, {violation}{before}", group_name(report.group)))
     })?;
-    let failure = Failure::plain(sentence).with_reason("VERIFY_FAILED");
-    Some(failure.with_next(
+    let failure = CliError::new(message).with_reason("VERIFY_FAILED");
+    Some(failure.with_hint(
         "set this directory aside and check the cell's other replicas: antiphon verify --addr HOST:PORT",
     ))
 }
 
-pub fn unreadable(error: &VerifyError) -> Failure {
-    let failure = Failure::plain(error.to_string());
+pub fn read_failure(error: &VerifyError) -> CliError {
+    let failure = CliError::new(error.to_string());
     match error {
         VerifyError::InUse { .. } => failure
             .with_exit(Exit::Refused)
-            .with_next("antiphon verify --addr HOST:PORT"),
-        VerifyError::NotThere { .. } => Failure::usage(failure.sentence),
+            .with_hint("antiphon verify --addr HOST:PORT"),
+        VerifyError::NotFound { .. } => CliError::usage(failure.message),
         VerifyError::Log(_) | VerifyError::Snapshot(_) => failure.with_reason("VERIFY_FAILED"),
         VerifyError::Io(_) => failure,
     }
 }
 
-fn name_of(group: u32) -> String {
+fn group_name(group: u32) -> String {
     match group {
         0 => "control group".to_owned(),
         cell => format!("cell c{cell}"),
@@ -101,42 +101,42 @@ fn per_second(entries: u64, took_ms: u64) -> u64 {
     entries.saturating_mul(1_000) / took_ms.max(1)
 }
 
-fn as_json(proof: &GroupProof) -> serde_json::Value {
-    let breach = proof.breach.as_ref().map(|breach| {
+fn as_json(report: &VerifyReport) -> serde_json::Value {
+    let violation = report.violation.as_ref().map(|violation| {
         serde_json::json!({
-            "index": breach.index,
-            "rule": breach.rule,
-            "seen": breach.seen,
-            "place": breach.place,
-            "about": breach.about.as_ref().map(|about| &about.who),
-            "before": breach.before(),
+            "index": violation.index,
+            "rule": violation.rule,
+            "seen": violation.detail,
+            "place": violation.location,
+            "about": violation.subject.as_ref().map(|about| &about.name),
+            "before": violation.recent_entries(),
         })
     });
     serde_json::json!({
-        "group": proof.group,
-        "name": name_of(proof.group),
-        "fromSnapshot": proof.from_snapshot,
-        "first": proof.first,
-        "last": proof.last,
-        "entries": proof.entries,
-        "uncommitted": proof.uncommitted,
-        "skipped": proof.skipped,
-        "checkpoints": proof.checkpoints,
-        "conversations": proof.conversations,
-        "messages": proof.messages,
-        "firstWallMs": proof.first_wall_ms,
-        "lastWallMs": proof.last_wall_ms,
-        "logChain": proof.log_chain,
-        "machineChain": proof.machine_chain,
-        "stateHash": proof.state_hash,
-        "tookMs": proof.took_ms,
-        "entriesPerSecond": per_second(proof.entries, proof.took_ms),
-        "breach": breach,
+        "group": report.group,
+        "name": group_name(report.group),
+        "fromSnapshot": report.from_snapshot,
+        "first": report.first,
+        "last": report.last,
+        "entries": report.entries,
+        "uncommitted": report.uncommitted,
+        "skipped": report.skipped,
+        "checkpoints": report.checkpoints,
+        "conversations": report.conversations,
+        "messages": report.messages,
+        "firstWallMs": report.first_wall_ms,
+        "lastWallMs": report.last_wall_ms,
+        "logChain": report.log_chain,
+        "machineChain": report.machine_chain,
+        "stateHash": report.state_hash,
+        "tookMs": report.duration_ms,
+        "entriesPerSecond": per_second(report.entries, report.duration_ms),
+        "breach": violation,
     })
 }
 
-fn directory_rows(proofs: &[GroupProof], terminal: Terminal) -> String {
-    let mut table = columns(&[
+fn directory_rows(reports: &[VerifyReport], terminal: Terminal) -> String {
+    let mut table = new_table(&[
         "GROUP",
         "ENTRIES>",
         "FROM>",
@@ -151,83 +151,83 @@ fn directory_rows(proofs: &[GroupProof], terminal: Terminal) -> String {
         "RESULT",
     ]);
     let mut notes = String::new();
-    for proof in proofs {
-        let result = match &proof.breach {
+    for report in reports {
+        let result = match &report.violation {
             None => terminal.good("o ok"),
-            Some(breach) => terminal.bad(&format!("x at {}", grouped(breach.index))),
+            Some(violation) => terminal.bad(&format!("x at {}", format_number(violation.index))),
         };
         table.add_row([
-            name_of(proof.group),
-            grouped(proof.entries),
-            grouped(proof.first),
-            grouped(proof.last),
-            grouped(proof.conversations),
-            grouped(proof.messages),
-            span(proof.last_wall_ms.saturating_sub(proof.first_wall_ms)),
-            grouped(proof.checkpoints),
-            grouped(per_second(proof.entries, proof.took_ms)),
-            short(&proof.log_chain),
-            short(&proof.machine_chain),
+            group_name(report.group),
+            format_number(report.entries),
+            format_number(report.first),
+            format_number(report.last),
+            format_number(report.conversations),
+            format_number(report.messages),
+            format_duration(report.last_wall_ms.saturating_sub(report.first_wall_ms)),
+            format_number(report.checkpoints),
+            format_number(per_second(report.entries, report.duration_ms)),
+            short_hash(&report.log_chain),
+            short_hash(&report.machine_chain),
             result,
         ]);
-        if !proof.skipped.is_empty() {
-            let skipped: Vec<String> = proof.skipped.iter().copied().map(grouped).collect();
-            let name = name_of(proof.group);
+        if !report.skipped.is_empty() {
+            let skipped: Vec<String> = report.skipped.iter().copied().map(format_number).collect();
+            let name = group_name(report.group);
             notes.push_str(&format!(
                 "{name}: entries skipped by an operator: {}\n",
                 skipped.join(", ")
             ));
         }
-        if proof.uncommitted > 0 {
-            let name = name_of(proof.group);
-            let count = grouped(proof.uncommitted);
+        if report.uncommitted > 0 {
+            let name = group_name(report.group);
+            let count = format_number(report.uncommitted);
             notes.push_str(&format!(
                 "{name}: the last {count} entries are not known to be committed\n"
             ));
         }
     }
-    format!("{}{notes}", indented(&table))
+    format!("{}{notes}", render_table(&table))
 }
 
-fn short(hash: &str) -> String {
+fn short_hash(hash: &str) -> String {
     or_dash(hash.get(..HASH_CHARS).unwrap_or(hash))
 }
 
 /// Verifies every replica of the selected cells. Each node verifies its own replica.
-pub async fn run(args: &VerifyArgs, terminal: Terminal) -> Result<Exit, Failure> {
-    let reach = Reach::of(&args.reach)?;
-    let operator = reach.client.operator();
+pub async fn run(args: &VerifyArgs, terminal: Terminal) -> Result<Exit, CliError> {
+    let connection = CliConnection::from_args(&args.conn)?;
+    let operator = connection.client.operator();
     let cells = match &args.cell {
         Some(cell) => vec![cell.clone()],
         None => {
             let status = operator.get_status(api::GetStatusRequest {}).await?;
-            for gone in &status.given_up {
-                eprintln!("{}: skipped because the cell was abandoned", gone.cell);
+            for abandoned in &status.abandoned_cells {
+                eprintln!("{}: skipped because the cell was abandoned", abandoned.cell);
             }
-            cells_of(&status)
+            cell_names(&status)
         }
     };
-    let mut proofs = Vec::new();
+    let mut reports = Vec::new();
     for cell in cells {
-        let proven = prove(&operator, &cell).await?;
-        if reach.output == Output::Table {
-            out!("{}", cell_rows(&cell, &proven, terminal));
-            eprintln!("{cell}: compared at log index {}", proven.index);
+        let response = verify_cell(&operator, &cell).await?;
+        if connection.output == OutputFormat::Table {
+            out!("{}", cell_rows(&cell, &response, terminal));
+            eprintln!("{cell}: compared at log index {}", response.index);
         }
-        proofs.push((cell, proven));
+        reports.push((cell, response));
     }
-    if reach.output == Output::Json {
-        match (&args.cell, proofs.first()) {
-            (Some(_), Some((_, proven))) => json::print("VerifyCellResponse", proven)?,
-            _ => outln!("{:#}", cells_json(&proofs)?),
+    if connection.output == OutputFormat::Json {
+        match (&args.cell, reports.first()) {
+            (Some(_), Some((_, response))) => json::print("VerifyCellResponse", response)?,
+            _ => outln!("{:#}", cells_json(&reports)?),
         }
     }
-    all_judged(&proofs)
+    evaluate_cells(&reports)
 }
 
 /// Returns the names of all cells in `status`. The control group is excluded because the API does
 /// not verify it.
-fn cells_of(status: &api::GetStatusResponse) -> Vec<String> {
+fn cell_names(status: &api::GetStatusResponse) -> Vec<String> {
     let cells = status.groups.iter().map(|group| &group.group);
     cells
         .filter(|name| *name != CONTROL_NAME)
@@ -237,62 +237,62 @@ fn cells_of(status: &api::GetStatusResponse) -> Vec<String> {
 
 /// Starts a verification of `cell` and polls until every replica has finished, or `MAX_POLLS` is
 /// reached.
-async fn prove(operator: &Operator, cell: &str) -> Result<api::VerifyCellResponse, Failure> {
+async fn verify_cell(operator: &Operator, cell: &str) -> Result<api::VerifyCellResponse, CliError> {
     let mut request = api::VerifyCellRequest {
         cell: cell.to_owned(),
-        proof: Random::from_os().uuid(),
+        verification_id: Random::from_os().uuid(),
         index: 0,
     };
-    let mut asks = 0;
+    let mut polls = 0;
     loop {
         let answer = operator.verify_cell(request.clone()).await?;
         request.index = answer.index;
-        let waits = answer
+        let is_pending = answer
             .replicas
             .iter()
             .any(|replica| matches!(replica.state(), State::Running | State::Busy));
-        asks += 1;
-        if !waits || asks == BUSY_ASKS_MAX {
+        polls += 1;
+        if !is_pending || polls == MAX_POLLS {
             return Ok(answer);
         }
-        tokio::time::sleep(ASK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Returns the results as JSON, keyed by cell name.
-fn cells_json(proofs: &[(String, api::VerifyCellResponse)]) -> Result<serde_json::Value, Failure> {
+fn cells_json(reports: &[(String, api::VerifyCellResponse)]) -> Result<serde_json::Value, CliError> {
     let mut cells = serde_json::Map::new();
-    for (cell, proven) in proofs {
-        cells.insert(cell.clone(), json::of("VerifyCellResponse", proven)?);
+    for (cell, response) in reports {
+        cells.insert(cell.clone(), json::to_value("VerifyCellResponse", response)?);
     }
     Ok(serde_json::json!({ "cells": cells }))
 }
 
 /// Combines the results of all cells into an exit status. A violation takes precedence over an
 /// incomplete verification.
-fn all_judged(proofs: &[(String, api::VerifyCellResponse)]) -> Result<Exit, Failure> {
-    if proofs.is_empty() {
-        let failure = Failure::plain("the cluster reported no cells, so nothing was verified");
+fn evaluate_cells(reports: &[(String, api::VerifyCellResponse)]) -> Result<Exit, CliError> {
+    if reports.is_empty() {
+        let failure = CliError::new("the cluster reported no cells, so nothing was verified");
         return Err(failure
             .with_exit(Exit::Degraded)
-            .with_next("antiphon status"));
+            .with_hint("antiphon status"));
     }
-    let failures = proofs.iter().filter_map(|(cell, proven)| {
-        let mut failure = judged(proven).err()?;
-        failure.sentence = format!("{cell}: {}", failure.sentence);
+    let failures = reports.iter().filter_map(|(cell, response)| {
+        let mut failure = evaluate_cell(response).err()?;
+        failure.message = format!("{cell}: {}", failure.message);
         Some(failure)
     });
     let worst = failures.min_by_key(|failure| failure.exit != Exit::Error);
     worst.map_or(Ok(Exit::Ok), Err)
 }
 
-fn cell_rows(cell: &str, proven: &api::VerifyCellResponse, terminal: Terminal) -> String {
+fn cell_rows(cell: &str, response: &api::VerifyCellResponse, terminal: Terminal) -> String {
     let heading = terminal.heading("CELL");
-    format!("{heading}  {cell}\n{}", replica_rows(proven, terminal))
+    format!("{heading}  {cell}\n{}", replica_rows(response, terminal))
 }
 
-fn replica_rows(proven: &api::VerifyCellResponse, terminal: Terminal) -> String {
-    let mut table = columns(&[
+fn replica_rows(response: &api::VerifyCellResponse, terminal: Terminal) -> String {
+    let mut table = new_table(&[
         "NODE",
         "ENTRIES>",
         "CONVERSATIONS>",
@@ -305,51 +305,51 @@ fn replica_rows(proven: &api::VerifyCellResponse, terminal: Terminal) -> String 
         "RESULT",
     ]);
     let mut problems = String::new();
-    for replica in &proven.replicas {
+    for replica in &response.replicas {
         let result = match replica.state() {
-            State::Done => terminal.good("o ok"),
-            State::Broken => terminal.bad(&format!("x at {}", grouped(replica.breach_index))),
+            State::Passed => terminal.good("o ok"),
+            State::Violation => terminal.bad(&format!("x at {}", format_number(replica.violation_index))),
             State::Failed => terminal.warn("! not verified"),
             State::Unreachable | State::Unspecified => terminal.warn("? unreachable"),
             State::Busy | State::Running => terminal.warn("? unfinished"),
         };
         table.add_row([
             replica.node.clone(),
-            grouped(replica.entries),
-            grouped(replica.conversations),
-            grouped(replica.messages),
-            grouped(replica.checkpoints),
-            grouped(per_second(replica.entries, replica.took_ms)),
-            short(&replica.log_chain),
-            short(&replica.machine_chain),
-            short(&replica.state_hash),
+            format_number(replica.entries),
+            format_number(replica.conversations),
+            format_number(replica.messages),
+            format_number(replica.checkpoints),
+            format_number(per_second(replica.entries, replica.duration_ms)),
+            short_hash(&replica.log_chain),
+            short_hash(&replica.machine_chain),
+            short_hash(&replica.state_hash),
             result,
         ]);
         if !replica.problem.is_empty() {
             problems.push_str(&format!("{}: {}\n", replica.node, replica.problem));
         }
     }
-    format!("{}{problems}", indented(&table))
+    format!("{}{problems}", render_table(&table))
 }
 
 /// Evaluates one cell's results. Fails if a replica has a violation, two replicas have different
 /// hashes, or a replica was not verified.
-fn judged(proven: &api::VerifyCellResponse) -> Result<Exit, Failure> {
-    let failed = |sentence: String| Failure::plain(sentence).with_reason("VERIFY_FAILED");
-    let broken = proven
+fn evaluate_cell(response: &api::VerifyCellResponse) -> Result<Exit, CliError> {
+    let failed = |message: String| CliError::new(message).with_reason("VERIFY_FAILED");
+    let first_violation = response
         .replicas
         .iter()
-        .find(|one| one.state() == State::Broken);
-    if let Some(broken) = broken {
-        let sentence = format!("the replica on {}: {}", broken.node, broken.problem);
-        return Err(failed(sentence).with_next("antiphon cell show"));
+        .find(|one| one.state() == State::Violation);
+    if let Some(first_violation) = first_violation {
+        let message = format!("the replica on {}: {}", first_violation.node, first_violation.problem);
+        return Err(failed(message).with_hint("antiphon cell show"));
     }
-    let mut said = proven
+    let mut verified = response
         .replicas
         .iter()
-        .filter(|one| one.state() == State::Done);
-    let first = said.next();
-    let key = |one: &api::ReplicaProof| {
+        .filter(|one| one.state() == State::Passed);
+    let first = verified.next();
+    let key = |one: &api::ReplicaVerification| {
         (
             one.log_chain.clone(),
             one.machine_chain.clone(),
@@ -357,35 +357,35 @@ fn judged(proven: &api::VerifyCellResponse) -> Result<Exit, Failure> {
         )
     };
     if let Some(first) = first
-        && let Some(other) = said.find(|other| key(other) != key(first))
+        && let Some(other) = verified.find(|other| key(other) != key(first))
     {
-        let sentence = format!(
+        let message = format!(
             "{} and {} differ at log index {}",
-            first.node, other.node, proven.index
+            first.node, other.node, response.index
         );
-        return Err(failed(sentence).with_next("antiphon cell show"));
+        return Err(failed(message).with_hint("antiphon cell show"));
     }
-    let silent: Vec<&str> = proven
+    let unverified: Vec<&str> = response
         .replicas
         .iter()
-        .filter(|one| one.state() != State::Done)
+        .filter(|one| one.state() != State::Passed)
         .map(|one| one.node.as_str())
         .collect();
-    if silent.is_empty() && first.is_some() {
+    if unverified.is_empty() && first.is_some() {
         return Ok(Exit::Ok);
     }
-    let sentence = format!("not verified: {}", silent.join(", "));
-    Err(Failure::plain(sentence)
+    let message = format!("not verified: {}", unverified.join(", "));
+    Err(CliError::new(message)
         .with_exit(Exit::Degraded)
-        .with_next("antiphon status"))
+        .with_hint("antiphon status"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn replica(node: &str, state: State, hash: &str) -> api::ReplicaProof {
-        api::ReplicaProof {
+    fn replica(node: &str, state: State, hash: &str) -> api::ReplicaVerification {
+        api::ReplicaVerification {
             node: node.into(),
             state: state.into(),
             state_hash: hash.into(),
@@ -393,19 +393,19 @@ mod tests {
         }
     }
 
-    fn exit(replicas: Vec<api::ReplicaProof>) -> Exit {
-        let proven = api::VerifyCellResponse { index: 9, replicas };
-        judged(&proven).unwrap_or_else(|failure| failure.exit)
+    fn exit(replicas: Vec<api::ReplicaVerification>) -> Exit {
+        let response = api::VerifyCellResponse { index: 9, replicas };
+        evaluate_cell(&response).unwrap_or_else(|failure| failure.exit)
     }
 
     #[test]
     fn passes_only_if_all_replicas_respond_and_agree() {
-        let done = |node: &str| replica(node, State::Done, "aa");
+        let done = |node: &str| replica(node, State::Passed, "aa");
         assert_eq!(exit(vec![done("a"), done("b"), done("c")]), Exit::Ok);
-        let other = replica("c", State::Done, "bb");
+        let other = replica("c", State::Passed, "bb");
         assert_eq!(exit(vec![done("a"), done("b"), other]), Exit::Error);
-        let broken = replica("c", State::Broken, "");
-        assert_eq!(exit(vec![done("a"), broken]), Exit::Error);
+        let first_violation = replica("c", State::Violation, "");
+        assert_eq!(exit(vec![done("a"), first_violation]), Exit::Error);
         for state in [State::Unreachable, State::Busy, State::Failed] {
             assert_eq!(
                 exit(vec![done("a"), replica("c", state, "")]),
@@ -424,30 +424,30 @@ mod tests {
             groups: vec![group("control"), group("main"), group("west")],
             ..Default::default()
         };
-        assert_eq!(cells_of(&status), ["main", "west"]);
+        assert_eq!(cell_names(&status), ["main", "west"]);
         let of = |cell: &str, state| {
-            let replicas = vec![replica("a", State::Done, "aa"), replica("b", state, "aa")];
+            let replicas = vec![replica("a", State::Passed, "aa"), replica("b", state, "aa")];
             (
                 cell.to_owned(),
                 api::VerifyCellResponse { index: 9, replicas },
             )
         };
-        let judged = |proofs: &[_]| match all_judged(proofs) {
+        let evaluate_cell = |reports: &[_]| match evaluate_cells(reports) {
             Ok(exit) => (exit, String::new()),
-            Err(failure) => (failure.exit, failure.sentence),
+            Err(failure) => (failure.exit, failure.message),
         };
-        let (main, west) = (of("main", State::Done), of("west", State::Done));
-        assert_eq!(judged(&[main.clone(), west.clone()]).0, Exit::Ok);
-        let silent = of("main", State::Unreachable);
-        let (exit, sentence) = judged(&[silent.clone(), west]);
+        let (main, west) = (of("main", State::Passed), of("west", State::Passed));
+        assert_eq!(evaluate_cell(&[main.clone(), west.clone()]).0, Exit::Ok);
+        let unverified = of("main", State::Unreachable);
+        let (exit, message) = evaluate_cell(&[unverified.clone(), west]);
         assert_eq!(
-            (exit, &sentence[..]),
+            (exit, &message[..]),
             (Exit::Degraded, "main: not verified: b")
         );
-        let (exit, sentence) = judged(&[silent, of("west", State::Broken)]);
+        let (exit, message) = evaluate_cell(&[unverified, of("west", State::Violation)]);
         assert_eq!(exit, Exit::Error);
-        assert!(sentence.starts_with("west: the replica on b"), "{sentence}");
-        assert_eq!(judged(&[]).0, Exit::Degraded);
+        assert!(message.starts_with("west: the replica on b"), "{message}");
+        assert_eq!(evaluate_cell(&[]).0, Exit::Degraded);
         let json = cells_json(&[main]).unwrap();
         assert_eq!(json["cells"]["main"]["index"], "9");
     }

@@ -10,109 +10,109 @@ use std::path::PathBuf;
 
 use client::api;
 use node::{DataDirectory, VerifyError};
-use rehearsal::floor::Links;
-use rehearsal::recorded::{Decisions, NotWhole, Recorder, each_once};
-use rehearsal::whatif::{Answer, NoAnswer, QueueTold, Told, ask_telling, plan};
+use rehearsal::simulator::CellLatency;
+use rehearsal::recording::{ReplayedDecisions, CoverageError, Recorder, assign_cells_to_directories};
+use rehearsal::analysis::{WhatIfReport, WhatIfError, QueueResults, RunSummary, analyze_with_progress, routing_config};
 use runtime::WallClock;
 use runtime::real::{SystemClock, Threads};
 
-use crate::args::{Output, WhatifArgs};
+use crate::args::{OutputFormat, WhatifArgs};
 use crate::date;
-use crate::failure::{Exit, Failure};
+use crate::error::{Exit, CliError};
 use crate::local;
-use crate::progress::Progress;
-use crate::queue::measured;
-use crate::table::{clock, columns, counted, grouped, indented, percent};
+use crate::progress::ProgressLine;
+use crate::queue::format_service_level;
+use crate::table::{format_clock, new_table, pluralize, format_number, render_table, format_percent};
 use crate::terminal::Terminal;
 use crate::verify;
 
 /// One hour in milliseconds. Progress is reported once per hour of log time.
 const HOUR_MS: u64 = 3_600_000;
 
-pub fn run(args: &WhatifArgs, terminal: Terminal) -> Result<Exit, Failure> {
-    let text = std::fs::read_to_string(&args.floor).map_err(|error| {
-        let file = args.floor.display();
-        Failure::usage(format!("cannot read {file}: {error}"))
+pub fn run(args: &WhatifArgs, terminal: Terminal) -> Result<Exit, CliError> {
+    let text = std::fs::read_to_string(&args.routing).map_err(|error| {
+        let file = args.routing.display();
+        CliError::usage(format!("cannot read {file}: {error}"))
     })?;
-    let changed = plan(&text).map_err(|error| no_answer(args, &[], &error))?;
+    let changed = routing_config(&text).map_err(|error| simulation_failure(args, &[], &error))?;
     let to_ms = args.to.unwrap_or_else(|| SystemClock.now_ms());
     if to_ms <= args.from {
-        return Err(Failure::usage("--to must be later than --from"));
+        return Err(CliError::usage("--to must be later than --from"));
     }
     let dirs = directories(args)?;
-    let progress = Progress::new(terminal);
-    let recorder = read(&dirs, args.from..to_ms, &progress)?;
+    let progress = ProgressLine::new(terminal);
+    let recorder = read_history(&dirs, args.from..to_ms, &progress)?;
     let round_trip_ms = args.round_trip_ms.into();
-    let links = Links {
+    let links = CellLatency {
         round_trip_ms,
         commit_ms: round_trip_ms,
     };
-    let whole = recorder.counted();
-    let late = Some(whole.start).filter(|begins| *begins > args.from);
-    let tell = |done| progress.tell(done, || format!("simulating both configurations: {done}%"));
-    let answer = ask_telling(&recorder, changed, (links, &tell));
+    let covered = recorder.covered_period();
+    let late_start = Some(covered.start).filter(|begins| *begins > args.from);
+    let report_progress = |done| progress.update(done, || format!("simulating both configurations: {done}%"));
+    let answer = analyze_with_progress(&recorder, changed, (links, &report_progress));
     drop(progress);
-    let answer = answer.map_err(|error| match late {
-        Some(late) if error == NoAnswer::Nobody => too_old(late),
-        _ => no_answer(args, &dirs, &error),
+    let answer = answer.map_err(|error| match late_start {
+        Some(late_start) if error == WhatIfError::NoCustomers => too_old(late_start),
+        _ => simulation_failure(args, &dirs, &error),
     })?;
     match args.output {
-        Output::Json => {
-            let mut told = serde_json::to_value(&answer).map_err(anyhow::Error::from)?;
-            told["decisions"] =
+        OutputFormat::Json => {
+            let mut stats = serde_json::to_value(&answer).map_err(anyhow::Error::from)?;
+            stats["decisions"] =
                 serde_json::to_value(recorder.decisions()).map_err(anyhow::Error::from)?;
-            told["fromMs"] = whole.start.into();
-            told["toMs"] = whole.end.into();
-            outln!("{told:#}");
+            stats["fromMs"] = covered.start.into();
+            stats["toMs"] = covered.end.into();
+            outln!("{stats:#}");
         }
-        Output::Table => out!("{}", tables(&answer)),
+        OutputFormat::Table => out!("{}", tables(&answer)),
     }
     eprintln!(
         "{}",
-        remarks(&recorder, &answer, args.from..to_ms).join("\n")
+        notes(&recorder, &answer, args.from..to_ms).join("\n")
     );
     Ok(Exit::Ok)
 }
 
 /// Returns notes on what the results cover and what they omit.
-fn remarks(recorder: &Recorder, answer: &Answer, asked: Range<u64>) -> Vec<String> {
-    let whole = recorder.counted();
-    let (from, to) = (date::shown(whole.start), date::shown(whole.end));
+fn notes(recorder: &Recorder, answer: &WhatIfReport, requested: Range<u64>) -> Vec<String> {
+    let covered = recorder.covered_period();
+    let (from, to) = (date::format_timestamp(covered.start), date::format_timestamp(covered.end));
     let decisions = recorder.decisions();
-    let offers = grouped(decisions.offers);
-    let mut remarks = vec![
+    let offers = format_number(decisions.offers);
+    let mut notes = vec![
         format!(
             "{}, {}, {from} to {to} (UTC)",
-            counted(answer.customers, "customer", "customers"),
-            counted(answer.agents as u64, "agent", "agents"),
+            pluralize(answer.customers, "customer", "customers"),
+            pluralize(answer.agents as u64, "agent", "agents"),
         ),
         format!("{offers} logged offers were recomputed, and all matched"),
     ];
     if decisions.choices > 0 {
-        remarks.push(choices(&decisions));
+        notes.push(describe_cell_choices(&decisions));
     }
-    if whole.start > asked.start {
-        let reach = "the log and journal of at least one cell start at";
-        remarks.push(format!("{reach} {from}; earlier arrivals are excluded"));
+    if covered.start > requested.start {
+        let prefix = "the log and journal of at least one cell start at";
+        notes.push(format!("{prefix} {from}; earlier arrivals are excluded"));
     }
-    if whole.end < asked.end {
-        let reach = "the data of at least one cell ends at";
-        remarks.push(format!("{reach} {to}; later arrivals are excluded"));
+    if covered.end < requested.end {
+        let prefix = "the data of at least one cell ends at";
+        notes.push(format!("{prefix} {to}; later arrivals are excluded"));
     }
     if answer.plan_changes > 0 {
-        let plans = counted(
+        let config_changes = pluralize(
             answer.plan_changes as u64,
             "routing configuration change",
             "routing configuration changes",
         );
-        remarks.push(format!(
-            "{plans} occurred in this period; the baseline uses the last configuration throughout"
+        notes.push(format!(
+            "{config_changes} occurred in this period; the baseline uses the last configuration throughout"
         ));
     }
     if answer.by_bots > 0 {
-        let alone = counted(answer.by_bots, "conversation", "conversations");
-        remarks.push(format!(
-            "excluded {alone} that a bot handled without queueing"
+        let bot_only = pluralize(answer.by_bots, "conversation", "conversations");
+        notes.push(format!(
+            "excluded {bot_only} that a bot handled without queueing"
         ));
     }
     if let Some((first, more)) = answer.never_there.split_first() {
@@ -120,19 +120,19 @@ fn remarks(recorder: &Recorder, answer: &Answer, asked: Range<u64>) -> Vec<Strin
             0 => String::new(),
             more => format!(" and {more} more"),
         };
-        remarks.push(format!(
+        notes.push(format!(
             "new agents without a shift, who never sign in during the simulation: {first}{more}"
         ));
     }
     if answer.without_older {
         let rows = "some intake rules depend on customer history older than one week";
-        remarks.push(format!("{rows}, which is not available to the simulation"));
+        notes.push(format!("{rows}, which is not available to the simulation"));
     }
-    remarks
+    notes
 }
 
 /// Returns the directories given with `--data`, or else the configured data directory.
-fn directories(args: &WhatifArgs) -> Result<Vec<PathBuf>, Failure> {
+fn directories(args: &WhatifArgs) -> Result<Vec<PathBuf>, CliError> {
     match args.data.is_empty() {
         true => Ok(vec![local::data_dir(args.config.as_deref())?]),
         false => Ok(args.data.clone()),
@@ -141,108 +141,108 @@ fn directories(args: &WhatifArgs) -> Result<Vec<PathBuf>, Failure> {
 
 /// Replays and verifies the data directories, and merges their recorded history. Each cell is read
 /// from exactly one directory.
-fn read(dirs: &[PathBuf], asked: Range<u64>, progress: &Progress) -> Result<Recorder, Failure> {
+fn read_history(dirs: &[PathBuf], requested: Range<u64>, progress: &ProgressLine) -> Result<Recorder, CliError> {
     let production = node::production(Threads::default())?;
     let mut opened = Vec::new();
     for (at, dir) in (0..).zip(dirs) {
-        progress.tell(at, || format!("reading {}", dir.display()));
+        progress.update(at, || format!("reading {}", dir.display()));
         let directory = production.block_on(DataDirectory::open(production.env().disk, dir));
-        opened.push(directory.map_err(|error| unreadable(&error))?);
+        opened.push(directory.map_err(|error| read_failure(&error))?);
     }
-    let held: Vec<_> = opened.iter().map(DataDirectory::cells).collect();
-    let wanted = each_once(&held);
-    let mut all = Recorder::new(asked.clone());
-    for (((dir, directory), held), wanted) in dirs.iter().zip(opened).zip(held).zip(wanted) {
-        let mut recorder = Recorder::new(asked.clone());
+    let cells_present: Vec<_> = opened.iter().map(DataDirectory::cells).collect();
+    let wanted = assign_cells_to_directories(&cells_present);
+    let mut all = Recorder::new(requested.clone());
+    for (((dir, directory), cells_present), wanted) in dirs.iter().zip(opened).zip(cells_present).zip(wanted) {
+        let mut recorder = Recorder::new(requested.clone());
         let newest_ms = directory.newest_wall_ms();
         let replayed =
             production.block_on(directory.replay(&wanted, &mut |cell, entry, applied| {
-                progress.tell(entry.wall_ms / HOUR_MS, || {
-                    let at = date::shown(entry.wall_ms);
+                progress.update(entry.wall_ms / HOUR_MS, || {
+                    let at = date::format_timestamp(entry.wall_ms);
                     format!("replaying the log of {}: {at}", dir.display())
                 });
-                recorder.hear(cell, entry, applied);
+                recorder.observe(cell, entry, applied);
             }));
-        let replayed = replayed.map_err(|error| unreadable(&error))?;
-        if let Some(broken) = verify::broken(&replayed.groups) {
-            let sentence = format!("{}: {}", dir.display(), broken.sentence);
-            return Err(Failure { sentence, ..broken });
+        let replayed = replayed.map_err(|error| read_failure(&error))?;
+        if let Some(violation) = verify::first_violation(&replayed.groups) {
+            let message = format!("{}: {}", dir.display(), violation.message);
+            return Err(CliError { message, ..violation });
         }
-        let logs = (held.into_keys(), newest_ms);
-        recorder.has_read((replayed.node, replayed.control), logs);
-        let joined = all.join(recorder);
+        let logs = (cells_present.into_keys(), newest_ms);
+        recorder.finish_directory((replayed.node, replayed.control), logs);
+        let joined = all.merge(recorder);
         joined.map_err(|error| {
-            Failure::usage(format!("{}: {error}", dir.display()))
-                .with_next("the same command with directories that all belong to one cluster")
+            CliError::usage(format!("{}: {error}", dir.display()))
+                .with_hint("the same command with directories that all belong to one cluster")
         })?;
     }
     Ok(all)
 }
 
-fn unreadable(error: &VerifyError) -> Failure {
+fn read_failure(error: &VerifyError) -> CliError {
     match error {
         VerifyError::InUse { path } => {
             let dir = path.display();
-            Failure::plain(format!("the data directory {dir} is in use by a running node"))
+            CliError::new(format!("the data directory {dir} is in use by a running node"))
                 .with_exit(Exit::Refused)
-                .with_next(format!(
+                .with_hint(format!(
                     "cp -r {dir} COPY, then the same command with --data COPY"
                 ))
         }
-        VerifyError::NotThere { .. } => verify::unreadable(error).with_next(
+        VerifyError::NotFound { .. } => verify::read_failure(error).with_hint(
             "the same command with --data DIR, where DIR is a node's data directory or a copy of one",
         ),
-        _ => verify::unreadable(error),
+        _ => verify::read_failure(error),
     }
 }
 
 /// Describes whether recomputing the cross-cell routing decisions from their logged inputs selects
 /// the same cells.
-fn choices(decisions: &Decisions) -> String {
-    let made = counted(decisions.choices, "choice", "choices");
+fn describe_cell_choices(decisions: &ReplayedDecisions) -> String {
+    let made = pluralize(decisions.choices, "choice", "choices");
     let made = format!("{made} of remote cell recomputed from the logged inputs");
     match decisions.choices_otherwise {
         0 => format!("{made}, and all matched"),
         some => format!(
             "{made}, and {} differed: this version ranks cells differently from the version that \
              wrote the log",
-            grouped(some)
+            format_number(some)
         ),
     }
 }
 
 /// Returns the failure for a period that predates the replayable history. Without the start of a
 /// cell's log, there is no initial state to apply its journal to.
-fn too_old(late_ms: u64) -> Failure {
-    let reaches = date::shown(late_ms);
-    let sentence = format!(
-        "this node's history only goes back to {reaches}, because the first segment of a cell's \
+fn too_old(late_ms: u64) -> CliError {
+    let earliest = date::format_timestamp(late_ms);
+    let message = format!(
+        "this node's history only goes back to {earliest}, because the first segment of a cell's \
          log has been deleted"
     );
-    Failure::plain(sentence).with_next(
+    CliError::new(message).with_hint(
         "a later --from, or another node's directory; raise storage.journal_retention_days to \
          keep more history",
     )
 }
 
-fn no_answer(args: &WhatifArgs, dirs: &[PathBuf], error: &NoAnswer) -> Failure {
+fn simulation_failure(args: &WhatifArgs, dirs: &[PathBuf], error: &WhatIfError) -> CliError {
     match error {
-        NoAnswer::NotWhole(NotWhole::Missing { nodes, .. }) => {
-            Failure::plain(error.to_string()).with_next(more_data(dirs, nodes))
+        WhatIfError::IncompleteJournals(CoverageError::MissingCells { nodes, .. }) => {
+            CliError::new(error.to_string()).with_hint(more_data_hint(dirs, nodes))
         }
-        NoAnswer::NotWhole(NotWhole::OtherCluster) => Failure::usage(error.to_string()),
-        NoAnswer::Nobody => Failure::plain(error.to_string())
-            .with_next("an earlier --from; antiphon verify --data DIR shows what a directory contains"),
-        NoAnswer::Faulty { faults } => {
-            let file = args.floor.display();
-            let lines = faults.iter().map(|fault| format!("\n  {file}:{fault}"));
-            Failure::usage(format!("{error}:{}", lines.collect::<String>()))
+        WhatIfError::IncompleteJournals(CoverageError::ClusterMismatch) => CliError::usage(error.to_string()),
+        WhatIfError::NoCustomers => CliError::new(error.to_string())
+            .with_hint("an earlier --from; antiphon verify --data DIR shows what a directory contains"),
+        WhatIfError::InvalidConfig { errors } => {
+            let file = args.routing.display();
+            let lines = errors.iter().map(|fault| format!("\n  {file}:{fault}"));
+            CliError::usage(format!("{error}:{}", lines.collect::<String>()))
         }
     }
 }
 
 /// Returns a hint that shows how to add the data directories of `nodes` to the command.
-fn more_data(dirs: &[PathBuf], nodes: &[String]) -> String {
+fn more_data_hint(dirs: &[PathBuf], nodes: &[String]) -> String {
     let given = dirs.iter().map(|dir| format!(" --data {}", dir.display()));
     let given: String = given.collect();
     let more = " --data DIR".repeat(nodes.len());
@@ -258,25 +258,25 @@ fn more_data(dirs: &[PathBuf], nodes: &[String]) -> String {
     }
 }
 
-fn tables(answer: &Answer) -> String {
-    let floors = [&answer.was, &answer.again, &answer.changed];
-    let mut table = columns(&["", "ACTUAL>", "BASELINE>", "NEW CONFIG>"]);
-    type Cell = fn(&Told) -> String;
-    let rows: [(&str, Cell); 8] = [
-        ("served", |told| grouped(told.served)),
-        ("abandoned", left),
-        ("refused", |told| grouped(told.refused)),
-        ("mean wait", |told| clock(told.mean_wait_ms)),
-        ("p80 wait", |told| clock(told.p80_wait_ms)),
-        ("overtaken", |told| grouped(told.overtaken)),
-        ("served by another site", |told| grouped(told.elsewhere)),
-        ("load fairness", |told| format!("{:.3}", told.fairness)),
+fn tables(answer: &WhatIfReport) -> String {
+    let scenarios = [&answer.was, &answer.again, &answer.changed];
+    let mut table = new_table(&["", "ACTUAL>", "BASELINE>", "NEW CONFIG>"]);
+    type CellFormatter = fn(&RunSummary) -> String;
+    let rows: [(&str, CellFormatter); 8] = [
+        ("served", |stats| format_number(stats.served)),
+        ("abandoned", abandoned),
+        ("refused", |stats| format_number(stats.refused)),
+        ("mean wait", |stats| format_clock(stats.mean_wait_ms)),
+        ("p80 wait", |stats| format_clock(stats.p80_wait_ms)),
+        ("overtaken", |stats| format_number(stats.overtaken)),
+        ("served by another site", |stats| format_number(stats.elsewhere)),
+        ("load fairness", |stats| format!("{:.3}", stats.fairness)),
     ];
     for (name, cell) in rows {
-        let cells = floors.map(cell).into_iter();
+        let cells = scenarios.map(cell).into_iter();
         table.add_row([name.to_owned()].into_iter().chain(cells));
     }
-    let mut queues = columns(&[
+    let mut queues = new_table(&[
         "QUEUE",
         "ARRIVED>",
         "ABANDONED>",
@@ -289,35 +289,35 @@ fn tables(answer: &Answer) -> String {
         "BASELINE>",
         "NEW>",
     ]);
-    let names = floors.iter().flat_map(|told| told.queues.keys());
+    let names = scenarios.iter().flat_map(|stats| stats.queues.keys());
     let names: std::collections::BTreeSet<&String> = names.collect();
     for name in names {
-        let told = floors.map(|told| told.queues.get(name).cloned().unwrap_or_default());
-        let left = told.each_ref().map(|queue| queue.left.to_string());
-        let mut levels = told.each_ref().map(|queue| percent(queue.service_level));
-        levels[0] = level(&told[0]);
-        let waits = told.each_ref().map(wait);
-        let came = match told[0].came == told[2].came {
-            true => told[0].came.to_string(),
-            false => format!("{} -> {}", told[0].came, told[2].came),
+        let stats = scenarios.map(|stats| stats.queues.get(name).cloned().unwrap_or_default());
+        let left = stats.each_ref().map(|queue| queue.left.to_string());
+        let mut levels = stats.each_ref().map(|queue| format_percent(queue.service_level));
+        levels[0] = format_service_level(&stats[0]);
+        let waits = stats.each_ref().map(format_mean_wait);
+        let arrivals = match stats[0].came == stats[2].came {
+            true => stats[0].came.to_string(),
+            false => format!("{} -> {}", stats[0].came, stats[2].came),
         };
-        let cells = [name.clone(), came].into_iter().chain(left).chain(levels);
+        let cells = [name.clone(), arrivals].into_iter().chain(left).chain(levels);
         queues.add_row(cells.chain(waits));
     }
-    format!("{}\n{}", indented(&table), indented(&queues))
+    format!("{}\n{}", render_table(&table), render_table(&queues))
 }
 
 /// Formats the number of abandoned conversations and the abandonment rate.
-fn left(told: &Told) -> String {
-    let share = (10_000 * told.left).checked_div(told.served + told.left);
+fn abandoned(stats: &RunSummary) -> String {
+    let share = (10_000 * stats.left).checked_div(stats.served + stats.left);
     let share = share.and_then(|share| u32::try_from(share).ok());
-    format!("{} ({})", grouped(told.left), percent(share))
+    format!("{} ({})", format_number(stats.left), format_percent(share))
 }
 
 /// Formats a queue's service level with its definition and threshold, which apply to all three
 /// scenarios.
-fn level(queue: &QueueTold) -> String {
-    measured(&api::ServiceLevel {
+fn format_service_level(queue: &QueueResults) -> String {
+    format_service_level(&api::ServiceLevel {
         threshold_ms: queue.within_ms,
         definition: queue.definition,
         basis_points: queue.service_level,
@@ -325,10 +325,10 @@ fn level(queue: &QueueTold) -> String {
     })
 }
 
-fn wait(queue: &QueueTold) -> String {
+fn format_mean_wait(queue: &QueueResults) -> String {
     match queue.came {
         0 => "-".to_owned(),
-        _ => clock(queue.mean_wait_ms),
+        _ => format_clock(queue.mean_wait_ms),
     }
 }
 
@@ -338,13 +338,13 @@ mod tests {
 
     fn args(config: &std::path::Path, data: &[&str]) -> WhatifArgs {
         WhatifArgs {
-            floor: PathBuf::from("new.toml"),
+            routing: PathBuf::from("new.toml"),
             from: 0,
             to: None,
             data: data.iter().map(PathBuf::from).collect(),
             config: Some(config.to_owned()),
             round_trip_ms: 100,
-            output: Output::Table,
+            output: OutputFormat::Table,
         }
     }
 
@@ -363,29 +363,29 @@ mod tests {
 
     #[test]
     fn tables_show_abandonment_and_service_level_per_queue() {
-        let floor = |left, service_level| {
-            let queue = QueueTold {
+        let scenario = |abandoned, service_level| {
+            let queue = QueueResults {
                 came: 100,
-                served: 100 - left,
-                left,
+                served: 100 - abandoned,
+                left: abandoned,
                 service_level: Some(service_level),
                 within_ms: 20_000,
                 definition: 4,
-                ..QueueTold::default()
+                ..QueueResults::default()
             };
-            Told {
+            RunSummary {
                 served: queue.served,
-                left,
+                left: abandoned,
                 queues: [("sales".to_owned(), queue)].into(),
-                ..Told::default()
+                ..RunSummary::default()
             }
         };
-        let shown = tables(&Answer {
+        let shown = tables(&WhatIfReport {
             customers: 100,
             agents: 2,
-            was: floor(12, 8_260),
-            again: floor(12, 8_260),
-            changed: floor(3, 9_500),
+            was: scenario(12, 8_260),
+            again: scenario(12, 8_260),
+            changed: scenario(3, 9_500),
             without_older: false,
             by_bots: 0,
             plan_changes: 0,
@@ -399,13 +399,13 @@ mod tests {
     #[test]
     fn hint_appends_missing_data_directories() {
         let dirs = [PathBuf::from("/data/fra")];
-        let next = more_data(&dirs, &["syd-n1".to_owned()]);
+        let next = more_data_hint(&dirs, &["syd-n1".to_owned()]);
         assert!(
             next.starts_with("the same command with --data /data/fra --data DIR, "),
             "{next}"
         );
         assert!(next.contains("of syd-n1"), "{next}");
-        let next = more_data(&dirs, &["syd-n1".to_owned(), "nrt-n1".to_owned()]);
+        let next = more_data_hint(&dirs, &["syd-n1".to_owned(), "nrt-n1".to_owned()]);
         assert!(next.contains(" --data DIR --data DIR, "), "{next}");
     }
 }

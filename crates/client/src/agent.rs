@@ -9,25 +9,25 @@ use pb::api::v1 as api;
 use rpc::api::v1::agent_service_client::AgentServiceClient;
 use tonic::transport::Channel;
 
-use crate::call::Core;
-use crate::desk::{AgentDesk, DeskLogin};
+use crate::call::ClientCore;
+use crate::agent_session::{AgentSession, AgentLogin};
 use crate::unary::calls;
 
 /// Client for agent operations, such as signing in, accepting offers and replying to customers.
 #[derive(Clone)]
 pub struct Agent {
-    core: Arc<Core>,
+    core: Arc<ClientCore>,
 }
 
 impl Agent {
-    pub(crate) fn new(core: Arc<Core>) -> Self {
+    pub(crate) fn new(core: Arc<ClientCore>) -> Self {
         Self { core }
     }
 
     /// Starts an agent session that logs in, sends heartbeats and fails over to another endpoint
     /// automatically. The first event reports whether the login succeeded.
-    pub fn desk(&self, login: DeskLogin) -> AgentDesk {
-        AgentDesk::start(self.core.clone(), login)
+    pub fn start_session(&self, login: AgentLogin) -> AgentSession {
+        AgentSession::start(self.core.clone(), login)
     }
 
     calls! { AgentServiceClient<Channel>;
@@ -38,7 +38,7 @@ impl Agent {
         /// Reports that the agent's client is still alive.
         heartbeat(api::HeartbeatRequest) -> api::HeartbeatResponse, Reads;
         /// Acknowledges that an offer is displayed on the agent's screen.
-        show_offer(api::ShowOfferRequest) -> api::ShowOfferResponse, Reads;
+        ack_offer(api::AckOfferRequest) -> api::AckOfferResponse, Reads;
         /// Accepts an offer.
         accept_offer(api::AcceptOfferRequest) -> api::AcceptOfferResponse, Changes;
         /// Declines an offer.
@@ -48,7 +48,7 @@ impl Agent {
         /// Adds an internal note, which customers never see.
         add_note(api::AddNoteRequest) -> api::AddNoteResponse, Changes;
         /// Sends a typing indicator or read receipt for the agent.
-        mark_conversation(api::MarkConversationRequest) -> api::MarkConversationResponse, Reads;
+        send_indicator(api::AgentServiceSendIndicatorRequest) -> api::AgentServiceSendIndicatorResponse, Reads;
         /// Puts the conversation on hold.
         hold_conversation(api::HoldConversationRequest) -> api::HoldConversationResponse, Changes;
         /// Resumes a conversation that is on hold.
@@ -60,7 +60,7 @@ impl Agent {
         /// Ends wrap-up (after-contact work).
         finish_wrap_up(api::FinishWrapUpRequest) -> api::FinishWrapUpResponse, Changes;
         /// Sets the agent's status to ready or not ready.
-        set_intent(api::SetIntentRequest) -> api::SetIntentResponse, Changes;
+        set_status(api::SetStatusRequest) -> api::SetStatusResponse, Changes;
         /// Sets the status that takes effect when the agent's current work ends.
         set_next_status(api::SetNextStatusRequest) -> api::SetNextStatusResponse, Changes;
         /// Lists earlier conversations with the customer of the given conversation.

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use crate::options::Options;
-use crate::seams::Seams;
+use crate::deps::ClientDeps;
 
 /// Upper bound on the server's retry hint, so that no response can stall a client for longer.
 const HINT_MAX: Duration = Duration::from_secs(30);
@@ -18,7 +18,7 @@ const DOUBLINGS_MAX: u32 = 16;
 pub struct Backoff {
     base: Duration,
     cap: Duration,
-    drawn: u32,
+    retries: u32,
 }
 
 impl Backoff {
@@ -26,29 +26,29 @@ impl Backoff {
         Self {
             base: options.backoff_base,
             cap: options.backoff_cap,
-            drawn: 0,
+            retries: 0,
         }
     }
 
     /// Returns the upper bound of the next delay, excluding any retry hint from the server.
-    pub fn widest(&self) -> Duration {
-        let doubled = self.base.saturating_mul(1 << self.drawn.min(DOUBLINGS_MAX));
+    pub fn max_delay(&self) -> Duration {
+        let doubled = self.base.saturating_mul(1 << self.retries.min(DOUBLINGS_MAX));
         doubled.min(self.cap)
     }
 
     /// Returns the next delay: a random duration from zero to [`Backoff::max_delay`], plus the
     /// server's hint, if any.
-    pub(crate) fn next(&mut self, seams: &Seams, hint: Option<Duration>) -> Duration {
-        let widest = self.widest();
-        self.drawn = self.drawn.saturating_add(1);
-        let widest_us = u64::try_from(widest.as_micros()).unwrap_or(u64::MAX);
-        let drawn = Duration::from_micros(seams.up_to(widest_us));
+    pub(crate) fn next(&mut self, deps: &ClientDeps, hint: Option<Duration>) -> Duration {
+        let max_delay = self.max_delay();
+        self.retries = self.retries.saturating_add(1);
+        let max_delay_us = u64::try_from(max_delay.as_micros()).unwrap_or(u64::MAX);
+        let drawn = Duration::from_micros(deps.random_up_to(max_delay_us));
         drawn + hint.unwrap_or_default().min(HINT_MAX)
     }
 
     /// Resets the delay range after a success.
     pub(crate) fn reset(&mut self) {
-        self.drawn = 0;
+        self.retries = 0;
     }
 }
 
@@ -62,20 +62,20 @@ mod tests {
 
     #[test]
     fn delay_range_doubles_up_to_cap() {
-        let seams = Seams::default();
+        let deps = ClientDeps::default();
         let mut backoff = backoff();
-        let mut widest = Duration::from_millis(50);
+        let mut max_delay = Duration::from_millis(50);
         for _ in 0..100 {
-            assert_eq!(backoff.widest(), widest);
-            assert!(backoff.next(&seams, None) <= widest);
-            widest = (widest * 2).min(Duration::from_secs(2));
+            assert_eq!(backoff.max_delay(), max_delay);
+            assert!(backoff.next(&deps, None) <= max_delay);
+            max_delay = (max_delay * 2).min(Duration::from_secs(2));
         }
     }
 
     #[test]
     fn delays_cover_whole_range() {
-        let seams = Seams::default();
-        let draws: Vec<Duration> = (0..1_000).map(|_| backoff().next(&seams, None)).collect();
+        let deps = ClientDeps::default();
+        let draws: Vec<Duration> = (0..1_000).map(|_| backoff().next(&deps, None)).collect();
         let early = draws
             .iter()
             .filter(|draw| **draw < Duration::from_millis(25));
@@ -84,19 +84,19 @@ mod tests {
 
     #[test]
     fn retry_hint_is_minimum_delay_and_is_capped() {
-        let seams = Seams::default();
+        let deps = ClientDeps::default();
         let hint = Duration::from_secs(3);
-        assert!(backoff().next(&seams, Some(hint)) >= hint);
-        let absurd = backoff().next(&seams, Some(Duration::from_secs(86_400)));
+        assert!(backoff().next(&deps, Some(hint)) >= hint);
+        let absurd = backoff().next(&deps, Some(Duration::from_secs(86_400)));
         assert!(absurd <= HINT_MAX + Duration::from_millis(50));
     }
 
     #[test]
     fn reset_restores_base_delay() {
-        let seams = Seams::default();
+        let deps = ClientDeps::default();
         let mut backoff = backoff();
-        backoff.next(&seams, None);
+        backoff.next(&deps, None);
         backoff.reset();
-        assert_eq!(backoff.widest(), Duration::from_millis(50));
+        assert_eq!(backoff.max_delay(), Duration::from_millis(50));
     }
 }

@@ -19,33 +19,33 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use crate::backoff::Backoff;
-use crate::error::{CallError, Kind};
-use crate::hedge::{Attempt, Next, look_again_at, next};
+use crate::error::{CallError, CallErrorKind};
+use crate::hedge::{CallAttempt, AttemptEvent, recheck_at, next};
 use crate::options::Options;
-use crate::pool::{Lease, Pool, Wish};
-use crate::seams::Seams;
-use crate::sign::Sign;
-use crate::stored::{StoredMessages, StoredOpenings};
+use crate::pool::{ConnectionLease, EndpointPool, EndpointPreference};
+use crate::deps::ClientDeps;
+use crate::health_probe::ProbeStatus;
+use crate::spooled::{SpooledMessages, SpooledOpenings};
 
 /// State shared by all handles of one client.
 #[derive(Clone)]
-pub(crate) struct Core {
-    pub(crate) pool: Arc<Pool>,
+pub(crate) struct ClientCore {
+    pub(crate) pool: Arc<EndpointPool>,
     pub(crate) options: Options,
-    pub(crate) seams: Seams,
+    pub(crate) deps: ClientDeps,
     /// Opening messages that an isolated site has spooled for customers who have no conversation
     /// yet.
-    pub(crate) stored: Arc<StoredOpenings>,
+    pub(crate) spooled_openings: Arc<SpooledOpenings>,
     /// Messages in existing conversations that an isolated site has spooled.
-    pub(crate) messages: Arc<StoredMessages>,
+    pub(crate) spooled_messages: Arc<SpooledMessages>,
     /// The trace context attached to every request, if the caller set one.
     trace: Option<TraceParent>,
     /// The endpoint that each call tries first, if there is a preference.
-    first: Option<String>,
+    preferred_endpoint: Option<String>,
 }
 
 /// The metadata key under which a `SPOOLED` error names the endpoint that returned it.
-pub(crate) const ENDPOINT: &str = "endpoint";
+pub(crate) const ENDPOINT_METADATA_KEY: &str = "endpoint";
 
 /// The name of the W3C Trace Context header.
 const TRACEPARENT: &str = "traceparent";
@@ -54,7 +54,7 @@ type TraceParent = MetadataValue<Ascii>;
 
 /// Whether a call changes state, and whether it is idempotent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Effect {
+pub(crate) enum CallEffect {
     /// The call is read-only, so an unanswered attempt has no effect.
     Reads,
     /// The call changes state and carries a request ID. An unanswered attempt may have taken
@@ -67,53 +67,53 @@ pub(crate) enum Effect {
 
 /// How long a healthy cluster may take to respond to a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Pace {
+pub(crate) enum ExpectedLatency {
     /// A simple read or write. A slow response suggests a problem with the endpoint.
-    Usual,
+    Normal,
     /// A long operation across all cells or nodes. A slow response is normal.
     Long,
 }
 
 /// The timeouts, retry limit and hedging behavior of a call.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Shape {
-    pub(crate) effect: Effect,
-    pub(crate) pace: Pace,
+pub(crate) struct CallPolicy {
+    pub(crate) effect: CallEffect,
+    pub(crate) latency: ExpectedLatency,
     pub(crate) budget: Duration,
-    pub(crate) attempt: Duration,
+    pub(crate) attempt_timeout: Duration,
     /// The maximum number of attempts.
     pub(crate) attempts: u32,
 }
 
-impl Shape {
+impl CallPolicy {
     /// Returns true if the call may be sent to a second endpoint while the first attempt is in
     /// flight. A write without a request ID is never hedged, because it could be applied twice.
     fn is_hedged(&self) -> bool {
-        self.pace == Pace::Usual && self.effect != Effect::ChangesWithoutId
+        self.latency == ExpectedLatency::Normal && self.effect != CallEffect::ChangesWithoutId
     }
 }
 
-impl Core {
+impl ClientCore {
     pub(crate) fn new(
         addresses: Vec<String>,
         options: Options,
-        seams: Seams,
+        deps: ClientDeps,
     ) -> Result<Self, CallError> {
-        let options = options.bounded();
+        let options = options.clamped();
         Ok(Self {
-            pool: Arc::new(Pool::new(addresses, options.clone(), seams.clone())?),
+            pool: Arc::new(EndpointPool::new(addresses, options.clone(), deps.clone())?),
             options,
-            seams,
-            stored: Arc::default(),
-            messages: Arc::default(),
+            deps,
+            spooled_openings: Arc::default(),
+            spooled_messages: Arc::default(),
             trace: None,
-            first: None,
+            preferred_endpoint: None,
         })
     }
 
     /// Returns a copy that shares the connections and attaches `traceparent` to every request.
     pub(crate) fn traced(&self, traceparent: &str) -> Result<Self, CallError> {
-        let wrong = |_| CallError::local(Kind::Defect, "the traceparent is not ASCII text");
+        let wrong = |_| CallError::local(CallErrorKind::Internal, "the traceparent is not ASCII text");
         Ok(Self {
             trace: Some(traceparent.parse().map_err(wrong)?),
             ..self.clone()
@@ -122,9 +122,9 @@ impl Core {
 
     /// Returns a copy that shares the connections and tries `address` first, unless that endpoint
     /// has failed.
-    pub(crate) fn first_at(&self, address: String) -> Self {
+    pub(crate) fn with_preferred_endpoint(&self, address: String) -> Self {
         Self {
-            first: Some(address),
+            preferred_endpoint: Some(address),
             ..self.clone()
         }
     }
@@ -139,16 +139,16 @@ impl Core {
     }
 
     pub(crate) fn request_id(&self) -> String {
-        self.seams.uuid()
+        self.deps.uuid()
     }
 
     /// Returns the default policy for a call with the given effect.
-    pub(crate) fn shape(&self, effect: Effect) -> Shape {
-        Shape {
+    pub(crate) fn policy(&self, effect: CallEffect) -> CallPolicy {
+        CallPolicy {
             effect,
-            pace: Pace::Usual,
+            latency: ExpectedLatency::Normal,
             budget: self.options.call_budget,
-            attempt: self.options.attempt_timeout,
+            attempt_timeout: self.options.attempt_timeout,
             attempts: self.options.attempts,
         }
     }
@@ -157,39 +157,39 @@ impl Core {
     /// the policy's limits.
     pub(crate) async fn call<Q, A, F, Fut>(
         &self,
-        shape: Shape,
+        policy: CallPolicy,
         request: Q,
-        mut go: F,
+        mut invoke: F,
     ) -> Result<A, CallError>
     where
         Q: Clone,
         F: FnMut(Channel, Request<Q>) -> Fut,
         Fut: Future<Output = Result<Response<A>, Status>>,
     {
-        self.pool.hedges.called();
-        let mut course = Course::new(self, shape);
-        let mut ask = move |lease: Lease, patience: Duration| {
-            let mut asked = self.request(request.clone());
-            asked.set_timeout(patience);
-            let answer = go(lease.channel.clone(), asked);
-            Attempt::new(lease, patience, answer)
+        self.pool.hedges.record_call();
+        let mut retry_state = RetryState::new(self, policy);
+        let mut start_attempt = move |lease: ConnectionLease, time_limit: Duration| {
+            let mut outgoing = self.request(request.clone());
+            outgoing.set_timeout(time_limit);
+            let answer = invoke(lease.channel.clone(), outgoing);
+            CallAttempt::new(lease, time_limit, answer)
         };
         loop {
-            let (error, address) = match self.round(&mut course, &mut ask).await {
+            let (error, address) = match self.hedged_attempt(&mut retry_state, &mut start_attempt).await {
                 Ok(answer) => return Ok(answer),
                 Err(failed) => failed,
             };
             if !error.is_retryable() {
-                return Err(course.end(error));
+                return Err(retry_state.final_error(error));
             }
-            let pause = course.after(self, error, address);
-            if let Some(told) = course.of_one.take() {
-                return Err(course.end(told));
+            let delay = retry_state.record_failure(self, error, address);
+            if let Some(outcome) = retry_state.attempt_error.take() {
+                return Err(retry_state.final_error(outcome));
             }
-            if course.attempts_left == 0 || Instant::now() + pause >= course.deadline {
-                return Err(course.give_up());
+            if retry_state.attempts_left == 0 || Instant::now() + delay >= retry_state.deadline {
+                return Err(retry_state.exhausted_error());
             }
-            sleep(pause).await;
+            sleep(delay).await;
         }
     }
 
@@ -197,126 +197,126 @@ impl Core {
     ///
     /// Returns when there is a final response or no attempt remains in flight. The error includes
     /// the address of the endpoint that failed last.
-    async fn round<A, F>(
+    async fn hedged_attempt<A, F>(
         &self,
-        course: &mut Course,
-        mut ask: impl FnMut(Lease, Duration) -> Attempt<F>,
+        retry_state: &mut RetryState,
+        mut start_attempt: impl FnMut(ConnectionLease, Duration) -> CallAttempt<F>,
     ) -> Result<A, (CallError, String)>
     where
         F: Future<Output = Result<Response<A>, Status>>,
     {
-        let mut first = ask(self.pool.pick(&course.wish), course.begins());
-        let mut second: Option<Attempt<F>> = None;
-        let mut look = course.is_hedged().then(|| first.first_look_at());
+        let mut first = start_attempt(self.pool.pick(&retry_state.preference), retry_state.begin_attempt());
+        let mut second: Option<CallAttempt<F>> = None;
+        let mut check_at = retry_state.is_hedged().then(|| first.first_check_at());
         loop {
-            let answer = match next(&mut first, &mut second, look).await {
-                Next::Look => {
-                    look = match first.look(&self.seams) {
-                        Sign::Given => None,
-                        Sign::Awaited(at) => Some(at),
-                        Sign::Missing => {
-                            let other = self.pool.beside(&first.lease, &course.wish);
-                            second = other.map(|lease| ask(lease, course.begins()));
-                            second.is_none().then(look_again_at)
+            let answer = match next(&mut first, &mut second, check_at).await {
+                AttemptEvent::CheckLiveness => {
+                    check_at = match first.check_liveness(&self.deps) {
+                        ProbeStatus::Alive => None,
+                        ProbeStatus::Pending(at) => Some(at),
+                        ProbeStatus::Unresponsive => {
+                            let other = self.pool.pick_hedge(&first.lease, &retry_state.preference);
+                            second = other.map(|lease| start_attempt(lease, retry_state.begin_attempt()));
+                            second.is_none().then(recheck_at)
                         }
                     };
                     continue;
                 }
-                Next::First(answer) => {
+                AttemptEvent::First(answer) => {
                     if let Some(second) = &mut second {
                         std::mem::swap(&mut first, second);
                     }
                     answer
                 }
-                Next::Second(answer) => {
+                AttemptEvent::Second(answer) => {
                     let error = answer.as_ref().err();
-                    let is_over = error.is_none_or(|error| course.ends_with(error));
-                    if is_over && first.is_silent() {
-                        self.pool.failed(&first.lease);
+                    let is_over = error.is_none_or(|error| retry_state.is_final(error));
+                    if is_over && first.is_unresponsive() {
+                        self.pool.mark_failed(&first.lease);
                     }
                     answer
                 }
             };
             // Either the hedged attempt or the only attempt has completed. If there were two,
             // `first` is still in flight.
-            let beside = second.take();
-            let lease = beside.as_ref().map_or(&first.lease, |told| &told.lease);
+            let hedge_attempt = second.take();
+            let lease = hedge_attempt.as_ref().map_or(&first.lease, |outcome| &outcome.lease);
             let error = match answer {
                 Ok(answer) => {
-                    self.pool.worked(lease);
+                    self.pool.mark_healthy(lease);
                     return Ok(answer);
                 }
                 Err(error) => error,
             };
-            self.judge(lease, &error);
+            self.update_endpoint_health(lease, &error);
             let address = lease.address.clone();
-            if beside.is_none() || course.ends_with(&error) {
+            if hedge_attempt.is_none() || retry_state.is_final(&error) {
                 return Err((error, address));
             }
-            let pause = course.after_one_of_two(self, error, address);
-            look = pause.map(|pause| Instant::now() + pause);
+            let delay = retry_state.record_hedged_failure(self, error, address);
+            check_at = delay.map(|delay| Instant::now() + delay);
         }
     }
 
     /// Updates an endpoint's health after a failed attempt. The endpoint is ejected temporarily if
     /// the error is its fault.
-    fn judge(&self, lease: &Lease, error: &CallError) {
+    fn update_endpoint_health(&self, lease: &ConnectionLease, error: &CallError) {
         // Log only the reason: the message may contain user-written text, such as why a queue is
         // paused.
         let (address, reason) = (&lease.address, error.reason_name());
         tracing::debug!(address, reason, "attempt failed");
-        match error.blames_endpoint() {
-            true => self.pool.failed(lease),
-            false => self.pool.worked(lease),
+        match error.is_endpoint_failure() {
+            true => self.pool.mark_failed(lease),
+            false => self.pool.mark_healthy(lease),
         }
     }
 }
 
 /// The retry state of one call.
-struct Course {
-    shape: Shape,
+struct RetryState {
+    policy: CallPolicy,
     deadline: Instant,
     attempts_left: u32,
-    wish: Wish,
+    preference: EndpointPreference,
     backoff: Backoff,
     /// Whether an earlier attempt may have taken effect.
-    unknown: bool,
+    outcome_unknown: bool,
     /// The `SPOOLED` error, if an isolated site spooled the request.
-    stored: Option<CallError>,
+    spooled_error: Option<CallError>,
     /// A non-retryable error that applies only to one attempt, received while another attempt was
     /// in flight.
-    of_one: Option<CallError>,
-    last: Option<CallError>,
+    attempt_error: Option<CallError>,
+    last_error: Option<CallError>,
 }
 
-impl Course {
-    fn new(core: &Core, shape: Shape) -> Self {
+impl RetryState {
+    fn new(core: &ClientCore, policy: CallPolicy) -> Self {
         Self {
-            shape,
-            deadline: Instant::now() + shape.budget,
-            attempts_left: shape.attempts,
-            wish: Wish {
-                leader: core.first.clone(),
-                ..Wish::default()
+            policy,
+            deadline: Instant::now() + policy.budget,
+            attempts_left: policy.attempts,
+            preference: EndpointPreference {
+                leader: core.preferred_endpoint.clone(),
+                ..EndpointPreference::default()
             },
             backoff: Backoff::new(&core.options),
-            unknown: false,
-            stored: None,
-            of_one: None,
-            last: None,
+            outcome_unknown: false,
+            spooled_error: None,
+            attempt_error: None,
+            last_error: None,
         }
     }
 
     /// Counts a new attempt and returns its timeout.
-    fn begins(&mut self) -> Duration {
+    fn begin_attempt(&mut self) -> Duration {
         self.attempts_left = self.attempts_left.saturating_sub(1);
         let left = self.deadline.saturating_duration_since(Instant::now());
-        left.min(self.shape.attempt)
+        left.min(self.policy.attempt_timeout)
     }
 
     /// Returns true if the call may still be hedged to a second endpoint.
     fn is_hedged(&self) -> bool {
-        self.attempts_left > 0 && self.shape.is_hedged()
+        self.attempts_left > 0 && self.policy.is_hedged()
     }
 
     /// Returns true if `error` ends the call regardless of what other attempts have done or may
@@ -326,82 +326,82 @@ impl Course {
     /// refused too. Other errors apply only to one attempt: node-local errors, internal errors, and
     /// any error for a write without a request ID. The same is true of a paused or closed queue,
     /// which may reopen and accept a later copy.
-    fn ends_with(&self, error: &CallError) -> bool {
-        let is_of_attempt = error.is_of_one_node() || error.is_of_shut_queue();
-        let is_of_request = error.kind == Kind::Refused && !is_of_attempt;
-        is_of_request && self.shape.effect != Effect::ChangesWithoutId
+    fn is_final(&self, error: &CallError) -> bool {
+        let applies_to_attempt = error.is_node_specific() || error.is_queue_unavailable();
+        let applies_to_request = error.kind == CallErrorKind::Refused && !applies_to_attempt;
+        applies_to_request && self.policy.effect != CallEffect::ChangesWithoutId
     }
 
     /// Records a failed attempt and returns the delay before the next one.
-    fn after(&mut self, core: &Core, mut error: CallError, address: String) -> Duration {
-        self.unknown |= error.kind == Kind::OutcomeUnknown;
-        if error.reason == ErrorReason::StoredHere {
+    fn record_failure(&mut self, core: &ClientCore, mut error: CallError, address: String) -> Duration {
+        self.outcome_unknown |= error.kind == CallErrorKind::OutcomeUnknown;
+        if error.reason == ErrorReason::Spooled {
             let endpoint = address.clone();
-            error.metadata.insert(ENDPOINT.to_owned(), endpoint);
+            error.metadata.insert(ENDPOINT_METADATA_KEY.to_owned(), endpoint);
         }
-        self.wish.note(&error, address);
-        if error.reason == ErrorReason::StoredHere {
+        self.preference.record_failure(&error, address);
+        if error.reason == ErrorReason::Spooled {
             // Another site may accept the message immediately. If none is reachable, do not make
             // the caller wait for the whole budget.
-            self.deadline = self.deadline.min(Instant::now() + self.shape.attempt);
+            self.deadline = self.deadline.min(Instant::now() + self.policy.attempt_timeout);
             // Ignore the retry hint, which applies only to the same site.
-            self.stored = Some(error);
-            return self.backoff.next(&core.seams, None);
+            self.spooled_error = Some(error);
+            return self.backoff.next(&core.deps, None);
         }
-        let pause = self.backoff.next(&core.seams, error.retry_after);
-        self.last = Some(error);
-        pause
+        let delay = self.backoff.next(&core.deps, error.retry_after);
+        self.last_error = Some(error);
+        delay
     }
 
     /// Records a failed attempt while another one is in flight. Returns the delay before hedging
     /// again, or `None` if the call must not be hedged again.
-    fn after_one_of_two(
+    fn record_hedged_failure(
         &mut self,
-        core: &Core,
+        core: &ClientCore,
         error: CallError,
         address: String,
     ) -> Option<Duration> {
         if error.is_retryable() {
-            let pause = self.after(core, error, address);
-            return self.is_hedged().then_some(pause);
+            let delay = self.record_failure(core, error, address);
+            return self.is_hedged().then_some(delay);
         }
-        self.of_one = Some(error);
+        self.attempt_error = Some(error);
         None
     }
 
     /// Converts a non-retryable error into the call's result, taking earlier attempts into account.
-    fn end(mut self, error: CallError) -> CallError {
-        let begins_later = error.is_of_ended_conversation() || error.is_of_shut_queue();
-        if let Some(stored) = self.stored.take_if(|_| begins_later) {
+    fn final_error(mut self, error: CallError) -> CallError {
+        let may_open_later = error.is_conversation_ended() || error.is_queue_unavailable();
+        if let Some(stored) = self.spooled_error.take_if(|_| may_open_later) {
             // The site that spooled the message will open a new conversation with it.
             return stored;
         }
-        if self.ends_with(&error) {
+        if self.is_final(&error) {
             return error;
         }
-        self.last = Some(error);
-        self.give_up()
+        self.last_error = Some(error);
+        self.exhausted_error()
     }
 
-    fn give_up(self) -> CallError {
-        if let Some(stored) = self.stored {
+    fn exhausted_error(self) -> CallError {
+        if let Some(stored) = self.spooled_error {
             return stored;
         }
         let last = self
-            .last
-            .unwrap_or_else(|| CallError::local(Kind::TimedOut, "the call timed out"));
-        match (self.unknown, self.shape.effect) {
-            (true, Effect::Changes | Effect::ChangesWithoutId) => CallError {
+            .last_error
+            .unwrap_or_else(|| CallError::local(CallErrorKind::TimedOut, "the call timed out"));
+        match (self.outcome_unknown, self.policy.effect) {
+            (true, CallEffect::Changes | CallEffect::ChangesWithoutId) => CallError {
                 reason: ErrorReason::OutcomeUnknown,
-                kind: Kind::OutcomeUnknown,
+                kind: CallErrorKind::OutcomeUnknown,
                 message: format!(
                     "no definite response was received; the request may have taken effect: {}",
                     last.message
                 ),
                 ..last
             },
-            (true, Effect::Reads) if last.kind == Kind::OutcomeUnknown => CallError {
-                kind: Kind::TimedOut,
+            (true, CallEffect::Reads) if last.kind == CallErrorKind::OutcomeUnknown => CallError {
+                kind: CallErrorKind::TimedOut,
                 ..last
             },
             _ => last,

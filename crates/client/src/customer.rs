@@ -11,9 +11,9 @@ use rpc::api::v1::conversation_service_client::ConversationServiceClient;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
-use crate::attach::{Begin, Conversation};
-use crate::call::{Core, Effect, Shape};
-use crate::error::{CallError, Kind};
+use crate::conversation_stream::{StreamStart, Conversation};
+use crate::call::{ClientCore, CallEffect, CallPolicy};
+use crate::error::{CallError, CallErrorKind};
 use crate::unary::calls;
 
 /// Number of transcript items requested per page.
@@ -25,7 +25,7 @@ const PAGES_MAX: usize = 16;
 /// Client for customer operations, such as opening a conversation and sending messages.
 #[derive(Clone)]
 pub struct Customer {
-    core: Arc<Core>,
+    core: Arc<ClientCore>,
 }
 
 /// The complete transcript of a conversation.
@@ -34,13 +34,13 @@ pub struct Transcript {
     /// The state of the conversation when the last page was read.
     pub conversation: api::ConversationSummary,
     /// All items, numbered consecutively from 1.
-    pub items: Vec<api::Item>,
+    pub items: Vec<api::TranscriptItem>,
     /// Internal notes, if they were requested.
     pub notes: Vec<api::InternalNote>,
 }
 
 impl Customer {
-    pub(crate) fn new(core: Arc<Core>) -> Self {
+    pub(crate) fn new(core: Arc<ClientCore>) -> Self {
         Self { core }
     }
 
@@ -61,23 +61,23 @@ impl Customer {
         &self,
         mut request: api::OpenRequest,
     ) -> Result<api::OpenResponse, CallError> {
-        let id = crate::unary::Identified::identify(&mut request, &self.core);
+        let id = crate::unary::EnsureRequestId::ensure_request_id(&mut request, &self.core);
         let budget = self.core.options.call_budget;
         let until = Instant::now() + budget;
-        if let Some(first) = self.core.stored.before(&request) {
+        if let Some(first) = self.core.spooled_openings.predecessor(&request) {
             // Both requests share one call budget. Reserve half of it for the caller's own request.
-            self.open_before(first, budget / 2).await?;
+            self.resend_spooled_opening(first, budget / 2).await?;
         }
-        let left = until.saturating_duration_since(Instant::now());
-        let opened = self.open_once(request, left).await;
-        let opened = opened.map_err(|error| error.of_request(id))?;
+        let remaining = until.saturating_duration_since(Instant::now());
+        let opened = self.open_once(request, remaining).await;
+        let opened = opened.map_err(|error| error.with_request_id(id))?;
         self.core.pool.learn(&opened.endpoints);
         Ok(opened)
     }
 
     /// Resends the customer's spooled opening message. Returns an error if it still cannot be
     /// delivered.
-    async fn open_before(
+    async fn resend_spooled_opening(
         &self,
         first: api::OpenRequest,
         budget: Duration,
@@ -87,10 +87,10 @@ impl Customer {
                 // A spooled or unknown outcome applies only to the earlier message, so do not
                 // report it for this one.
                 reason: match error.kind {
-                    Kind::Later => error.reason,
+                    CallErrorKind::RetryLater => error.reason,
                     _ => ErrorReason::QuorumLost,
                 },
-                kind: Kind::Later,
+                kind: CallErrorKind::RetryLater,
                 message: format!(
                     "the customer's earlier message must be delivered first and is still pending: {}",
                     error.message
@@ -106,17 +106,17 @@ impl Customer {
         request: api::OpenRequest,
         budget: Duration,
     ) -> Result<api::OpenResponse, CallError> {
-        let shape = Shape {
+        let policy = CallPolicy {
             budget,
-            ..self.core.shape(Effect::Changes)
+            ..self.core.policy(CallEffect::Changes)
         };
-        let asking = self
+        let pending_call = self
             .core
-            .call(shape, request.clone(), |channel, request| async move {
+            .call(policy, request.clone(), |channel, request| async move {
                 ConversationServiceClient::new(channel).open(request).await
             });
-        let answer = asking.await;
-        self.core.stored.note(request, answer.as_ref().err());
+        let answer = pending_call.await;
+        self.core.spooled_openings.record_outcome(request, answer.as_ref().err());
         answer
     }
 
@@ -124,7 +124,7 @@ impl Customer {
         /// Sends one message. To keep several messages in order, use [`Conversation::send`].
         send(api::SendRequest) -> api::SendResponse, Changes;
         /// Sends a typing indicator or read receipt for the customer.
-        mark(api::MarkRequest) -> api::MarkResponse, Reads;
+        send_indicator(api::SendIndicatorRequest) -> api::SendIndicatorResponse, Reads;
         /// Closes the conversation.
         close(api::CloseRequest) -> api::CloseResponse, Changes;
         /// Submits the customer's satisfaction rating for the conversation.
@@ -140,13 +140,13 @@ impl Customer {
     /// all endpoints are down for too long. Messages from this client that an isolated site spooled
     /// earlier are resent first, each followed by
     /// [`ConversationEvent::Acked`](crate::ConversationEvent::Acked).
-    pub fn attach(&self, conversation_id: &str, cursor: u64) -> Conversation {
-        Conversation::start(self.core.clone(), begin(conversation_id, cursor, false))
+    pub fn stream_conversation(&self, conversation_id: &str, cursor: u64) -> Conversation {
+        Conversation::start(self.core.clone(), stream_start(conversation_id, cursor, false))
     }
 
     /// Opens a read-only stream of a conversation, as an observer instead of as its customer.
     pub fn observe(&self, conversation_id: &str, cursor: u64) -> Conversation {
-        Conversation::start(self.core.clone(), begin(conversation_id, cursor, true))
+        Conversation::start(self.core.clone(), stream_start(conversation_id, cursor, true))
     }
 
     /// Reads a whole transcript, page by page.
@@ -165,16 +165,16 @@ impl Customer {
     async fn read_all(&self, id: &str, with_notes: bool) -> Result<Transcript, CallError> {
         let mut read = Transcript::default();
         for _ in 0..PAGES_MAX {
-            let after = read.items.last().map_or(0, |item| item.sequence);
+            let after_sequence = read.items.last().map_or(0, |item| item.sequence);
             let page = self
                 .get_transcript(api::GetTranscriptRequest {
                     conversation_id: id.to_owned(),
-                    after,
+                    after_sequence,
                     page_size: PAGE_ITEMS,
-                    with_notes: with_notes && after == 0,
+                    with_notes: with_notes && after_sequence == 0,
                 })
                 .await?;
-            let expected = after + 1..;
+            let expected = after_sequence + 1..;
             if let Some((item, _)) = page
                 .items
                 .iter()
@@ -182,9 +182,9 @@ impl Customer {
                 .find(|(item, expected)| item.sequence != *expected)
             {
                 let message = format!("the transcript of {id} has a gap before item {}", item.sequence);
-                return Err(CallError::local(Kind::Defect, message));
+                return Err(CallError::local(CallErrorKind::Internal, message));
             }
-            let ended = !page.more || page.items.is_empty();
+            let ended = !page.has_more || page.items.is_empty();
             read.items.extend(page.items);
             read.notes.extend(page.notes);
             read.conversation = page.conversation.unwrap_or_default();
@@ -193,12 +193,12 @@ impl Customer {
             }
         }
         let message = format!("the transcript of {id} exceeds the limit of {PAGES_MAX} pages");
-        Err(CallError::local(Kind::Defect, message))
+        Err(CallError::local(CallErrorKind::Internal, message))
     }
 }
 
-fn begin(conversation_id: &str, cursor: u64, observe: bool) -> Begin {
-    Begin {
+fn stream_start(conversation_id: &str, cursor: u64, observe: bool) -> StreamStart {
+    StreamStart {
         conversation_id: conversation_id.to_owned(),
         cursor,
         observe,

@@ -19,13 +19,13 @@ const SOURCES_MAX: usize = 16;
 
 /// Classifies a failed call by whether it took effect and whether it can be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum CallErrorKind {
     /// The cluster refused the request, and it will not take effect later. A retry gets the same
     /// result until something else changes.
     Refused,
     /// The request did not take effect because of a transient condition. It can be retried with the
     /// same request ID.
-    Later,
+    RetryLater,
     /// No endpoint could be reached.
     Unreachable,
     /// The request may have taken effect, or a copy that is in flight may still do so. Retry with
@@ -34,7 +34,7 @@ pub enum Kind {
     /// A read-only call timed out.
     TimedOut,
     /// A bug in the server or the client.
-    Defect,
+    Internal,
 }
 
 /// The error returned by a failed call.
@@ -50,7 +50,7 @@ pub struct CallError {
     /// How long to wait before retrying with the same request ID, if the server gave a hint.
     pub retry_after: Option<Duration>,
     /// Whether the call took effect and whether it can be retried.
-    pub kind: Kind,
+    pub kind: CallErrorKind,
 }
 
 /// The metadata key that holds the request ID when the outcome is unknown. Retrying with that ID is
@@ -65,7 +65,7 @@ pub fn reason_name(reason: ErrorReason) -> &'static str {
 
 impl CallError {
     /// Creates a client-side error, which has no reason code from the cluster.
-    pub(crate) fn local(kind: Kind, message: impl Into<String>) -> Self {
+    pub(crate) fn local(kind: CallErrorKind, message: impl Into<String>) -> Self {
         Self {
             reason: ErrorReason::Unspecified,
             message: message.into(),
@@ -79,9 +79,9 @@ impl CallError {
     /// `UNREACHABLE`.
     pub fn reason_name(&self) -> &'static str {
         match (self.reason, self.kind) {
-            (ErrorReason::Unspecified, Kind::Unreachable) => "UNREACHABLE",
-            (ErrorReason::Unspecified, Kind::TimedOut) => "TIMED_OUT",
-            (ErrorReason::Unspecified, Kind::OutcomeUnknown) => "OUTCOME_UNKNOWN",
+            (ErrorReason::Unspecified, CallErrorKind::Unreachable) => "UNREACHABLE",
+            (ErrorReason::Unspecified, CallErrorKind::TimedOut) => "TIMED_OUT",
+            (ErrorReason::Unspecified, CallErrorKind::OutcomeUnknown) => "OUTCOME_UNKNOWN",
             (ErrorReason::Unspecified, _) => "INTERNAL",
             (reason, _) => reason_name(reason),
         }
@@ -89,8 +89,8 @@ impl CallError {
 
     /// Adds the request ID to the metadata if the outcome is unknown, so that the caller can retry
     /// with it.
-    pub(crate) fn of_request(mut self, id: Option<String>) -> Self {
-        if let Some(id) = id.filter(|_| self.kind == Kind::OutcomeUnknown) {
+    pub(crate) fn with_request_id(mut self, id: Option<String>) -> Self {
+        if let Some(id) = id.filter(|_| self.kind == CallErrorKind::OutcomeUnknown) {
             self.metadata.insert(REQUEST_ID.to_owned(), id);
         }
         self
@@ -99,8 +99,8 @@ impl CallError {
     /// Returns true if the call can be retried with the same request ID.
     pub fn is_retryable(&self) -> bool {
         match self.kind {
-            Kind::Later | Kind::Unreachable | Kind::OutcomeUnknown | Kind::TimedOut => true,
-            Kind::Refused | Kind::Defect => false,
+            CallErrorKind::RetryLater | CallErrorKind::Unreachable | CallErrorKind::OutcomeUnknown | CallErrorKind::TimedOut => true,
+            CallErrorKind::Refused | CallErrorKind::Internal => false,
         }
     }
 
@@ -126,7 +126,7 @@ impl CallError {
         }
         Self {
             retry_after,
-            ..Self::local(kind_without_reason(status, retry_after), plain(status))
+            ..Self::local(kind_without_reason(status, retry_after), describe_status(status))
         }
     }
 
@@ -145,10 +145,10 @@ impl CallError {
     }
 
     /// Creates an error from a bare reason code, as sent when the server ends a stream.
-    pub(crate) fn from_reason(reason: ErrorReason, retry_after_ms: u64, what: &str) -> Self {
+    pub(crate) fn from_reason(reason: ErrorReason, retry_after_ms: u64, context: &str) -> Self {
         Self::from_refusal(&Refusal {
             reason: reason.into(),
-            message: format!("{what}: {}", reason_name(reason)),
+            message: format!("{context}: {}", reason_name(reason)),
             metadata: Default::default(),
             retry_after_ms,
         })
@@ -161,13 +161,13 @@ impl CallError {
     }
 
     /// Returns true if only this node is at capacity, so that another node may accept the request.
-    pub(crate) fn is_of_full_node(&self) -> bool {
+    pub(crate) fn is_node_at_capacity(&self) -> bool {
         self.reason == ErrorReason::ResourceExhausted && self.metadata.contains_key("node")
     }
 
     /// Returns true if the refusal is specific to the node that was called, so that another node
     /// may succeed.
-    pub(crate) fn is_of_one_node(&self) -> bool {
+    pub(crate) fn is_node_specific(&self) -> bool {
         matches!(
             self.reason,
             ErrorReason::NodeUnreachable | ErrorReason::WrongCluster
@@ -175,7 +175,7 @@ impl CallError {
     }
 
     /// Returns true if the conversation is closed, lost or not found.
-    pub(crate) fn is_of_ended_conversation(&self) -> bool {
+    pub(crate) fn is_conversation_ended(&self) -> bool {
         matches!(
             self.reason,
             ErrorReason::ConversationClosed
@@ -185,7 +185,7 @@ impl CallError {
     }
 
     /// Returns true if the queue is paused or closed.
-    pub(crate) fn is_of_shut_queue(&self) -> bool {
+    pub(crate) fn is_queue_unavailable(&self) -> bool {
         matches!(
             self.reason,
             ErrorReason::QueuePaused | ErrorReason::QueueClosed
@@ -194,28 +194,28 @@ impl CallError {
 
     /// Returns true if no node responded, because the endpoint is unresponsive or the connection
     /// failed.
-    pub(crate) fn is_silence(&self) -> bool {
-        let nobody_spoke = self.reason == ErrorReason::Unspecified;
-        nobody_spoke && self.is_retryable() && self.retry_after.is_none()
+    pub(crate) fn is_no_response(&self) -> bool {
+        let has_no_reason = self.reason == ErrorReason::Unspecified;
+        has_no_reason && self.is_retryable() && self.retry_after.is_none()
     }
 
     /// Returns true if any other endpoint would return the same error. A leader's rate and capacity
     /// limits apply through every edge, whereas an edge's own capacity limit does not.
-    pub(crate) fn is_same_elsewhere(&self) -> bool {
-        let told_by_leader = matches!(
+    pub(crate) fn is_endpoint_independent(&self) -> bool {
+        let from_leader = matches!(
             self.reason,
             ErrorReason::RateLimited
                 | ErrorReason::ResourceExhausted
-                | ErrorReason::PlanBehind
-                | ErrorReason::BucketElsewhere
-                | ErrorReason::MachineDefect
+                | ErrorReason::RoutingConfigBehind
+                | ErrorReason::MigrationInProgress
+                | ErrorReason::StateMachineFault
         );
-        told_by_leader && !self.is_of_full_node()
+        from_leader && !self.is_node_at_capacity()
     }
 
     /// Returns true if a stream ended for a reason other than its endpoint, such as a leader
     /// change. That endpoint can reach the new leader as well as any other.
-    pub(crate) fn is_behind_endpoint(&self) -> bool {
+    pub(crate) fn is_upstream_failure(&self) -> bool {
         matches!(
             self.reason,
             ErrorReason::NotLeader | ErrorReason::OutcomeUnknown | ErrorReason::SlowConsumer
@@ -223,13 +223,13 @@ impl CallError {
     }
 
     /// Returns true if the endpoint itself is at fault and should be avoided for a while.
-    pub(crate) fn blames_endpoint(&self) -> bool {
+    pub(crate) fn is_endpoint_failure(&self) -> bool {
         match self.reason {
             ErrorReason::NodeDraining | ErrorReason::ClusterForming | ErrorReason::WrongCluster => {
                 true
             }
-            ErrorReason::ResourceExhausted => self.is_of_full_node(),
-            _ => self.is_silence(),
+            ErrorReason::ResourceExhausted => self.is_node_at_capacity(),
+            _ => self.is_no_response(),
         }
     }
 }
@@ -239,41 +239,41 @@ fn reason_from_name(name: &str) -> ErrorReason {
         .unwrap_or(ErrorReason::Unspecified)
 }
 
-fn kind_of(reason: ErrorReason, retry_after: Option<Duration>) -> Kind {
+fn kind_of(reason: ErrorReason, retry_after: Option<Duration>) -> CallErrorKind {
     match reason {
         // The site that spooled the message will forward it later.
-        ErrorReason::OutcomeUnknown | ErrorReason::StoredHere => Kind::OutcomeUnknown,
+        ErrorReason::OutcomeUnknown | ErrorReason::Spooled => CallErrorKind::OutcomeUnknown,
         ErrorReason::NotLeader
         | ErrorReason::QuorumLost
         | ErrorReason::RateLimited
         | ErrorReason::ResourceExhausted
-        | ErrorReason::PlanBehind
-        | ErrorReason::BucketElsewhere
+        | ErrorReason::RoutingConfigBehind
+        | ErrorReason::MigrationInProgress
         | ErrorReason::SlowConsumer
         | ErrorReason::NodeDraining
-        | ErrorReason::ClusterForming => Kind::Later,
-        _ if retry_after.is_some() => Kind::Later,
+        | ErrorReason::ClusterForming => CallErrorKind::RetryLater,
+        _ if retry_after.is_some() => CallErrorKind::RetryLater,
         ErrorReason::Internal
         | ErrorReason::StreamProtocol
         | ErrorReason::MessageMalformed
-        | ErrorReason::Unspecified => Kind::Defect,
-        _ => Kind::Refused,
+        | ErrorReason::Unspecified => CallErrorKind::Internal,
+        _ => CallErrorKind::Refused,
     }
 }
 
-fn kind_without_reason(status: &Status, retry_after: Option<Duration>) -> Kind {
+fn kind_without_reason(status: &Status, retry_after: Option<Duration>) -> CallErrorKind {
     if status.source().is_some() {
-        let dialled = !is_connect_error(status);
-        return match dialled {
-            true => Kind::OutcomeUnknown,
-            false => Kind::Unreachable,
+        let was_connected = !is_connect_error(status);
+        return match was_connected {
+            true => CallErrorKind::OutcomeUnknown,
+            false => CallErrorKind::Unreachable,
         };
     }
     match status.code() {
-        _ if retry_after.is_some() => Kind::Later,
-        Code::Unavailable | Code::Cancelled | Code::DeadlineExceeded => Kind::OutcomeUnknown,
-        Code::ResourceExhausted => Kind::Later,
-        _ => Kind::Defect,
+        _ if retry_after.is_some() => CallErrorKind::RetryLater,
+        Code::Unavailable | Code::Cancelled | Code::DeadlineExceeded => CallErrorKind::OutcomeUnknown,
+        Code::ResourceExhausted => CallErrorKind::RetryLater,
+        _ => CallErrorKind::Internal,
     }
 }
 
@@ -289,7 +289,7 @@ fn is_connect_error(status: &Status) -> bool {
     false
 }
 
-fn plain(status: &Status) -> String {
+fn describe_status(status: &Status) -> String {
     let mut deepest = None;
     let mut source = status.source();
     for _ in 0..SOURCES_MAX {
@@ -329,7 +329,7 @@ mod tests {
         let error = CallError::from_status(&status("NOT_LEADER", None));
         assert_eq!(error.reason, ErrorReason::NotLeader);
         assert_eq!(error.leader_hint(), Some("fra-n1"));
-        assert_eq!(error.kind, Kind::Later);
+        assert_eq!(error.kind, CallErrorKind::RetryLater);
         assert_eq!(error.message, "a sentence");
         assert_eq!(error.reason_name(), "NOT_LEADER");
     }
@@ -337,25 +337,25 @@ mod tests {
     #[test]
     fn domain_refusal_is_not_retryable() {
         let error = CallError::from_status(&status("OFFER_ENDED", None));
-        assert_eq!(error.kind, Kind::Refused);
+        assert_eq!(error.kind, CallErrorKind::Refused);
         assert!(!error.is_retryable());
         assert_eq!(error.leader_hint(), None);
     }
 
     #[test]
     fn error_with_retry_hint_is_retryable() {
-        let error = CallError::from_status(&status("MACHINE_DEFECT", Some(Duration::from_secs(2))));
-        assert_eq!(error.kind, Kind::Later);
+        let error = CallError::from_status(&status("STATE_MACHINE_FAULT", Some(Duration::from_secs(2))));
+        assert_eq!(error.kind, CallErrorKind::RetryLater);
         assert_eq!(error.retry_after, Some(Duration::from_secs(2)));
     }
 
     #[test]
     fn unknown_outcome_is_distinct_from_refusal() {
         let unknown = CallError::from_status(&status("OUTCOME_UNKNOWN", None));
-        assert_eq!(unknown.kind, Kind::OutcomeUnknown);
+        assert_eq!(unknown.kind, CallErrorKind::OutcomeUnknown);
         let bare = CallError::from_status(&Status::unavailable("gone"));
-        assert_eq!(bare.kind, Kind::OutcomeUnknown);
-        assert!(bare.blames_endpoint());
+        assert_eq!(bare.kind, CallErrorKind::OutcomeUnknown);
+        assert!(bare.is_endpoint_failure());
     }
 
     #[test]
@@ -364,6 +364,6 @@ mod tests {
         let status = Status::with_error_details(Code::Internal, "x", details);
         let error = CallError::from_status(&status);
         assert_eq!(error.reason, ErrorReason::Unspecified);
-        assert_eq!(error.kind, Kind::Defect);
+        assert_eq!(error.kind, CallErrorKind::Internal);
     }
 }

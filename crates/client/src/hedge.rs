@@ -15,20 +15,20 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::{Response, Status};
 
-use crate::error::{CallError, Kind};
-use crate::pool::Lease;
-use crate::seams::Seams;
-use crate::sign::{Sign, Signs};
+use crate::error::{CallError, CallErrorKind};
+use crate::pool::ConnectionLease;
+use crate::deps::ClientDeps;
+use crate::health_probe::{ProbeStatus, HealthProbe};
 
 /// How long an endpoint may be silent during a call before it is probed. If the probe gets no
 /// response, the call is hedged 0.9 s after it started.
 ///
 /// Most calls take at most two inter-site round trips and finish by then. Keepalive alone needs up
 /// to 3.5 s to detect a powered-off machine.
-const QUIET_AFTER: Duration = Duration::from_millis(450);
+const PROBE_AFTER: Duration = Duration::from_millis(450);
 /// How long to wait before checking again when a call could not be hedged. By then, another call
 /// may have shown that the endpoint is down.
-const LOOK_AGAIN: Duration = Duration::from_millis(250);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// One in this many calls may be hedged. If the client loses its own network, every endpoint looks
 /// unresponsive, and unlimited hedges would all arrive together when the network returns.
@@ -36,109 +36,109 @@ const CALLS_PER_HEDGE: u32 = 10;
 /// Maximum burst of hedges that the budget can accumulate. This covers all in-flight calls of an
 /// interactive client, and enough calls of a server-side client to detect a dead endpoint. The
 /// remaining calls then hedge for free (see `EndpointPool::pick_hedge`).
-const HEDGES_SAVED_MAX: u32 = 10;
+const HEDGE_BURST_MAX: u32 = 10;
 
 /// A token bucket that limits how many of a client's calls are hedged.
-pub(crate) struct Budget {
+pub(crate) struct HedgeBudget {
     /// Available tokens. Each call adds one, and each hedge costs `CALLS_PER_HEDGE`.
     calls: Mutex<u32>,
 }
 
-impl Default for Budget {
+impl Default for HedgeBudget {
     fn default() -> Self {
         Self {
-            calls: Mutex::new(HEDGES_SAVED_MAX * CALLS_PER_HEDGE),
+            calls: Mutex::new(HEDGE_BURST_MAX * CALLS_PER_HEDGE),
         }
     }
 }
 
-impl Budget {
+impl HedgeBudget {
     /// Adds a token for a call that is starting.
-    pub(crate) fn called(&self) {
+    pub(crate) fn record_call(&self) {
         let mut calls = self.calls.lock();
-        *calls = (*calls + 1).min(HEDGES_SAVED_MAX * CALLS_PER_HEDGE);
+        *calls = (*calls + 1).min(HEDGE_BURST_MAX * CALLS_PER_HEDGE);
     }
 
     /// Spends the tokens for one hedge. Returns false if there are not enough.
-    pub(crate) fn take(&self) -> bool {
+    pub(crate) fn try_acquire(&self) -> bool {
         let mut calls = self.calls.lock();
-        let may = *calls >= CALLS_PER_HEDGE;
-        if may {
+        let allowed = *calls >= CALLS_PER_HEDGE;
+        if allowed {
             *calls -= CALLS_PER_HEDGE;
         }
-        may
+        allowed
     }
 }
 
 /// One in-flight attempt of a call at one endpoint.
-pub(crate) struct Attempt<F> {
-    pub(crate) lease: Lease,
+pub(crate) struct CallAttempt<F> {
+    pub(crate) lease: ConnectionLease,
     answer: Pin<Box<F>>,
-    begun: Instant,
-    patience: Duration,
-    signs: Signs,
+    started_at: Instant,
+    time_limit: Duration,
+    probe: HealthProbe,
 }
 
-impl<F> Attempt<F> {
+impl<F> CallAttempt<F> {
     /// Starts an attempt that times out after `time_limit`.
-    pub(crate) fn new(lease: Lease, patience: Duration, answer: F) -> Self {
+    pub(crate) fn new(lease: ConnectionLease, time_limit: Duration, answer: F) -> Self {
         Self {
             lease,
             answer: Box::pin(answer),
-            begun: Instant::now(),
-            patience,
-            signs: Signs::after(QUIET_AFTER),
+            started_at: Instant::now(),
+            time_limit,
+            probe: HealthProbe::new(PROBE_AFTER),
         }
     }
 
     /// Returns when the endpoint's liveness should first be checked.
-    pub(crate) fn first_look_at(&self) -> Instant {
-        self.begun + QUIET_AFTER
+    pub(crate) fn first_check_at(&self) -> Instant {
+        self.started_at + PROBE_AFTER
     }
 
     /// Checks the endpoint's liveness, probing it if necessary. Once it has responded to a probe,
     /// later failures are left to keepalive.
-    pub(crate) fn look(&mut self, seams: &Seams) -> Sign {
-        self.signs.look(&self.lease, self.begun, seams)
+    pub(crate) fn check_liveness(&mut self, deps: &ClientDeps) -> ProbeStatus {
+        self.probe.check(&self.lease, self.started_at, deps)
     }
 
     /// Returns true if the endpoint failed its health probe.
-    pub(crate) fn is_silent(&self) -> bool {
-        self.signs.is_missing(&self.lease)
+    pub(crate) fn is_unresponsive(&self) -> bool {
+        self.probe.is_unresponsive(&self.lease)
     }
 }
 
 /// Returns when to check an unresponsive endpoint again after a hedge was not possible.
-pub(crate) fn look_again_at() -> Instant {
-    Instant::now() + LOOK_AGAIN
+pub(crate) fn recheck_at() -> Instant {
+    Instant::now() + RECHECK_INTERVAL
 }
 
 /// An event that occurs while attempts are in flight.
-pub(crate) enum Next<A> {
+pub(crate) enum AttemptEvent<A> {
     /// The first attempt completed or timed out.
     First(Result<A, CallError>),
     /// The hedged attempt completed or timed out.
     Second(Result<A, CallError>),
     /// It is time to check the liveness of the first endpoint.
-    Look,
+    CheckLiveness,
 }
 
 /// Waits for an attempt to complete or for the next liveness check. This function is cancel safe.
 pub(crate) async fn next<F, A>(
-    first: &mut Attempt<F>,
-    second: &mut Option<Attempt<F>>,
+    first: &mut CallAttempt<F>,
+    second: &mut Option<CallAttempt<F>>,
     look: Option<Instant>,
-) -> Next<A>
+) -> AttemptEvent<A>
 where
     F: Future<Output = Result<Response<A>, Status>>,
 {
-    let beside = async {
+    let hedged = async {
         match second {
             Some(second) => answer(second).await,
             None => pending().await,
         }
     };
-    let looking = async {
+    let check_timer = async {
         match look {
             Some(at) => sleep_until(at).await,
             None => pending().await,
@@ -146,24 +146,24 @@ where
     };
     tokio::select! {
         biased;
-        told = answer(first) => Next::First(told),
-        told = beside => Next::Second(told),
-        () = looking => Next::Look,
+        result = answer(first) => AttemptEvent::First(result),
+        result = hedged => AttemptEvent::Second(result),
+        () = check_timer => AttemptEvent::CheckLiveness,
     }
 }
 
-async fn answer<F, A>(attempt: &mut Attempt<F>) -> Result<A, CallError>
+async fn answer<F, A>(attempt: &mut CallAttempt<F>) -> Result<A, CallError>
 where
     F: Future<Output = Result<Response<A>, Status>>,
 {
-    let patience = attempt.patience;
-    match timeout_at(attempt.begun + patience, &mut attempt.answer).await {
+    let time_limit = attempt.time_limit;
+    match timeout_at(attempt.started_at + time_limit, &mut attempt.answer).await {
         Ok(Ok(answer)) => Ok(answer.into_inner()),
         Ok(Err(status)) => Err(CallError::from_status(&status)),
         Err(_) => Err(CallError::local(
-            Kind::OutcomeUnknown,
+            CallErrorKind::OutcomeUnknown,
             format!(
-                "{} did not respond within {patience:?}",
+                "{} did not respond within {time_limit:?}",
                 attempt.lease.address
             ),
         )),
@@ -176,15 +176,15 @@ mod tests {
 
     #[test]
     fn budget_allows_ten_percent_with_burst_of_ten() {
-        let budget = Budget::default();
-        let at_once = || (0..1_000).filter(|_| budget.take()).count();
-        assert_eq!(at_once(), 10);
+        let budget = HedgeBudget::default();
+        let simultaneous_targets = || (0..1_000).filter(|_| budget.try_acquire()).count();
+        assert_eq!(simultaneous_targets(), 10);
         let each = (0..1_000).map(|_| {
-            budget.called();
-            budget.take()
+            budget.record_call();
+            budget.try_acquire()
         });
-        assert_eq!(each.filter(|may| *may).count(), 100);
-        (0..1_000).for_each(|_| budget.called());
-        assert_eq!(at_once(), 10, "the burst size is capped");
+        assert_eq!(each.filter(|allowed| *allowed).count(), 100);
+        (0..1_000).for_each(|_| budget.record_call());
+        assert_eq!(simultaneous_targets(), 10, "the burst size is capped");
     }
 }

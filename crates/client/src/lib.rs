@@ -38,50 +38,50 @@
 //! ```
 
 mod agent;
-mod attach;
+mod conversation_stream;
 mod backoff;
 mod call;
 mod customer;
-mod desk;
+mod agent_session;
 mod error;
-mod floor;
-mod follow;
+mod supervisor;
+mod stream_driver;
 mod hedge;
-mod line;
-mod link;
+mod connection;
+mod reconnect;
 mod operator;
 mod options;
 mod pool;
-mod seams;
-mod sign;
-mod stored;
+mod deps;
+mod health_probe;
+mod spooled;
 mod unary;
 
 use std::sync::Arc;
 
 pub use agent::Agent;
-pub use attach::{Conversation, Event, Unsent, Writer};
+pub use conversation_stream::{Conversation, ConversationEvent, UnsentMessage, ConversationWriter};
 pub use backoff::Backoff;
 pub use customer::{Customer, Transcript};
-pub use desk::{ActFailed, AgentDesk, DeskEvent, DeskHand, DeskLogin, Transfer};
-pub use error::{CallError, Kind, REQUEST_ID, reason_name};
-pub use floor::{Floor, Supervisor};
+pub use agent_session::{ActionError, AgentSession, AgentSessionEvent, AgentSessionHandle, AgentLogin, TransferDestination};
+pub use error::{CallError, CallErrorKind, REQUEST_ID, reason_name};
+pub use supervisor::{StatsWatcher, Supervisor};
 pub use operator::Operator;
 pub use options::{
     ATTEMPTS_MAX, CALL_BUDGET_DEFAULT, CONNECT_TIMEOUT_DEFAULT, KEEPALIVE_INTERVAL,
     KEEPALIVE_TIMEOUT, Options, RETRY_FOR_MAX,
 };
 pub use pb::api::v1 as api;
-pub use seams::{BoxIo, Dial, Io, Seams, Source, Spawn};
+pub use deps::{BoxIo, Dial, Io, ClientDeps, RandomSource, Spawn};
 
-use crate::call::Core;
+use crate::call::ClientCore;
 
 /// A client for one cluster. It knows several endpoints and uses one at a time.
 ///
 /// Cheap to clone. Clones share connections, endpoint order and endpoint health.
 #[derive(Clone)]
 pub struct Client {
-    core: Arc<Core>,
+    core: Arc<ClientCore>,
 }
 
 impl Client {
@@ -92,21 +92,21 @@ impl Client {
         I: IntoIterator<Item = A>,
         A: Into<String>,
     {
-        Self::connect_with(endpoints, options, Seams::default())
+        Self::connect_with(endpoints, options, ClientDeps::default())
     }
 
     /// Creates a client with a custom connector, random source and task spawner.
     pub fn connect_with<I, A>(
         endpoints: I,
         options: Options,
-        seams: Seams,
+        deps: ClientDeps,
     ) -> Result<Self, CallError>
     where
         I: IntoIterator<Item = A>,
         A: Into<String>,
     {
         let addresses: Vec<String> = endpoints.into_iter().map(Into::into).collect();
-        let core = Core::new(addresses, options, seams)?;
+        let core = ClientCore::new(addresses, options, deps)?;
         Ok(Self {
             core: Arc::new(core),
         })

@@ -85,7 +85,7 @@ impl Default for Options {
 
 impl Options {
     /// Clamps the options to their allowed ranges.
-    pub(crate) fn bounded(mut self) -> Self {
+    pub(crate) fn clamped(mut self) -> Self {
         self.call_budget = self.call_budget.min(RETRY_FOR_MAX);
         self.retry_for = self.retry_for.min(RETRY_FOR_MAX);
         self.attempt_timeout = self.attempt_timeout.min(RETRY_FOR_MAX);

@@ -16,34 +16,34 @@ use pb::api::v1::Endpoint;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
-use crate::error::{CallError, Kind};
-use crate::hedge::Budget;
-use crate::line::{Contact, Line};
+use crate::error::{CallError, CallErrorKind};
+use crate::hedge::HedgeBudget;
+use crate::connection::{ConnectionPhase, ConnectionActivity};
 use crate::options::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, Options};
-use crate::seams::Seams;
-use crate::sign;
+use crate::deps::ClientDeps;
+use crate::health_probe;
 
 /// Maximum number of endpoints: three sites of eight nodes, plus room for replacements.
 const ENDPOINTS_MAX: usize = 32;
 /// Approximate ejection time after an endpoint's first failure, added to the connect timeout. By
 /// then the next endpoint has been tried too, so the first node of a dead site does not look
 /// healthy again before the last one has failed.
-const SHUN_BASE: Duration = Duration::from_millis(500);
+const EJECTION_BASE: Duration = Duration::from_millis(500);
 /// Maximum ejection time, excluding the connect timeout.
-const SHUN_MAX: Duration = Duration::from_secs(10);
+const EJECTION_MAX: Duration = Duration::from_secs(10);
 /// Maximum number of doublings. 2^5 half seconds exceeds [`EJECTION_MAX`].
-const SHUN_DOUBLINGS_MAX: u32 = 5;
+const EJECTION_DOUBLINGS_MAX: u32 = 5;
 
 /// The known endpoints, in order of preference.
-pub(crate) struct Pool {
-    known: Mutex<Vec<Known>>,
+pub(crate) struct EndpointPool {
+    endpoints: Mutex<Vec<EndpointState>>,
     /// Limits how many calls are hedged.
-    pub(crate) hedges: Budget,
+    pub(crate) hedges: HedgeBudget,
     options: Options,
-    seams: Seams,
+    deps: ClientDeps,
 }
 
-struct Known {
+struct EndpointState {
     address: String,
     node: String,
     /// The endpoint's site, or empty if the cluster has not reported it.
@@ -53,62 +53,62 @@ struct Known {
     /// connection count as one failure.
     generation: u64,
     failures: u32,
-    shunned_until: Option<Instant>,
+    ejected_until: Option<Instant>,
 }
 
 struct Connection {
     channel: Channel,
-    line: Line,
+    activity: ConnectionActivity,
     /// A reference count: one for the pool and one for each stream or call.
     users: Arc<()>,
 }
 
 /// A connection checked out for one stream or call.
-pub(crate) struct Lease {
+pub(crate) struct ConnectionLease {
     pub(crate) channel: Channel,
-    line: Line,
+    activity: ConnectionActivity,
     pub(crate) address: String,
     generation: u64,
     _user: Arc<()>,
 }
 
-impl Lease {
+impl ConnectionLease {
     /// Returns how far the connection to the endpoint has progressed.
-    pub(crate) fn contact(&self) -> Contact {
-        self.line.contact()
+    pub(crate) fn phase(&self) -> ConnectionPhase {
+        self.activity.phase()
     }
 
     /// Returns when the endpoint last sent data on the connection.
-    pub(crate) fn heard(&self) -> Instant {
-        self.line.heard()
+    pub(crate) fn last_received(&self) -> Instant {
+        self.activity.last_received()
     }
 
     /// Sends a health probe, unless one was already sent since the endpoint last sent data.
-    pub(crate) fn ask_for_sign(&self, seams: &Seams) {
-        if self.line.takes_question() {
-            let asking = sign::ask(self.channel.clone());
-            seams.spawn.spawn("health probe", Box::pin(asking));
+    pub(crate) fn send_probe(&self, deps: &ClientDeps) {
+        if self.activity.try_start_probe() {
+            let probe = health_probe::send_health_check(self.channel.clone());
+            deps.spawn.spawn("health probe", Box::pin(probe));
         }
     }
 }
 
 /// A caller's hints for selecting an endpoint.
 #[derive(Clone, Default)]
-pub(crate) struct Wish {
+pub(crate) struct EndpointPreference {
     /// Endpoints that have failed for this caller since its last success, most recent last.
     pub(crate) avoid: Vec<String>,
     /// The node name or address to prefer, usually the leader.
     pub(crate) leader: Option<String>,
     /// An endpoint whose whole site may be down. Endpoints at other sites are preferred.
-    pub(crate) apart_from: Option<String>,
+    pub(crate) avoid_site_of: Option<String>,
 }
 
-impl Wish {
+impl EndpointPreference {
     /// Updates the hints after an attempt at `address` failed with `error`.
-    pub(crate) fn note(&mut self, error: &CallError, address: String) {
+    pub(crate) fn record_failure(&mut self, error: &CallError, address: String) {
         self.leader = error.leader_hint().map(str::to_owned);
-        self.apart_from = error.is_silence().then(|| address.clone());
-        if !error.is_same_elsewhere() {
+        self.avoid_site_of = error.is_no_response().then(|| address.clone());
+        if !error.is_endpoint_independent() {
             self.avoid.retain(|failed| *failed != address);
             self.avoid.push(address);
         }
@@ -116,49 +116,49 @@ impl Wish {
 
     /// Returns the hints for hedging a request to the unresponsive endpoint `silent`. They prefer
     /// another site, because its whole site may be down.
-    pub(crate) fn beside(&self, silent: &str) -> Self {
+    pub(crate) fn for_hedge(&self, silent: &str) -> Self {
         let mut avoid = self.avoid.clone();
         avoid.retain(|failed| failed != silent);
         avoid.push(silent.to_owned());
         Self {
             avoid,
             leader: None,
-            apart_from: Some(silent.to_owned()),
+            avoid_site_of: Some(silent.to_owned()),
         }
     }
 }
 
-impl Pool {
+impl EndpointPool {
     pub(crate) fn new(
         addresses: Vec<String>,
         options: Options,
-        seams: Seams,
+        deps: ClientDeps,
     ) -> Result<Self, CallError> {
         let pool = Self {
-            known: Mutex::new(Vec::new()),
-            hedges: Budget::default(),
+            endpoints: Mutex::new(Vec::new()),
+            hedges: HedgeBudget::default(),
             options,
-            seams,
+            deps,
         };
         for address in addresses {
             if uri_of(&address).is_none() {
                 let message = format!("invalid endpoint address `{address}`: expected host:port");
-                return Err(CallError::local(Kind::Defect, message));
+                return Err(CallError::local(CallErrorKind::Internal, message));
             }
             pool.add(Endpoint {
                 address,
                 ..Endpoint::default()
             });
         }
-        if pool.known.lock().is_empty() {
-            return Err(CallError::local(Kind::Defect, "at least one endpoint is required"));
+        if pool.endpoints.lock().is_empty() {
+            return Err(CallError::local(CallErrorKind::Internal, "at least one endpoint is required"));
         }
         Ok(pool)
     }
 
     /// Returns the known addresses in order of preference.
     pub(crate) fn addresses(&self) -> Vec<String> {
-        let known = self.known.lock();
+        let known = self.endpoints.lock();
         known.iter().map(|known| known.address.clone()).collect()
     }
 
@@ -180,33 +180,33 @@ impl Pool {
             node,
             address,
         } = endpoint;
-        let mut known = self.known.lock();
+        let mut known = self.endpoints.lock();
         if let Some(present) = known.iter_mut().find(|known| known.address == address) {
             if !node.is_empty() {
                 (present.node, present.site) = (node, site);
             }
         } else if known.len() < ENDPOINTS_MAX {
-            known.push(Known {
+            known.push(EndpointState {
                 address,
                 node,
                 site,
                 connections: Vec::new(),
                 generation: 0,
                 failures: 0,
-                shunned_until: None,
+                ejected_until: None,
             });
         }
     }
 
     /// Selects an endpoint and checks out a connection for one stream or call.
-    pub(crate) fn pick(&self, wish: &Wish) -> Lease {
-        let mut known = self.known.lock();
-        let at = choose(&known, wish, Instant::now());
+    pub(crate) fn pick(&self, preference: &EndpointPreference) -> ConnectionLease {
+        let mut known = self.endpoints.lock();
+        let at = choose(&known, preference, Instant::now());
         let chosen = &mut known[at];
-        let (channel, line, user) = self.connection_of(chosen);
-        Lease {
+        let (channel, activity, user) = self.connection_of(chosen);
+        ConnectionLease {
             channel,
-            line,
+            activity,
             address: chosen.address.clone(),
             generation: chosen.generation,
             _user: user,
@@ -218,20 +218,20 @@ impl Pool {
     ///
     /// The budget does not apply if `silent` has been marked as failed in the meantime. Another
     /// endpoint is then known to work, and all waiting calls may move to it.
-    pub(crate) fn beside(&self, silent: &Lease, wish: &Wish) -> Option<Lease> {
-        let other = self.pick(&wish.beside(&silent.address));
+    pub(crate) fn pick_hedge(&self, silent: &ConnectionLease, preference: &EndpointPreference) -> Option<ConnectionLease> {
+        let other = self.pick(&preference.for_hedge(&silent.address));
         let is_another = other.address != silent.address;
-        let may = is_another && (self.has_failed_since(silent) || self.hedges.take());
-        may.then_some(other)
+        let allowed = is_another && (self.has_failed_since(silent) || self.hedges.try_acquire());
+        allowed.then_some(other)
     }
 
-    fn has_failed_since(&self, lease: &Lease) -> bool {
-        let all = self.known.lock();
+    fn has_failed_since(&self, lease: &ConnectionLease) -> bool {
+        let all = self.endpoints.lock();
         let mut known = all.iter();
         known.any(|known| known.address == lease.address && known.generation != lease.generation)
     }
 
-    fn connection_of(&self, known: &mut Known) -> (Channel, Line, Arc<()>) {
+    fn connection_of(&self, known: &mut EndpointState) -> (Channel, ConnectionActivity, Arc<()>) {
         let in_use = |connection: &Connection| Arc::strong_count(&connection.users) - 1;
         let least = known
             .connections
@@ -252,70 +252,70 @@ impl Pool {
         let connection = &known.connections[at];
         let Connection {
             channel,
-            line,
+            activity,
             users,
         } = connection;
-        (channel.clone(), line.clone(), users.clone())
+        (channel.clone(), activity.clone(), users.clone())
     }
 
     fn dial(&self, address: &str) -> Connection {
         let uri = uri_of(address).unwrap_or_default();
-        let seams = self.seams.clone();
-        let spawner = self.seams.clone();
-        let patience = self.options.connect_timeout;
+        let deps = self.deps.clone();
+        let spawner = self.deps.clone();
+        let time_limit = self.options.connect_timeout;
         let target = address.to_owned();
-        let line = Line::default();
-        let dialled = line.clone();
+        let activity = ConnectionActivity::default();
+        let shared_activity = activity.clone();
         let connector = tower::service_fn(move |_: Uri| {
-            let dialling = seams.dial.dial(target.clone());
-            let line = dialled.clone();
-            line.dialled();
+            let connecting = deps.dial.dial(target.clone());
+            let activity = shared_activity.clone();
+            activity.record_connecting();
             async move {
-                match tokio::time::timeout(patience, dialling).await {
-                    Ok(taken) => taken.map(|io| TokioIo::new(line.taken(io))),
+                match tokio::time::timeout(time_limit, connecting).await {
+                    Ok(taken) => taken.map(|io| TokioIo::new(activity.record_accepted(io))),
                     Err(_) => Err(std::io::ErrorKind::TimedOut.into()),
                 }
             }
         });
         let channel = Channel::builder(uri)
-            .executor(Executor(spawner))
+            .executor(SpawnExecutor(spawner))
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_TIMEOUT)
             .keep_alive_while_idle(false)
             .connect_with_connector_lazy(connector);
         Connection {
             channel,
-            line,
+            activity,
             users: Arc::new(()),
         }
     }
 
     /// Marks the endpoint as healthy.
-    pub(crate) fn worked(&self, lease: &Lease) {
-        let mut known = self.known.lock();
+    pub(crate) fn mark_healthy(&self, lease: &ConnectionLease) {
+        let mut known = self.endpoints.lock();
         if let Some(known) = known
             .iter_mut()
             .find(|known| known.address == lease.address)
         {
             known.failures = 0;
-            known.shunned_until = None;
+            known.ejected_until = None;
         }
     }
 
     /// Marks the endpoint as failed, ejects it temporarily and drops its connections.
-    pub(crate) fn failed(&self, lease: &Lease) {
-        let mut known = self.known.lock();
+    pub(crate) fn mark_failed(&self, lease: &ConnectionLease) {
+        let mut known = self.endpoints.lock();
         let failed = known
             .iter_mut()
             .find(|known| known.address == lease.address && known.generation == lease.generation);
         if let Some(known) = failed {
-            let longest = SHUN_BASE
-                .saturating_mul(1 << known.failures.min(SHUN_DOUBLINGS_MAX))
-                .min(SHUN_MAX);
+            let longest = EJECTION_BASE
+                .saturating_mul(1 << known.failures.min(EJECTION_DOUBLINGS_MAX))
+                .min(EJECTION_MAX);
             let half_us = u64::try_from(longest.as_micros() / 2).unwrap_or(u64::MAX);
-            let pause = longest / 2 + Duration::from_micros(self.seams.up_to(half_us));
-            let others = self.options.connect_timeout.min(SHUN_MAX);
-            known.shunned_until = Some(Instant::now() + others + pause);
+            let pause = longest / 2 + Duration::from_micros(self.deps.random_up_to(half_us));
+            let others = self.options.connect_timeout.min(EJECTION_MAX);
+            known.ejected_until = Some(Instant::now() + others + pause);
             known.failures = known.failures.saturating_add(1);
             known.generation += 1;
             known.connections.clear();
@@ -330,25 +330,25 @@ impl Pool {
 /// 3. Endpoints that have failed for this caller, in rotation.
 /// 4. The endpoint whose ejection ends soonest.
 /// 5. The endpoint that failed most recently.
-fn choose(known: &[Known], wish: &Wish, now: Instant) -> usize {
+fn choose(known: &[EndpointState], preference: &EndpointPreference, now: Instant) -> usize {
     let site_of = |address: &String| {
         let known = known.iter().find(|known| known.address == *address)?;
         Some(&*known.site).filter(|site| !site.is_empty())
     };
-    let left = wish.apart_from.as_ref().and_then(site_of);
+    let left = preference.avoid_site_of.as_ref().and_then(site_of);
     let rank = |at: &usize| {
         let known = &known[*at];
-        let leads = wish
+        let is_leader = preference
             .leader
             .as_ref()
             .is_some_and(|leader| *leader == known.node || *leader == known.address);
-        let failed = wish.avoid.iter().position(|it| *it == known.address);
-        let is_last = failed.is_some_and(|turn| turn + 1 == wish.avoid.len());
+        let failed = preference.avoid.iter().position(|it| *it == known.address);
+        let is_last = failed.is_some_and(|turn| turn + 1 == preference.avoid.len());
         // The leader hint is newer than this endpoint's failure, so it takes precedence.
-        let turn = failed.filter(|_| !leads);
-        let shunned_until = known.shunned_until.filter(|until| *until > now);
-        let is_near = left.is_some_and(|left| known.site.is_empty() || known.site == left);
-        (is_last, shunned_until, turn, !leads, is_near, *at)
+        let turn = failed.filter(|_| !is_leader);
+        let ejected_until = known.ejected_until.filter(|until| *until > now);
+        let is_suspect_site = left.is_some_and(|left| known.site.is_empty() || known.site == left);
+        (is_last, ejected_until, turn, !is_leader, is_suspect_site, *at)
     };
     (0..known.len()).min_by_key(rank).unwrap_or(0)
 }
@@ -363,9 +363,9 @@ fn uri_of(address: &str) -> Option<Uri> {
 
 /// Runs the background tasks of tonic and hyper on the injected spawner.
 #[derive(Clone)]
-struct Executor(Seams);
+struct SpawnExecutor(ClientDeps);
 
-impl hyper::rt::Executor<BoxFuture<'static, ()>> for Executor {
+impl hyper::rt::Executor<BoxFuture<'static, ()>> for SpawnExecutor {
     fn execute(&self, task: BoxFuture<'static, ()>) {
         self.0.spawn.spawn("connection", task);
     }
@@ -378,32 +378,32 @@ mod tests {
     use super::*;
     use crate::options::CONNECT_TIMEOUT_DEFAULT;
 
-    fn pool() -> Pool {
+    fn pool() -> EndpointPool {
         let addresses = ["a:1", "b:1", "c:1"].map(str::to_owned).to_vec();
-        Pool::new(addresses, Options::default(), Seams::default()).expect("the addresses are valid")
+        EndpointPool::new(addresses, Options::default(), ClientDeps::default()).expect("the addresses are valid")
     }
 
     #[tokio::test(start_paused = true)]
     async fn failed_endpoint_is_ejected_temporarily() {
         let pool = pool();
-        let first = pool.pick(&Wish::default());
+        let first = pool.pick(&EndpointPreference::default());
         assert_eq!(first.address, "a:1");
-        pool.failed(&first);
-        assert_eq!(pool.pick(&Wish::default()).address, "b:1");
+        pool.mark_failed(&first);
+        assert_eq!(pool.pick(&EndpointPreference::default()).address, "b:1");
         tokio::time::advance(CONNECT_TIMEOUT_DEFAULT).await;
-        let next = pool.pick(&Wish::default());
+        let next = pool.pick(&EndpointPreference::default());
         assert_eq!(next.address, "b:1", "the ejection must outlast the next endpoint's connect timeout");
-        tokio::time::advance(SHUN_BASE).await;
-        assert_eq!(pool.pick(&Wish::default()).address, "a:1");
+        tokio::time::advance(EJECTION_BASE).await;
+        assert_eq!(pool.pick(&EndpointPreference::default()).address, "a:1");
     }
 
     #[tokio::test]
     async fn hedge_prefers_another_site() {
         let pool = pool();
-        let beside = Wish {
+        let beside = EndpointPreference {
             avoid: vec!["a:1".to_owned()],
             leader: None,
-            apart_from: Some("a:1".to_owned()),
+            avoid_site_of: Some("a:1".to_owned()),
         };
         assert_eq!(pool.pick(&beside).address, "b:1", "no site is known");
         let named = |site: &str, address: &str| Endpoint {
@@ -417,7 +417,7 @@ mod tests {
             named("sha", "c:1"),
         ]);
         assert_eq!(pool.pick(&beside).address, "c:1");
-        pool.failed(&pool.pick(&beside));
+        pool.mark_failed(&pool.pick(&beside));
         assert_eq!(pool.pick(&beside).address, "b:1", "falls back to the same site");
     }
 
@@ -425,35 +425,35 @@ mod tests {
     async fn refused_caller_rotates_through_endpoints() {
         let pool = pool();
         let refused = CallError::from_reason(ErrorReason::NotLeader, 0, "refused");
-        let mut wish = Wish::default();
-        let mut asked = Vec::new();
+        let mut preference = EndpointPreference::default();
+        let mut tried = Vec::new();
         for _ in 0..6 {
-            let address = pool.pick(&wish).address;
-            asked.push(address.clone());
-            wish.note(&refused, address);
+            let address = pool.pick(&preference).address;
+            tried.push(address.clone());
+            preference.record_failure(&refused, address);
         }
-        assert_eq!(asked, ["a:1", "b:1", "c:1", "a:1", "b:1", "c:1"]);
+        assert_eq!(tried, ["a:1", "b:1", "c:1", "a:1", "b:1", "c:1"]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn streams_on_one_connection_count_as_one_failure() {
         let pool = pool();
-        let leases: Vec<Lease> = (0..50).map(|_| pool.pick(&Wish::default())).collect();
-        leases.iter().for_each(|lease| pool.failed(lease));
-        assert_eq!(pool.known.lock()[0].failures, 1);
+        let leases: Vec<ConnectionLease> = (0..50).map(|_| pool.pick(&EndpointPreference::default())).collect();
+        leases.iter().for_each(|lease| pool.mark_failed(lease));
+        assert_eq!(pool.endpoints.lock()[0].failures, 1);
     }
 
     #[tokio::test]
     async fn avoided_endpoint_is_last_when_all_have_failed() {
         let pool = pool();
         for _ in 0..3 {
-            pool.failed(&pool.pick(&Wish::default()));
+            pool.mark_failed(&pool.pick(&EndpointPreference::default()));
         }
-        let wish = Wish {
+        let preference = EndpointPreference {
             avoid: vec!["a:1".to_owned()],
-            ..Wish::default()
+            ..EndpointPreference::default()
         };
-        assert_ne!(pool.pick(&wish).address, "a:1");
+        assert_ne!(pool.pick(&preference).address, "a:1");
     }
 
     #[tokio::test]
@@ -464,25 +464,25 @@ mod tests {
             node: "fra-n1".to_owned(),
             address: "c:1".to_owned(),
         }]);
-        let wish = Wish {
+        let preference = EndpointPreference {
             leader: Some("fra-n1".to_owned()),
-            ..Wish::default()
+            ..EndpointPreference::default()
         };
-        assert_eq!(pool.pick(&wish).address, "c:1");
+        assert_eq!(pool.pick(&preference).address, "c:1");
     }
 
     #[tokio::test]
     async fn connection_carries_up_to_100_streams() {
         let pool = pool();
-        let leases: Vec<Lease> = (0..250).map(|_| pool.pick(&Wish::default())).collect();
-        assert_eq!(pool.known.lock()[0].connections.len(), 3);
+        let leases: Vec<ConnectionLease> = (0..250).map(|_| pool.pick(&EndpointPreference::default())).collect();
+        assert_eq!(pool.endpoints.lock()[0].connections.len(), 3);
         drop(leases);
         drop(
             (0..100)
-                .map(|_| pool.pick(&Wish::default()))
+                .map(|_| pool.pick(&EndpointPreference::default()))
                 .collect::<Vec<_>>(),
         );
-        assert_eq!(pool.known.lock()[0].connections.len(), 3);
+        assert_eq!(pool.endpoints.lock()[0].connections.len(), 3);
     }
 
     #[tokio::test]
@@ -503,7 +503,7 @@ mod tests {
     #[test]
     fn rejects_malformed_addresses() {
         for bad in ["", "host", "http://a:1", "a b:1", ":1"] {
-            let made = Pool::new(vec![bad.to_owned()], Options::default(), Seams::default());
+            let made = EndpointPool::new(vec![bad.to_owned()], Options::default(), ClientDeps::default());
             assert!(made.is_err(), "{bad}");
         }
     }

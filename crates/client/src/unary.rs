@@ -4,19 +4,19 @@
 
 use pb::api::v1 as api;
 
-use crate::call::Core;
+use crate::call::ClientCore;
 
 /// Assigns a request ID before the first attempt.
-pub(crate) trait Identified {
+pub(crate) trait EnsureRequestId {
     /// Generates a request ID if it is empty, and returns it. Returns `None` if this request type
     /// has no ID.
-    fn identify(&mut self, core: &Core) -> Option<String>;
+    fn ensure_request_id(&mut self, core: &ClientCore) -> Option<String>;
 }
 
 macro_rules! identified {
     ($($request:ty),* $(,)?) => {
-        $(impl Identified for $request {
-            fn identify(&mut self, core: &Core) -> Option<String> {
+        $(impl EnsureRequestId for $request {
+            fn ensure_request_id(&mut self, core: &ClientCore) -> Option<String> {
                 if self.request_id.is_empty() {
                     self.request_id = core.request_id();
                 }
@@ -28,8 +28,8 @@ macro_rules! identified {
 
 macro_rules! without_id {
     ($($request:ty),* $(,)?) => {
-        $(impl Identified for $request {
-            fn identify(&mut self, _core: &Core) -> Option<String> {
+        $(impl EnsureRequestId for $request {
+            fn ensure_request_id(&mut self, _core: &ClientCore) -> Option<String> {
                 None
             }
         })*
@@ -52,22 +52,22 @@ identified!(
     api::TransferConversationRequest,
     api::CloseConversationRequest,
     api::FinishWrapUpRequest,
-    api::SetIntentRequest,
+    api::SetStatusRequest,
     api::SetNextStatusRequest,
     api::EndConversationRequest,
-    api::FloorServiceTransferConversationRequest,
+    api::SupervisorServiceTransferConversationRequest,
     api::RequeueConversationRequest,
     api::AssignConversationRequest,
-    api::ReleaseConversationRequest,
-    api::SetAgentIntentRequest,
-    api::SetAgentGroupRequest,
+    api::UnquarantineConversationRequest,
+    api::SetAgentStatusRequest,
+    api::ReassignAgentRequest,
     api::PauseQueueRequest,
     api::ResumeQueueRequest,
-    api::ApplyFloorPlanRequest,
-    api::RevertFloorPlanRequest,
+    api::ApplyRoutingConfigRequest,
+    api::RevertRoutingConfigRequest,
     api::RemoveNodeRequest,
     api::ReplaceSiteRequest,
-    api::GiveUpCellRequest,
+    api::AbandonCellRequest,
     api::DrainRequest,
     api::ResumeRequest,
     api::StageLayoutRequest,
@@ -76,13 +76,13 @@ identified!(
 
 without_id!(
     api::VerifyCellRequest,
-    api::WithdrawSiteRequest,
+    api::StartDrillRequest,
     api::EndDrillRequest,
-    api::MarkRequest,
+    api::SendIndicatorRequest,
     api::GetTranscriptRequest,
     api::HeartbeatRequest,
-    api::ShowOfferRequest,
-    api::MarkConversationRequest,
+    api::AckOfferRequest,
+    api::AgentServiceSendIndicatorRequest,
     api::ListEarlierConversationsRequest,
     api::SearchArchiveRequest,
     api::GetReportRequest,
@@ -96,20 +96,20 @@ without_id!(
     api::ExplainConversationRequest,
     api::ExplainAgentRequest,
     api::GetStatusRequest,
-    api::GetFloorPlanRequest,
-    api::CheckFloorPlanRequest,
-    api::ListFloorPlansRequest,
+    api::GetRoutingConfigRequest,
+    api::CheckRoutingConfigRequest,
+    api::ListRoutingConfigsRequest,
     api::GetLayoutRequest,
     api::GetLogLevelRequest,
     api::SetLogLevelRequest,
     api::ReloadConfigRequest,
-    api::GetNodeReportRequest,
-    api::ListStoredMessagesRequest,
-    api::DropStoredMessageRequest,
+    api::GetSupportBundleRequest,
+    api::ListSpooledMessagesRequest,
+    api::DropSpooledMessageRequest,
 );
 
 /// Maximum size of a response in bytes. The largest is a report with many rows.
-pub(crate) const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
+pub(crate) const RESPONSE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Generates one method for each `name(Request) -> Response, CallEffect;` entry.
 macro_rules! calls {
@@ -117,17 +117,17 @@ macro_rules! calls {
         $(
             $(#[$doc])*
             pub async fn $name(&self, mut request: $request) -> Result<$answer, $crate::CallError> {
-                let id = $crate::unary::Identified::identify(&mut request, &self.core);
-                let shape = self.core.shape($crate::call::Effect::$effect);
+                let id = $crate::unary::EnsureRequestId::ensure_request_id(&mut request, &self.core);
+                let shape = self.core.policy($crate::call::CallEffect::$effect);
                 self.core
                     .call(shape, request, |channel, request| async move {
                         <$stub>::new(channel)
-                            .max_decoding_message_size($crate::unary::ANSWER_BYTES_MAX)
+                            .max_decoding_message_size($crate::unary::RESPONSE_BYTES_MAX)
                             .$name(request)
                             .await
                     })
                     .await
-                    .map_err(|error| error.of_request(id))
+                    .map_err(|error| error.with_request_id(id))
             }
         )*
     };

@@ -8,14 +8,14 @@ mod fake;
 use std::time::Duration;
 
 use client::api::{self, ErrorReason};
-use client::{AgentDesk, DeskEvent, DeskLogin};
-use fake::{Fake, Mode, refusal};
+use client::{AgentSession, AgentSessionEvent, AgentLogin};
+use fake::{FakeCluster, NodeMode, refusal};
 
 const ALL: &[&str] = &["a:1", "b:1", "c:1"];
 const CUSTOMER: api::author::Kind = api::author::Kind::Customer;
 
-fn desk(fake: &Fake) -> AgentDesk {
-    fake.client(ALL).agent().desk(DeskLogin {
+fn agent_session(fake: &FakeCluster) -> AgentSession {
+    fake.client(ALL).agent().start_session(AgentLogin {
         agent: "ana".into(),
         ready: true,
         ..Default::default()
@@ -31,10 +31,10 @@ fn offer(id: &str) -> api::Offer {
 }
 
 /// Collects events up to and including the first one that matches `is_last`.
-async fn until(desk: &mut AgentDesk, is_last: impl Fn(&DeskEvent) -> bool) -> Vec<DeskEvent> {
+async fn events_until(agent_session: &mut AgentSession, is_last: impl Fn(&AgentSessionEvent) -> bool) -> Vec<AgentSessionEvent> {
     let mut events = Vec::new();
     loop {
-        let event = desk.next().await.expect("the session is still open");
+        let event = agent_session.next().await.expect("the session is still open");
         let last = is_last(&event);
         events.push(event);
         if last {
@@ -45,46 +45,46 @@ async fn until(desk: &mut AgentDesk, is_last: impl Fn(&DeskEvent) -> bool) -> Ve
 
 #[tokio::test(start_paused = true)]
 async fn failover_keeps_session_and_device_and_emits_only_changes() {
-    let fake = Fake::of(ALL);
+    let fake = FakeCluster::new(ALL);
     fake.store(CUSTOMER, "1", "hello");
     {
         let mut shared = fake.shared.lock().unwrap();
-        shared.holds = true;
+        shared.has_assignment = true;
         shared.offers = vec![offer("o1"), offer("o2")];
     }
-    let mut desk = desk(&fake);
-    let before = until(&mut desk, |event| *event == DeskEvent::Ready).await;
+    let mut desk = agent_session(&fake);
+    let before = events_until(&mut desk, |event| *event == AgentSessionEvent::Ready).await;
     assert!(
         before
             .iter()
-            .any(|event| matches!(event, DeskEvent::Held(held) if held.items.len() == 1))
+            .any(|event| matches!(event, AgentSessionEvent::Assigned(held) if held.items.len() == 1))
     );
     assert_eq!(
         before
             .iter()
-            .filter(|event| matches!(event, DeskEvent::Offer(_)))
+            .filter(|event| matches!(event, AgentSessionEvent::Offer(_)))
             .count(),
         2
     );
 
     fake.shared.lock().unwrap().offers = vec![offer("o2"), offer("o3")];
-    fake.set("a:1", Mode::Refusing);
+    fake.set_mode("a:1", NodeMode::Refusing);
     fake.store(CUSTOMER, "2", "are you there?");
-    let after = until(&mut desk, |event| matches!(event, DeskEvent::OfferEnded(_))).await;
+    let after = events_until(&mut desk, |event| matches!(event, AgentSessionEvent::OfferEnded(_))).await;
 
     let offers: Vec<&str> = after
         .iter()
         .filter_map(|event| match event {
-            DeskEvent::Offer(offer) => Some(offer.offer_id.as_str()),
+            AgentSessionEvent::Offer(offer) => Some(offer.offer_id.as_str()),
             _ => None,
         })
         .collect();
     assert_eq!(offers, ["o3"]);
-    assert!(matches!(after.last(), Some(DeskEvent::OfferEnded(ended)) if ended.offer_id == "o1"));
+    assert!(matches!(after.last(), Some(AgentSessionEvent::OfferEnded(ended)) if ended.offer_id == "o1"));
     let items: Vec<u64> = after
         .iter()
         .filter_map(|event| match event {
-            DeskEvent::Item { item, .. } => Some(item.sequence),
+            AgentSessionEvent::Item { item, .. } => Some(item.sequence),
             _ => None,
         })
         .collect();
@@ -92,7 +92,7 @@ async fn failover_keeps_session_and_device_and_emits_only_changes() {
     assert!(
         !after
             .iter()
-            .any(|event| matches!(event, DeskEvent::Held(_)))
+            .any(|event| matches!(event, AgentSessionEvent::Assigned(_)))
     );
     let hellos = fake.shared.lock().unwrap().hellos.clone();
     assert_eq!(hellos.len(), 2);
@@ -103,28 +103,28 @@ async fn failover_keeps_session_and_device_and_emits_only_changes() {
 
 #[tokio::test(start_paused = true)]
 async fn conversation_missing_from_snapshot_is_unassigned() {
-    let fake = Fake::of(ALL);
-    fake.shared.lock().unwrap().holds = true;
-    let mut desk = desk(&fake);
-    until(&mut desk, |event| *event == DeskEvent::Ready).await;
-    fake.shared.lock().unwrap().holds = false;
-    fake.set("a:1", Mode::Refusing);
-    let after = until(&mut desk, |event| matches!(event, DeskEvent::Gone(_))).await;
-    assert!(matches!(after.last(), Some(DeskEvent::Gone(gone)) if gone.conversation_id == "c1-1"));
+    let fake = FakeCluster::new(ALL);
+    fake.shared.lock().unwrap().has_assignment = true;
+    let mut desk = agent_session(&fake);
+    events_until(&mut desk, |event| *event == AgentSessionEvent::Ready).await;
+    fake.shared.lock().unwrap().has_assignment = false;
+    fake.set_mode("a:1", NodeMode::Refusing);
+    let after = events_until(&mut desk, |event| matches!(event, AgentSessionEvent::Removed(_))).await;
+    assert!(matches!(after.last(), Some(AgentSessionEvent::Removed(gone)) if gone.conversation_id == "c1-1"));
 }
 
 #[tokio::test(start_paused = true)]
 async fn conversation_in_unreported_cell_stays_assigned() {
-    let fake = Fake::of(ALL);
-    fake.shared.lock().unwrap().holds = true;
-    let mut desk = desk(&fake);
-    until(&mut desk, |event| *event == DeskEvent::Ready).await;
+    let fake = FakeCluster::new(ALL);
+    fake.shared.lock().unwrap().has_assignment = true;
+    let mut desk = agent_session(&fake);
+    events_until(&mut desk, |event| *event == AgentSessionEvent::Ready).await;
     {
         let mut shared = fake.shared.lock().unwrap();
-        (shared.holds, shared.silent_cells) = (false, vec![1]);
+        (shared.has_assignment, shared.silent_cells) = (false, vec![1]);
     }
-    fake.set("a:1", Mode::Refusing);
-    let gone = until(&mut desk, |event| matches!(event, DeskEvent::Gone(_)));
+    fake.set_mode("a:1", NodeMode::Refusing);
+    let gone = events_until(&mut desk, |event| matches!(event, AgentSessionEvent::Removed(_)));
     let gone = tokio::time::timeout(Duration::from_secs(8), gone).await;
     assert!(gone.is_err(), "{gone:?}");
     assert_eq!(fake.shared.lock().unwrap().hellos.len(), 2);
@@ -132,20 +132,20 @@ async fn conversation_in_unreported_cell_stays_assigned() {
 
 #[tokio::test(start_paused = true)]
 async fn heartbeats_use_server_interval() {
-    let fake = Fake::of(ALL);
-    let mut desk = desk(&fake);
-    until(&mut desk, |event| *event == DeskEvent::Ready).await;
+    let fake = FakeCluster::new(ALL);
+    let mut desk = agent_session(&fake);
+    events_until(&mut desk, |event| *event == AgentSessionEvent::Ready).await;
     tokio::time::sleep(Duration::from_millis(10_500)).await;
-    let beats = fake.shared.lock().unwrap().beats;
-    assert_eq!(beats, 10);
+    let heartbeats = fake.shared.lock().unwrap().heartbeats;
+    assert_eq!(heartbeats, 10);
 }
 
 #[tokio::test(start_paused = true)]
 async fn refused_reply_is_returned_as_draft() {
-    let fake = Fake::of(ALL);
+    let fake = FakeCluster::new(ALL);
     let stale = refusal(ErrorReason::StaleOwnerEpoch, 0);
     fake.shared.lock().unwrap().refusals.push_back(stale);
-    let desk = desk(&fake);
+    let desk = agent_session(&fake);
     let failed = desk.reply("c1-1", 1, "my answer").await.unwrap_err();
     assert_eq!(failed.error.reason, ErrorReason::StaleOwnerEpoch);
     assert_eq!(failed.draft.as_deref(), Some("my answer"));
@@ -153,32 +153,32 @@ async fn refused_reply_is_returned_as_draft() {
 
 #[tokio::test(start_paused = true)]
 async fn unanswered_action_is_retried_with_same_id_at_another_node() {
-    let fake = Fake::of(ALL);
+    let fake = FakeCluster::new(ALL);
     fake.shared.lock().unwrap().swallow_acks = 1;
-    let desk = desk(&fake);
+    let desk = agent_session(&fake);
     let (first, second) = tokio::join!(desk.reply("c1-1", 1, "r1"), desk.reply("c1-1", 1, "r2"),);
     assert_eq!((first.unwrap().sequence, second.unwrap().sequence), (1, 2));
-    let ids = fake.ids();
+    let ids = fake.request_ids();
     assert_eq!(ids.len(), 3);
     assert_eq!(ids[0], ids[1], "r1 is retried before r2 is sent");
-    assert_eq!(fake.asked_nodes(), ["a:1", "b:1", "b:1"]);
+    assert_eq!(fake.called_nodes(), ["a:1", "b:1", "b:1"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn actions_with_different_ordering_keys_run_concurrently() {
-    let fake = Fake::of(ALL);
+    let fake = FakeCluster::new(ALL);
     let limited = refusal(ErrorReason::RateLimited, 5_000);
     fake.shared.lock().unwrap().refusals.push_back(limited);
-    let desk = desk(&fake);
-    let begun = tokio::time::Instant::now();
+    let desk = agent_session(&fake);
+    let started = tokio::time::Instant::now();
     let accepting = offer("o1");
     let slow = desk.reply("c1-1", 1, "r1");
     let quick = async {
         desk.accept(&accepting).await.unwrap();
-        begun.elapsed()
+        started.elapsed()
     };
     let (slow, quick) = tokio::join!(slow, quick);
     slow.unwrap();
     assert!(quick < Duration::from_secs(1), "{quick:?}");
-    assert!(begun.elapsed() >= Duration::from_secs(5));
+    assert!(started.elapsed() >= Duration::from_secs(5));
 }

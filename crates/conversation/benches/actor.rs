@@ -10,17 +10,17 @@
 #[path = "../../domain/benches/counting/mod.rs"]
 mod counting;
 #[allow(dead_code, reason = "this benchmark uses only part of the module")]
-#[path = "../tests/floor/mod.rs"]
-mod floor;
+#[path = "../tests/fixture/mod.rs"]
+mod fixture;
 #[allow(dead_code, reason = "this benchmark uses only part of the module")]
 #[path = "../tests/group/mod.rs"]
 mod group;
 
 use std::time::Duration;
 
-use counting::live;
-use domain::plan::FloorPlan;
-use floor::Floor;
+use counting::live_bytes;
+use domain::routing_config::RoutingConfig;
+use fixture::CellFixture;
 
 /// Number of actors in the measurement.
 const CONVERSATIONS: u64 = 20_000;
@@ -31,7 +31,7 @@ const STEP: Duration = Duration::from_millis(50);
 const STEPS_MAX: usize = 2_000;
 
 /// Disables the customer rate limit and the queue length limits.
-fn unlimited(plan: &mut FloorPlan) {
+fn disable_limits(plan: &mut RoutingConfig) {
     plan.policy.customer_commands_max = 0;
     for queue in plan.queues.values_mut() {
         queue.waiting_max = u32::MAX;
@@ -39,26 +39,26 @@ fn unlimited(plan: &mut FloorPlan) {
 }
 
 async fn measure() {
-    let floor = Floor::with_plan(unlimited).await;
+    let fixture = CellFixture::with_config(disable_limits).await;
     for customer in 0..CONVERSATIONS {
-        let conversation = floor.open(&format!("customer-{customer}")).await;
-        let sent = floor.cell.act(floor.send(conversation, "hello"));
+        let conversation = fixture.open(&format!("customer-{customer}")).await;
+        let sent = fixture.cell.execute(fixture.send_command(conversation, "hello"));
         sent.await.expect("sent");
     }
-    let active = live();
+    let active = live_bytes();
     for _ in 0..STEPS_MAX {
         tokio::time::advance(STEP).await;
     }
-    let view = floor.cell.view();
-    assert_eq!(view.actors(), 0, "all actors are passivated");
-    let rested = live();
+    let view = fixture.cell.view();
+    assert_eq!(view.actor_count(), 0, "all actors are passivated");
+    let passivated = live_bytes();
     let open = view.with(|cell, _| cell.state().meta().open);
     assert_eq!(open, CONVERSATIONS, "all conversations are still open");
     let each = |bytes: usize| bytes / CONVERSATIONS as usize;
     println!(
         "actor without streams: {} bytes, {} including allocator overhead",
-        each(active.0 - rested.0),
-        each(active.1 - rested.1)
+        each(active.0 - passivated.0),
+        each(active.1 - passivated.1)
     );
 }
 

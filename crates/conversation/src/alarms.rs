@@ -7,9 +7,9 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use domain::cell::event::{Alarm, Event};
-use domain::cell::receipts::Found;
+use domain::cell::routing_decisions::RoutingMethod;
 use domain::ids::CellId;
-use runtime::measure::Counter;
+use runtime::metrics::Counter;
 
 /// The alarm kinds, as they appear in the metric's `kind` label.
 const KINDS: [&str; 6] = [
@@ -22,7 +22,7 @@ const KINDS: [&str; 6] = [
 ];
 /// Index of the alarm kind that every customer of a misconfigured client can trigger. Only its 1st,
 /// 2nd, 4th, 8th and so on occurrences are logged.
-const BY_CUSTOMERS: usize = 5;
+const CUSTOMER_TRIGGERED_KIND: usize = 5;
 
 /// Alarm counters for one cell on this node.
 #[derive(Debug, Default)]
@@ -33,34 +33,34 @@ pub(crate) struct Alarms {
 }
 
 /// The log message for an alarm.
-struct Said {
+struct AlarmMessage {
     /// The alarm's index in `KINDS`.
     kind: usize,
-    what: String,
-    next: String,
+    description: String,
+    next_step: String,
 }
 
 impl Alarms {
     /// Records that this node leads in `term`, so that it reports the alarms from that term's
     /// entries.
-    pub(crate) fn lead(&self, term: u64) {
+    pub(crate) fn set_leader_term(&self, term: u64) {
         self.term.store(term, Ordering::Relaxed);
     }
 
     /// Logs and counts the alarms among the events of an entry, if this node led in the entry's
     /// `term`.
-    pub(crate) fn hear(&self, cell: CellId, term: u64, events: &[Event]) {
+    pub(crate) fn report(&self, cell: CellId, term: u64, events: &[Event]) {
         if term != self.term.load(Ordering::Relaxed) {
             return;
         }
-        for said in events.iter().filter_map(said) {
+        for said in events.iter().filter_map(alarm_message) {
             let count = &self.counts[said.kind];
-            count.count();
-            if said.kind == BY_CUSTOMERS && !count.get().is_power_of_two() {
+            count.increment();
+            if said.kind == CUSTOMER_TRIGGERED_KIND && !count.get().is_power_of_two() {
                 continue;
             }
-            let (kind, next) = (KINDS[said.kind], said.next);
-            tracing::warn!(cell = cell.0, kind, next, "{}", said.what);
+            let (kind, next) = (KINDS[said.kind], said.next_step);
+            tracing::warn!(cell = cell.0, kind, next, "{}", said.description);
         }
     }
 
@@ -70,8 +70,8 @@ impl Alarms {
     }
 }
 
-fn said(event: &Event) -> Option<Said> {
-    let (kind, what, next) = match event {
+fn alarm_message(event: &Event) -> Option<AlarmMessage> {
+    let (kind, description, next_step) = match event {
         Event::Alarm(Alarm::LeaderUnstable { starts }) => (
             0,
             format!(
@@ -80,19 +80,19 @@ fn said(event: &Event) -> Option<Said> {
             ),
             "run `antiphon status` and look for a node with a stalling disk, CPU or network".to_owned(),
         ),
-        Event::Alarm(Alarm::OffersLapse {
+        Event::Alarm(Alarm::OfferExpirySpike {
             queue,
-            lapsed,
+            expired,
             ended,
         }) => (
             1,
             format!(
-                "{lapsed} of the last {ended} offers in queue {queue} were not answered; missed \
+                "{expired} of the last {ended} offers in queue {queue} were not answered; missed \
                  offers do not change agent status until the rate recovers"
             ),
             "check that agent clients display offers, and run `antiphon agent list`".to_owned(),
         ),
-        Event::Alarm(Alarm::NobodyEligible { queue }) => (
+        Event::Alarm(Alarm::NoEligibleAgents { queue }) => (
             2,
             format!(
                 "no agent in the routing configuration is eligible for queue {queue} at any overflow level"
@@ -121,11 +121,11 @@ fn said(event: &Event) -> Option<Said> {
         ),
         // The attribute is not logged, because only users with access to the conversation may see
         // it.
-        Event::Decided {
+        Event::RoutingDecided {
             conversation,
-            receipt,
-        } if receipt.found == Found::WithoutUnknown => (
-            BY_CUSTOMERS,
+            decision,
+        } if decision.method == RoutingMethod::UnknownDetailsDropped => (
+            CUSTOMER_TRIGGERED_KIND,
             format!(
                 "conversation {conversation} was opened without a customer attribute that its \
                  client sent but the routing configuration does not declare; no intake rule can \
@@ -138,21 +138,21 @@ fn said(event: &Event) -> Option<Said> {
         ),
         _ => return None,
     };
-    Some(Said { kind, what, next })
+    Some(AlarmMessage { kind, description, next_step })
 }
 
 #[cfg(test)]
 mod tests {
     use domain::cell::command::{Command, Entry, LeaderStarted};
-    use domain::cell::receipts::Receipt;
-    use domain::ids::{CellTime, ConversationId, LogIndex, PlanVersion};
-    use ports::{Machine, Position};
+    use domain::cell::routing_decisions::RoutingDecision;
+    use domain::ids::{CellTimeChecker, ConversationId, LogIndex, RoutingConfigVersion};
+    use ports::{StateMachine, LogPosition};
 
     use super::*;
-    use crate::{CellReplica, View, replica};
+    use crate::{CellReplica, ReplicaView, replica};
 
     /// Applies three leader changes within a minute, the last in term 3.
-    fn unstable(machine: &mut CellReplica) {
+    fn apply_leader_changes(machine: &mut CellReplica) {
         for term in 1..=3 {
             let started = LeaderStarted {
                 wall_ms: 1_700_000_000_000,
@@ -160,42 +160,42 @@ mod tests {
                 after_restart_of_all: false,
             };
             let entry = Entry {
-                at: CellTime(term * 1_000),
+                at: CellTimeChecker(term * 1_000),
                 wall_ms: 1_700_000_000_000,
                 command: Command::LeaderStarted(started),
             };
             let payload = wire::cell::encode_entry(&entry);
-            let reply = machine.apply(Position { index: term, term }, &payload);
+            let reply = machine.apply(LogPosition { index: term, term }, &payload);
             reply.expect("a leader's first entry is never refused");
         }
     }
 
     /// Returns `count` routing decisions for customers with an attribute that the routing
     /// configuration does not declare.
-    fn unknown(count: u64) -> Vec<Event> {
-        let receipt = Receipt {
+    fn unknown_attribute_events(count: u64) -> Vec<Event> {
+        let receipt = RoutingDecision {
             index: LogIndex(7),
-            at: CellTime(0),
-            plan: PlanVersion(1),
-            widened: 0,
+            at: CellTimeChecker(0),
+            config_version: RoutingConfigVersion(1),
+            overflow_steps: 0,
             waited_ms: 0,
             candidates: 0,
             considered: Vec::new(),
             chosen: None,
-            found: Found::WithoutUnknown,
+            method: RoutingMethod::UnknownDetailsDropped,
             excluded: Vec::new(),
             excluded_more: 0,
             declined: None,
             outcome: None,
-            ordered: None,
-            choice: None,
+            directive: None,
+            selection: None,
         };
         let receipt = std::sync::Arc::new(receipt);
         let conversation = |index| ConversationId {
             cell: CellId(1),
             index: LogIndex(index),
         };
-        let decided = |index| Event::Decided {
+        let decided = |index| Event::RoutingDecided {
             conversation: conversation(index),
             receipt: receipt.clone(),
         };
@@ -205,14 +205,14 @@ mod tests {
     #[test]
     fn every_unknown_attribute_alarm_is_counted() {
         let alarms = Alarms::default();
-        alarms.lead(2);
-        alarms.hear(CellId(1), 2, &unknown(5));
+        alarms.set_leader_term(2);
+        alarms.report(CellId(1), 2, &unknown_attribute_events(5));
         let counted = alarms.counts().find(|(_, count)| *count > 0);
         assert_eq!(counted, Some(("attribute_unknown", 5)));
     }
 
-    fn counted(view: &View) -> Vec<(&'static str, u64)> {
-        view.alarms()
+    fn counted(view: &ReplicaView) -> Vec<(&'static str, u64)> {
+        view.alarm_counts()
             .into_iter()
             .filter(|(_, count)| *count > 0)
             .collect()
@@ -221,13 +221,13 @@ mod tests {
     #[test]
     fn only_the_leader_reports_an_alarm() {
         let cell = CellId(1);
-        let (mut leads, its_view) = replica(cell);
-        its_view.shared.alarms.lead(3);
-        unstable(&mut leads);
+        let (mut leader, its_view) = replica(cell);
+        its_view.shared.alarms.set_leader_term(3);
+        apply_leader_changes(&mut leader);
         assert_eq!(counted(&its_view), [("leader_unstable", 1)]);
-        let (mut follows, its_view) = replica(cell);
-        its_view.shared.alarms.lead(2);
-        unstable(&mut follows);
+        let (mut follower, its_view) = replica(cell);
+        its_view.shared.alarms.set_leader_term(2);
+        apply_leader_changes(&mut follower);
         assert!(counted(&its_view).is_empty());
     }
 }

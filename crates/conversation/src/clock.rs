@@ -4,7 +4,7 @@
 //! clock adjustments. Callers pass in the monotonic time, and the state machine applies `max(now,
 //! at)` to each entry.
 
-use domain::ids::CellTime;
+use domain::ids::CellTimeChecker;
 
 /// The offset between cell time and this node's monotonic clock.
 ///
@@ -20,8 +20,8 @@ pub struct CellClock {
 
 impl CellClock {
     /// Records that an entry of `term`, stamped `at`, arrived at local monotonic time `mono_ms`.
-    pub fn heard(&mut self, term: u64, at: CellTime, mono_ms: u64) {
-        let offset = distance_ms(at, mono_ms);
+    pub fn observe(&mut self, term: u64, at: CellTimeChecker, mono_ms: u64) {
+        let offset = clock_offset_ms(at, mono_ms);
         if term != self.term {
             self.term = term;
             self.offset_ms = Some(offset);
@@ -32,21 +32,21 @@ impl CellClock {
 
     /// Fixes the anchor when this node becomes the leader at monotonic time `mono_ms`. `now` is the
     /// cell time of the state.
-    pub fn lead(&mut self, now: CellTime, mono_ms: u64) {
-        let floor = distance_ms(now, mono_ms);
-        self.anchor_ms = Some(self.offset_ms.map_or(floor, |known| known.max(floor)));
+    pub fn become_leader(&mut self, now: CellTimeChecker, mono_ms: u64) {
+        let min_offset = clock_offset_ms(now, mono_ms);
+        self.anchor_ms = Some(self.offset_ms.map_or(min_offset, |known| known.max(min_offset)));
     }
 
     /// Returns the cell time at monotonic time `mono_ms`. Before [`Self::lead`] is called, this is
     /// the follower's estimate.
-    pub fn stamp(&self, mono_ms: u64) -> CellTime {
-        let distance = self.anchor_ms.or(self.offset_ms).unwrap_or(0);
+    pub fn stamp(&self, mono_ms: u64) -> CellTimeChecker {
+        let offset = self.anchor_ms.or(self.offset_ms).unwrap_or(0);
         let mono = i64::try_from(mono_ms).unwrap_or(i64::MAX);
-        CellTime(u64::try_from(mono.saturating_add(distance)).unwrap_or(0))
+        CellTimeChecker(u64::try_from(mono.saturating_add(offset)).unwrap_or(0))
     }
 }
 
-fn distance_ms(at: CellTime, mono_ms: u64) -> i64 {
+fn clock_offset_ms(at: CellTimeChecker, mono_ms: u64) -> i64 {
     let at = i64::try_from(at.0).unwrap_or(i64::MAX);
     let mono = i64::try_from(mono_ms).unwrap_or(i64::MAX);
     at.saturating_sub(mono)
@@ -59,36 +59,36 @@ mod tests {
     #[test]
     fn new_leader_continues_from_old_time_plus_elapsed() {
         let mut clock = CellClock::default();
-        clock.heard(1, CellTime(10_000), 500);
-        clock.heard(1, CellTime(10_100), 700); // Arrived late, so its offset is smaller.
-        clock.lead(CellTime(10_100), 2_000);
-        assert_eq!(clock.stamp(2_000), CellTime(11_500));
-        assert_eq!(clock.stamp(2_250), CellTime(11_750));
+        clock.observe(1, CellTimeChecker(10_000), 500);
+        clock.observe(1, CellTimeChecker(10_100), 700); // Arrived late, so its offset is smaller.
+        clock.become_leader(CellTimeChecker(10_100), 2_000);
+        assert_eq!(clock.stamp(2_000), CellTimeChecker(11_500));
+        assert_eq!(clock.stamp(2_250), CellTimeChecker(11_750));
     }
 
     #[test]
     fn first_leader_starts_at_state_time() {
         let mut clock = CellClock::default();
-        clock.lead(CellTime(0), 9_000);
-        assert_eq!(clock.stamp(9_000), CellTime(0));
-        assert_eq!(clock.stamp(9_010), CellTime(10));
+        clock.become_leader(CellTimeChecker(0), 9_000);
+        assert_eq!(clock.stamp(9_000), CellTimeChecker(0));
+        assert_eq!(clock.stamp(9_010), CellTimeChecker(10));
     }
 
     #[test]
     fn restarted_node_never_stamps_before_its_state() {
         let mut clock = CellClock::default();
-        clock.heard(3, CellTime(50_000), 40); // The log is replayed immediately after startup.
-        clock.heard(3, CellTime(90_000), 41);
-        clock.lead(CellTime(90_000), 1_041);
-        assert_eq!(clock.stamp(1_041), CellTime(91_000));
+        clock.observe(3, CellTimeChecker(50_000), 40); // The log is replayed immediately after startup.
+        clock.observe(3, CellTimeChecker(90_000), 41);
+        clock.become_leader(CellTimeChecker(90_000), 1_041);
+        assert_eq!(clock.stamp(1_041), CellTimeChecker(91_000));
     }
 
     #[test]
     fn offset_from_previous_leader_is_discarded() {
         let mut clock = CellClock::default();
-        clock.heard(1, CellTime(99_000), 0);
-        clock.heard(2, CellTime(99_010), 500);
-        clock.lead(CellTime(99_010), 600);
-        assert_eq!(clock.stamp(600), CellTime(99_110));
+        clock.observe(1, CellTimeChecker(99_000), 0);
+        clock.observe(2, CellTimeChecker(99_010), 500);
+        clock.become_leader(CellTimeChecker(99_010), 600);
+        assert_eq!(clock.stamp(600), CellTimeChecker(99_110));
     }
 }

@@ -4,13 +4,13 @@
 //! applied. The `api` crate converts these errors to client-facing messages.
 
 use domain::cell::refusal::Refusal;
-use domain::cell::version::TooNew;
+use domain::cell::version::CommandTooNew;
 use domain::ids::ConversationId;
 use ports::{ProposeError, ReadError};
 
 /// The reason that an action failed or was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ActError {
+pub enum CellActionError {
     /// The state machine refused the action, or the leader refused it before proposing it.
     #[error(transparent)]
     Refused(#[from] Refusal),
@@ -34,11 +34,11 @@ pub enum ActError {
     },
     /// The disks of the cell's nodes are full. The action was not applied.
     #[error("the disks are full")]
-    NoRoom,
+    DiskFull,
     /// The command requires a newer state machine version than the active one, and was not applied.
     /// The version is raised once every voter runs a binary that supports it.
     #[error(transparent)]
-    TooNew(#[from] TooNew),
+    TooNew(#[from] CommandTooNew),
     /// The conversation was archived and its record is corrupt in every archive. The action was not
     /// applied.
     #[error("conversation {conversation} is lost: its record is corrupt in every archive")]
@@ -53,16 +53,16 @@ pub enum ActError {
 
 /// Retry delay suggested when a mailbox or the proposal queue is full, in milliseconds. It covers a
 /// few commits.
-pub(crate) const RETRY_FULL_MS: u64 = 100;
+pub(crate) const BACKPRESSURE_RETRY_MS: u64 = 100;
 
-impl From<ProposeError> for ActError {
+impl From<ProposeError> for CellActionError {
     fn from(error: ProposeError) -> Self {
         match error {
             ProposeError::NotLeader { leader } => Self::NotLeader { leader },
             ProposeError::Busy => Self::Exhausted {
-                retry_after_ms: RETRY_FULL_MS,
+                retry_after_ms: BACKPRESSURE_RETRY_MS,
             },
-            ProposeError::NoRoom => Self::NoRoom,
+            ProposeError::DiskFull => Self::DiskFull,
             ProposeError::TooLarge { bytes, limit } => {
                 Self::Refused(Refusal::MessageTooLarge { bytes, limit })
             }
@@ -72,7 +72,7 @@ impl From<ProposeError> for ActError {
     }
 }
 
-impl From<ReadError> for ActError {
+impl From<ReadError> for CellActionError {
     fn from(error: ReadError) -> Self {
         match error {
             ReadError::NotLeader { leader } => Self::NotLeader { leader },

@@ -10,7 +10,7 @@ use domain::ids::{AgentId, NodeId, Session};
 
 /// The lease timeouts for one agent, in milliseconds since the last heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Periods {
+pub struct LeaseTimeouts {
     /// Time after which the agent is suspect.
     pub suspect_ms: u64,
     /// Time after which the agent is lost.
@@ -21,7 +21,7 @@ pub struct Periods {
 
 /// An agent's session and lease as recorded in the state machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Known {
+pub struct SessionLease {
     /// The agent who holds the session.
     pub agent: AgentId,
     /// The agent's current session.
@@ -29,14 +29,14 @@ pub struct Known {
     /// The lease state recorded in the state machine.
     pub lease: LeaseState,
     /// The timeouts that apply to this agent.
-    pub periods: Periods,
+    pub timeouts: LeaseTimeouts,
     /// True if the agent was already lost and their edge has since become unreachable, so that work
     /// that was waiting for its queue's timeout is now due.
     pub overdue: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Heard {
+struct LastHeartbeat {
     session: Session,
     at_ms: u64,
     /// The edge that delivered the heartbeat, or `None` if this leader has not received one yet.
@@ -45,29 +45,29 @@ struct Heard {
 
 /// The last heartbeat of each agent.
 #[derive(Debug, Default)]
-pub struct Leases {
-    heard: BTreeMap<AgentId, Heard>,
+pub struct LeaseTracker {
+    heartbeats: BTreeMap<AgentId, LastHeartbeat>,
 }
 
-impl Leases {
+impl LeaseTracker {
     /// Records a heartbeat for `session` of `agent`, received through `edge`.
-    pub fn hear(&mut self, agent: &AgentId, session: Session, edge: NodeId, now_ms: u64) {
-        let word = Heard {
+    pub fn record_heartbeat(&mut self, agent: &AgentId, session: Session, edge: NodeId, now_ms: u64) {
+        let heartbeat = LastHeartbeat {
             session,
             at_ms: now_ms,
             edge: Some(edge),
         };
-        match self.heard.get_mut(agent) {
-            Some(entry) => *entry = word,
+        match self.heartbeats.get_mut(agent) {
+            Some(entry) => *entry = heartbeat,
             None => {
-                self.heard.insert(agent.clone(), word);
+                self.heartbeats.insert(agent.clone(), heartbeat);
             }
         }
     }
 
     /// Returns the edge that delivered an agent's last heartbeat.
     pub fn edge(&self, agent: &AgentId) -> Option<NodeId> {
-        self.heard.get(agent).and_then(|heard| heard.edge)
+        self.heartbeats.get(agent).and_then(|last_heartbeat| last_heartbeat.edge)
     }
 
     /// Compares the sessions in the state machine with the recorded heartbeats and returns the
@@ -75,38 +75,38 @@ impl Leases {
     /// leader grants the full timeout.
     pub fn changes(
         &mut self,
-        sessions: &[Known],
+        sessions: &[SessionLease],
         now_ms: u64,
     ) -> Vec<(AgentId, Session, LeaseState)> {
         let mut changes = Vec::new();
         let mut kept = BTreeMap::new();
-        for known in sessions {
-            let heard = match self.heard.get(&known.agent) {
-                Some(&heard) if heard.session == known.session => heard,
-                _ => Heard {
-                    session: known.session,
+        for recorded in sessions {
+            let last_heartbeat = match self.heartbeats.get(&recorded.agent) {
+                Some(&last_heartbeat) if last_heartbeat.session == recorded.session => last_heartbeat,
+                _ => LastHeartbeat {
+                    session: recorded.session,
                     at_ms: now_ms,
                     edge: None,
                 },
             };
-            kept.insert(known.agent.clone(), heard);
-            let due = state_after(now_ms.saturating_sub(heard.at_ms), known.periods);
-            let once_more = known.overdue && due == LeaseState::Lost;
-            if once_more || follows(known.lease, due, heard.edge.is_some()) {
-                changes.push((known.agent.clone(), known.session, due));
+            kept.insert(recorded.agent.clone(), last_heartbeat);
+            let due = state_after(now_ms.saturating_sub(last_heartbeat.at_ms), recorded.timeouts);
+            let report_again = recorded.overdue && due == LeaseState::Lost;
+            if report_again || should_propose(recorded.lease, due, last_heartbeat.edge.is_some()) {
+                changes.push((recorded.agent.clone(), recorded.session, due));
             }
         }
-        self.heard = kept;
+        self.heartbeats = kept;
         changes
     }
 }
 
-fn state_after(silent_ms: u64, periods: Periods) -> LeaseState {
-    if silent_ms >= periods.gone_ms {
+fn state_after(silent_ms: u64, timeouts: LeaseTimeouts) -> LeaseState {
+    if silent_ms >= timeouts.gone_ms {
         LeaseState::Gone
-    } else if silent_ms >= periods.lost_ms {
+    } else if silent_ms >= timeouts.lost_ms {
         LeaseState::Lost
-    } else if silent_ms >= periods.suspect_ms {
+    } else if silent_ms >= timeouts.suspect_ms {
         LeaseState::Suspect
     } else {
         LeaseState::Alive
@@ -115,21 +115,21 @@ fn state_after(silent_ms: u64, periods: Periods) -> LeaseState {
 
 /// Returns true if `due` should be proposed: it is either worse than the current state `now`, or a
 /// return to alive that a heartbeat confirms.
-fn follows(now: LeaseState, due: LeaseState, by_word: bool) -> bool {
+fn should_propose(now: LeaseState, due: LeaseState, has_heartbeat: bool) -> bool {
     let rank = |state| match state {
         LeaseState::Alive => 0,
         LeaseState::Suspect => 1,
         LeaseState::Lost => 2,
         LeaseState::Gone => 3,
     };
-    due != now && (rank(due) > rank(now) || (due == LeaseState::Alive && by_word))
+    due != now && (rank(due) > rank(now) || (due == LeaseState::Alive && has_heartbeat))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const PERIODS: Periods = Periods {
+    const TIMEOUTS: LeaseTimeouts = LeaseTimeouts {
         suspect_ms: 15_000,
         lost_ms: 60_000,
         gone_ms: 3_600_000,
@@ -137,18 +137,18 @@ mod tests {
 
     const EDGE: NodeId = NodeId(3);
 
-    fn ana(lease: LeaseState) -> Known {
+    fn ana(lease: LeaseState) -> SessionLease {
         let agent = AgentId::new("ana").expect("well formed");
-        Known {
+        SessionLease {
             agent,
             session: Session(7),
             lease,
-            periods: PERIODS,
+            timeouts: TIMEOUTS,
             overdue: false,
         }
     }
 
-    fn due(leases: &mut Leases, lease: LeaseState, now_ms: u64) -> Option<LeaseState> {
+    fn due(leases: &mut LeaseTracker, lease: LeaseState, now_ms: u64) -> Option<LeaseState> {
         leases
             .changes(&[ana(lease)], now_ms)
             .pop()
@@ -157,8 +157,8 @@ mod tests {
 
     #[test]
     fn silence_degrades_lease_and_heartbeat_restores_it() {
-        let mut leases = Leases::default();
-        leases.hear(&ana(LeaseState::Alive).agent, Session(7), EDGE, 0);
+        let mut leases = LeaseTracker::default();
+        leases.record_heartbeat(&ana(LeaseState::Alive).agent, Session(7), EDGE, 0);
         assert_eq!(due(&mut leases, LeaseState::Alive, 14_999), None);
         assert_eq!(
             due(&mut leases, LeaseState::Alive, 15_000),
@@ -169,7 +169,7 @@ mod tests {
             due(&mut leases, LeaseState::Suspect, 60_000),
             Some(LeaseState::Lost)
         );
-        leases.hear(&ana(LeaseState::Alive).agent, Session(7), EDGE, 61_000);
+        leases.record_heartbeat(&ana(LeaseState::Alive).agent, Session(7), EDGE, 61_000);
         assert_eq!(
             due(&mut leases, LeaseState::Lost, 61_001),
             Some(LeaseState::Alive)
@@ -182,8 +182,8 @@ mod tests {
 
     #[test]
     fn overdue_work_reports_lost_again_after_full_timeout() {
-        let mut leases = Leases::default();
-        let overdue = Known {
+        let mut leases = LeaseTracker::default();
+        let overdue = SessionLease {
             overdue: true,
             ..ana(LeaseState::Lost)
         };
@@ -195,7 +195,7 @@ mod tests {
 
     #[test]
     fn new_leader_grants_full_timeout() {
-        let mut leases = Leases::default();
+        let mut leases = LeaseTracker::default();
         assert_eq!(due(&mut leases, LeaseState::Alive, 1_000_000), None);
         assert_eq!(due(&mut leases, LeaseState::Alive, 1_014_999), None);
         assert_eq!(
@@ -206,9 +206,9 @@ mod tests {
 
     #[test]
     fn new_leader_needs_heartbeat_to_mark_agent_alive() {
-        let mut leases = Leases::default();
+        let mut leases = LeaseTracker::default();
         assert_eq!(due(&mut leases, LeaseState::Suspect, 1_000), None);
-        leases.hear(&ana(LeaseState::Suspect).agent, Session(7), EDGE, 1_100);
+        leases.record_heartbeat(&ana(LeaseState::Suspect).agent, Session(7), EDGE, 1_100);
         assert_eq!(
             due(&mut leases, LeaseState::Suspect, 1_200),
             Some(LeaseState::Alive)
@@ -217,8 +217,8 @@ mod tests {
 
     #[test]
     fn heartbeat_from_older_session_is_ignored() {
-        let mut leases = Leases::default();
-        leases.hear(&ana(LeaseState::Alive).agent, Session(6), EDGE, 0);
+        let mut leases = LeaseTracker::default();
+        leases.record_heartbeat(&ana(LeaseState::Alive).agent, Session(6), EDGE, 0);
         assert_eq!(
             due(&mut leases, LeaseState::Alive, 20_000),
             None,

@@ -16,29 +16,29 @@
 #[cfg(test)]
 extern crate self as conversation;
 
-mod across;
-mod act;
+mod cross_cell;
+mod action;
 mod actor;
 mod alarms;
 mod clock;
-mod concern;
+mod event_targets;
 mod error;
 mod handle;
-mod hub;
+mod dispatcher;
 mod leader;
 mod leases;
-mod left;
-mod limits;
-mod marks;
+mod archived;
+mod rate_limit;
+mod state_hashes;
 pub mod metrics;
 mod replica;
 mod stream;
 
-pub use act::Act;
+pub use action::CellActionFuture;
 pub use clock::CellClock;
-pub use error::ActError;
-pub use handle::{CellHandle, CellParts, start, start_known};
-pub use leader::{Edge, Faults, Registry, Seen, Voters};
-pub use left::{Archives, EndedPage, Safe, archive_key, archive_place};
-pub use replica::{CellReplica, View, replica, unreadable};
-pub use stream::{AttachEvent, Attachment, Desk, DeskEvent, EndReason, MarkFrom};
+pub use error::CellActionError;
+pub use handle::{CellHandle, CellDeps, start_standalone, start_cell};
+pub use leader::{ClientEdge, FaultAttribution, CellRegistry, ReplicaHashes, VoterClient};
+pub use archived::{Archives, EndedPage, EvictableRange, archive_key, archive_position};
+pub use replica::{CellReplica, ReplicaView, replica, decode_failure};
+pub use stream::{ConversationStreamEvent, ConversationSubscription, AgentSubscription, AgentStreamEvent, StreamEndReason, IndicatorSender};

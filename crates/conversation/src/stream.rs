@@ -12,19 +12,19 @@ use domain::cell::transcript::Item;
 use domain::ids::{AgentId, ConversationId, Sequence};
 use runtime::mailbox;
 
-use crate::actor::ToActor;
-use crate::error::ActError;
-use crate::hub::{ActorRef, Hub};
+use crate::actor::ActorMessage;
+use crate::error::CellActionError;
+use crate::dispatcher::{ActorRef, Dispatcher};
 
 /// Buffer size of a conversation stream, in events of 24 bytes. It holds a burst from one
 /// conversation.
-pub(crate) const ATTACH_EVENTS_MAX: usize = 256;
+pub(crate) const CONVERSATION_STREAM_CAPACITY: usize = 256;
 /// Buffer size of an agent stream, in events. It holds a burst from ten conversations.
-pub(crate) const DESK_EVENTS_MAX: usize = 1_024;
+pub(crate) const AGENT_STREAM_CAPACITY: usize = 1_024;
 
 /// The reason that a stream ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum EndReason {
+pub enum StreamEndReason {
     /// This node is no longer the cell's leader.
     NotLeader,
     /// The leader has been without a quorum for too long.
@@ -37,7 +37,7 @@ pub enum EndReason {
 
 /// The sender of a typing or read indicator.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum MarkFrom {
+pub enum IndicatorSender {
     /// The customer.
     Customer,
     /// The agent who owns the conversation.
@@ -46,13 +46,13 @@ pub enum MarkFrom {
 
 /// An event on a conversation stream.
 #[derive(Debug, Clone)]
-pub enum AttachEvent {
+pub enum ConversationStreamEvent {
     /// The next transcript item.
     Item(Arc<Item>),
     /// A typing or read indicator.
-    Marker {
+    Indicator {
         /// The participant who sent the indicator.
-        from: MarkFrom,
+        from: IndicatorSender,
         /// True while the participant is typing.
         typing: bool,
         /// The sequence number up to which the participant has read, or 0 if not reported.
@@ -70,72 +70,72 @@ pub enum AttachEvent {
 }
 
 /// A stream attached to a conversation. Dropping it detaches the stream.
-pub struct Attachment {
+pub struct ConversationSubscription {
     /// The items after the cursor that existed when the stream was attached.
     pub backlog: Vec<Arc<Item>>,
-    /// The live events that follow the backlog. When the channel closes, [`Attachment::why`]
+    /// The live events that follow the backlog. When the channel closes, [`ConversationSubscription::why`]
     /// returns the reason.
-    pub events: mailbox::Receiver<AttachEvent>,
+    pub events: mailbox::Receiver<ConversationStreamEvent>,
     /// The conversation's record if it is archived, in which case no events follow the backlog.
-    pub left: Option<Arc<Conversation>>,
-    pub(crate) held: Held,
-    pub(crate) why: Arc<OnceLock<EndReason>>,
+    pub archived: Option<Arc<Conversation>>,
+    pub(crate) guard: SubscriptionGuard,
+    pub(crate) end_reason: Arc<OnceLock<StreamEndReason>>,
 }
 
 /// Keeps a conversation stream open.
-pub(crate) enum Held {
+pub(crate) enum SubscriptionGuard {
     /// The stream is registered with the conversation's actor.
-    ByActor(Leave),
+    Live(DetachGuard),
     /// The conversation is archived. The stream has no events and stays open until the reader drops
     /// it.
-    Open {
-        _sender: mailbox::Sender<AttachEvent>,
+    Archived {
+        _sender: mailbox::Sender<ConversationStreamEvent>,
     },
 }
 
-impl Attachment {
+impl ConversationSubscription {
     /// Creates a stream for an archived conversation.
     ///
     /// # Errors
     /// Returns a refusal if the cursor is beyond the end of the transcript.
-    pub(crate) fn of_left(left: Arc<Conversation>, cursor: Sequence) -> Result<Self, ActError> {
-        left.check_cursor(cursor)?;
+    pub(crate) fn for_archived(archived: Arc<Conversation>, cursor: Sequence) -> Result<Self, CellActionError> {
+        archived.check_cursor(cursor)?;
         let (sender, events) = mailbox::bounded("attached", 1);
         Ok(Self {
-            backlog: left.items_after(cursor, usize::MAX).map(Arc::new).collect(),
+            backlog: archived.items_after(cursor, usize::MAX).map(Arc::new).collect(),
             events,
-            left: Some(left),
-            held: Held::Open { _sender: sender },
-            why: Arc::default(),
+            archived: Some(archived),
+            guard: SubscriptionGuard::Archived { _sender: sender },
+            end_reason: Arc::default(),
         })
     }
 
     /// Returns the reason that the event channel closed.
-    pub fn why(&self) -> EndReason {
-        self.why.get().copied().unwrap_or(EndReason::Failed)
+    pub fn end_reason(&self) -> StreamEndReason {
+        self.end_reason.get().copied().unwrap_or(StreamEndReason::Failed)
     }
 
     /// Sets whether a later detach is attributed to a fault on our side. If so, the customer gets a
     /// longer grace period to reconnect.
-    pub fn blame(&mut self, our_fault: bool) {
-        if let Held::ByActor(leave) = &mut self.held {
-            leave.our_fault = our_fault;
+    pub fn set_our_fault(&mut self, our_fault: bool) {
+        if let SubscriptionGuard::Live(detach) = &mut self.guard {
+            detach.our_fault = our_fault;
         }
     }
 }
 
 /// A guard that notifies the actor when a stream is dropped.
-pub(crate) struct Leave {
+pub(crate) struct DetachGuard {
     pub(crate) actor: ActorRef,
     pub(crate) key: u64,
     pub(crate) our_fault: bool,
 }
 
-impl Drop for Leave {
+impl Drop for DetachGuard {
     fn drop(&mut self) {
         // It is safe to drop the message if the mailbox is full, because the actor periodically
         // removes closed streams.
-        let _ = self.actor.mailbox.try_send(ToActor::Leave {
+        let _ = self.actor.mailbox.try_send(ActorMessage::Detach {
             key: self.key,
             our_fault: self.our_fault,
         });
@@ -144,15 +144,15 @@ impl Drop for Leave {
 
 /// An event on an agent stream.
 #[derive(Debug, Clone)]
-pub enum DeskEvent {
+pub enum AgentStreamEvent {
     /// A state machine event that affects this agent.
     Event(Arc<Event>),
     /// A typing or read indicator in one of the agent's conversations.
-    Marker {
+    Indicator {
         /// The conversation that the indicator belongs to.
         conversation: ConversationId,
         /// The participant who sent the indicator.
-        from: MarkFrom,
+        from: IndicatorSender,
         /// True while the participant is typing.
         typing: bool,
         /// The sequence number up to which the participant has read, or 0 if not reported.
@@ -168,42 +168,42 @@ pub enum DeskEvent {
 }
 
 /// The event stream for one of an agent's devices.
-pub struct Desk {
-    /// The agent's events. When the channel closes, [`Desk::why`] returns the reason.
-    pub events: mailbox::Receiver<DeskEvent>,
-    pub(crate) why: Arc<OnceLock<EndReason>>,
-    pub(crate) hub: Arc<Hub>,
+pub struct AgentSubscription {
+    /// The agent's events. When the channel closes, [`AgentSubscription::why`] returns the reason.
+    pub events: mailbox::Receiver<AgentStreamEvent>,
+    pub(crate) end_reason: Arc<OnceLock<StreamEndReason>>,
+    pub(crate) dispatcher: Arc<Dispatcher>,
     pub(crate) agent: AgentId,
     pub(crate) key: u64,
 }
 
-impl Desk {
+impl AgentSubscription {
     /// Returns the reason that the event channel closed.
-    pub fn why(&self) -> EndReason {
-        self.why.get().copied().unwrap_or(EndReason::Failed)
+    pub fn end_reason(&self) -> StreamEndReason {
+        self.end_reason.get().copied().unwrap_or(StreamEndReason::Failed)
     }
 }
 
-impl Drop for Desk {
+impl Drop for AgentSubscription {
     fn drop(&mut self) {
-        self.hub.forget_desk(&self.agent, self.key);
+        self.dispatcher.remove_agent_stream(&self.agent, self.key);
     }
 }
 
 /// The sending half of a stream, held by the leader.
-pub(crate) struct Outlet<E> {
+pub(crate) struct EventSink<E> {
     pub(crate) sender: mailbox::Sender<E>,
-    pub(crate) why: Arc<OnceLock<EndReason>>,
+    pub(crate) end_reason: Arc<OnceLock<StreamEndReason>>,
 }
 
-impl<E> Outlet<E> {
+impl<E> EventSink<E> {
     /// Sends an event without blocking. Returns false if the reader has disconnected or fallen
     /// behind, in which case the caller must drop the sink.
-    pub(crate) fn give(&self, event: E) -> bool {
+    pub(crate) fn send(&self, event: E) -> bool {
         match self.sender.try_send(event) {
             Ok(()) => true,
             Err(mailbox::SendError::Full(_)) => {
-                let _ = self.why.set(EndReason::SlowConsumer);
+                let _ = self.end_reason.set(StreamEndReason::SlowConsumer);
                 false
             }
             Err(mailbox::SendError::Closed(_)) => false,
@@ -211,7 +211,7 @@ impl<E> Outlet<E> {
     }
 
     /// Records the reason for ending the stream. The stream ends when the sink is dropped.
-    pub(crate) fn end(&self, why: EndReason) {
-        let _ = self.why.set(why);
+    pub(crate) fn set_end_reason(&self, end_reason: StreamEndReason) {
+        let _ = self.end_reason.set(end_reason);
     }
 }

@@ -3,25 +3,25 @@
 //! Consensus is tested in `raft`, and business rules are tested in `acd`.
 
 #[allow(dead_code, reason = "each test file uses only part of the module")]
-mod floor;
+mod fixture;
 #[allow(dead_code, reason = "each test file uses only part of the module")]
 mod group;
 
 use std::time::Duration;
 
-use conversation::{ActError, AttachEvent, DeskEvent, EndReason, MarkFrom};
+use conversation::{CellActionError, ConversationStreamEvent, AgentStreamEvent, StreamEndReason, IndicatorSender};
 use domain::cell::command::{Accept, Actor, Close, Command, CustomerPresence, OfferRef};
 use domain::cell::event::{Event, OfferMade};
 use domain::cell::refusal::Refusal;
-use domain::cell::reply::Done;
+use domain::cell::reply::CommandResult;
 use domain::ids::{CellId, ConversationId, LogIndex, Sequence, Session};
-use floor::{EDGE, Floor};
+use fixture::{EDGE, CellFixture};
 use tokio::time::Instant;
 
-async fn next_text(attachment: &mut conversation::Attachment) -> (u64, String) {
+async fn next_text(subscription: &mut conversation::ConversationSubscription) -> (u64, String) {
     loop {
-        match attachment.events.recv().await.expect("the stream is open") {
-            AttachEvent::Item(item) => {
+        match subscription.events.recv().await.expect("the stream is open") {
+            ConversationStreamEvent::Item(item) => {
                 let text = item
                     .message()
                     .map(|message| String::from_utf8_lossy(&message.body.bytes).into_owned());
@@ -34,49 +34,49 @@ async fn next_text(attachment: &mut conversation::Attachment) -> (u64, String) {
 
 #[tokio::test(start_paused = true)]
 async fn stream_gets_backlog_then_each_item_once() {
-    let floor = Floor::new().await;
-    let conversation = floor.open("anna").await;
-    floor
+    let fixture = CellFixture::new().await;
+    let conversation = fixture.open("anna").await;
+    fixture
         .cell
-        .act(floor.send(conversation, "one"))
+        .execute(fixture.send_command(conversation, "one"))
         .await
         .expect("stored");
-    let mut attachment = floor
+    let mut subscription = fixture
         .cell
         .attach(conversation, Sequence(0), false, EDGE)
         .await
         .expect("attached");
-    let before = attachment
+    let before = subscription
         .backlog
         .last()
         .expect("the backlog contains the message")
         .sequence
         .0;
-    floor
+    fixture
         .cell
-        .act(floor.send(conversation, "two"))
+        .execute(fixture.send_command(conversation, "two"))
         .await
         .expect("stored");
-    floor
+    fixture
         .cell
-        .act(floor.send(conversation, "three"))
+        .execute(fixture.send_command(conversation, "three"))
         .await
         .expect("stored");
     assert_eq!(
-        next_text(&mut attachment).await,
+        next_text(&mut subscription).await,
         (before + 1, "two".to_owned())
     );
     assert_eq!(
-        next_text(&mut attachment).await,
+        next_text(&mut subscription).await,
         (before + 2, "three".to_owned())
     );
 }
 
 #[tokio::test(start_paused = true)]
 async fn future_cursor_and_unknown_conversation_are_refused() {
-    let floor = Floor::new().await;
-    let conversation = floor.open("anna").await;
-    let ahead = floor
+    let fixture = CellFixture::new().await;
+    let conversation = fixture.open("anna").await;
+    let ahead = fixture
         .cell
         .attach(conversation, Sequence(99), false, EDGE)
         .await
@@ -84,7 +84,7 @@ async fn future_cursor_and_unknown_conversation_are_refused() {
     assert!(
         matches!(
             ahead,
-            Err(ActError::Refused(Refusal::CursorFromTheFuture { .. }))
+            Err(CellActionError::Refused(Refusal::CursorFromTheFuture { .. }))
         ),
         "{ahead:?}"
     );
@@ -92,19 +92,19 @@ async fn future_cursor_and_unknown_conversation_are_refused() {
         cell: CellId(1),
         index: LogIndex(4_242),
     };
-    let nobody = floor
+    let not_found = fixture
         .cell
         .attach(unknown, Sequence(0), false, EDGE)
         .await
         .map(drop);
     assert_eq!(
-        nobody,
+        not_found,
         Err(Refusal::ConversationNotFound {
             conversation: unknown
         }
         .into())
     );
-    let sent = floor.cell.act(floor.send(unknown, "hello")).await;
+    let sent = fixture.cell.execute(fixture.send_command(unknown, "hello")).await;
     assert_eq!(
         sent,
         Err(Refusal::ConversationNotFound {
@@ -116,30 +116,30 @@ async fn future_cursor_and_unknown_conversation_are_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn slow_consumer_is_disconnected_and_resumes_from_cursor() {
-    let floor = Floor::new().await;
-    let conversation = floor.open("anna").await;
-    let mut slow = floor
+    let fixture = CellFixture::new().await;
+    let conversation = fixture.open("anna").await;
+    let mut slow = fixture
         .cell
         .attach(conversation, Sequence(0), true, EDGE)
         .await
         .expect("attached");
     for n in 0..400 {
-        floor
+        fixture
             .cell
-            .act(floor.send(conversation, &format!("m{n}")))
+            .execute(fixture.send_command(conversation, &format!("m{n}")))
             .await
             .expect("stored");
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
     let mut last = slow.backlog.last().map_or(0, |item| item.sequence.0);
     while let Some(event) = slow.events.recv().await {
-        if let AttachEvent::Item(item) = event {
+        if let ConversationStreamEvent::Item(item) = event {
             assert_eq!(item.sequence.0, last + 1, "gap in the sequence before the stream ended");
             last = item.sequence.0;
         }
     }
-    assert_eq!(slow.why(), EndReason::SlowConsumer);
-    let again = floor
+    assert_eq!(slow.end_reason(), StreamEndReason::SlowConsumer);
+    let again = fixture
         .cell
         .attach(conversation, Sequence(last), true, EDGE)
         .await
@@ -151,128 +151,128 @@ async fn slow_consumer_is_disconnected_and_resumes_from_cursor() {
 
 #[tokio::test(start_paused = true)]
 async fn leadership_loss_ends_streams_and_rejects_actions() {
-    let floor = Floor::new().await;
-    let conversation = floor.open("anna").await;
-    let mut attachment = floor
+    let fixture = CellFixture::new().await;
+    let conversation = fixture.open("anna").await;
+    let mut subscription = fixture
         .cell
         .attach(conversation, Sequence(0), false, EDGE)
         .await
         .expect("attached");
-    floor.group.follow(2, Some(7));
-    while attachment.events.recv().await.is_some() {}
-    assert_eq!(attachment.why(), EndReason::NotLeader);
-    let refused = floor.cell.act(floor.send(conversation, "late")).await;
-    assert_eq!(refused, Err(ActError::NotLeader { leader: Some(7) }));
-    floor.group.lead(3);
-    floor.until(|floor| floor.cell.serves()).await;
-    floor
+    fixture.group.follow(2, Some(7));
+    while subscription.events.recv().await.is_some() {}
+    assert_eq!(subscription.end_reason(), StreamEndReason::NotLeader);
+    let refused = fixture.cell.execute(fixture.send_command(conversation, "late")).await;
+    assert_eq!(refused, Err(CellActionError::NotLeader { leader: Some(7) }));
+    fixture.group.lead(3);
+    fixture.wait_until(|fixture| fixture.cell.is_serving()).await;
+    fixture
         .cell
-        .act(floor.send(conversation, "again"))
+        .execute(fixture.send_command(conversation, "again"))
         .await
         .expect("stored by the new leader");
 }
 
 #[tokio::test(start_paused = true)]
 async fn idle_actor_is_passivated_and_restarted_on_demand() {
-    let floor = Floor::new().await;
-    let conversation = floor.open("anna").await;
-    floor
+    let fixture = CellFixture::new().await;
+    let conversation = fixture.open("anna").await;
+    fixture
         .cell
-        .act(floor.send(conversation, "one"))
+        .execute(fixture.send_command(conversation, "one"))
         .await
         .expect("stored");
-    assert_eq!(floor.cell.view().actors(), 1);
+    assert_eq!(fixture.cell.view().actor_count(), 1);
     tokio::time::sleep(Duration::from_secs(61)).await;
-    assert_eq!(floor.cell.view().actors(), 0);
-    floor
+    assert_eq!(fixture.cell.view().actor_count(), 0);
+    fixture
         .cell
-        .act(floor.send(conversation, "two"))
+        .execute(fixture.send_command(conversation, "two"))
         .await
         .expect("stored");
-    assert_eq!(floor.cell.view().actors(), 1);
+    assert_eq!(fixture.cell.view().actor_count(), 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn ended_conversation_actor_is_passivated_after_rate_limit_window() {
-    let floor = Floor::new().await;
-    let conversation = floor.open("anna").await;
+    let fixture = CellFixture::new().await;
+    let conversation = fixture.open("anna").await;
     let close = Command::Close(Close {
         conversation,
-        request_id: floor.request(),
+        request_id: fixture.next_request_id(),
         by: Actor::Customer,
         reason: String::new(),
         wrap_up: false,
     });
-    floor.cell.act(close).await.expect("closed");
+    fixture.cell.execute(close).await.expect("closed");
     tokio::time::sleep(Duration::from_secs(9)).await;
-    assert_eq!(floor.cell.view().actors(), 1, "the rate limit window has not elapsed");
+    assert_eq!(fixture.cell.view().actor_count(), 1, "the rate limit window has not elapsed");
     tokio::time::sleep(Duration::from_secs(3)).await;
-    assert_eq!(floor.cell.view().actors(), 0);
+    assert_eq!(fixture.cell.view().actor_count(), 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn actor_is_passivated_when_conversation_ends_before_detach() {
-    let floor = Floor::new().await;
-    let conversation = floor.open("anna").await;
-    let attached = floor.cell.attach(conversation, Sequence(0), true, EDGE);
+    let fixture = CellFixture::new().await;
+    let conversation = fixture.open("anna").await;
+    let attached = fixture.cell.attach(conversation, Sequence(0), true, EDGE);
     let attached = attached.await.expect("attached");
     let close = Command::Close(Close {
         conversation,
-        request_id: floor.request(),
+        request_id: fixture.next_request_id(),
         by: Actor::Customer,
         reason: String::new(),
         wrap_up: false,
     });
-    floor.cell.act(close).await.expect("closed");
+    fixture.cell.execute(close).await.expect("closed");
     drop(attached);
     tokio::time::sleep(Duration::from_secs(61)).await;
-    assert_eq!(floor.cell.view().actors(), 0);
+    assert_eq!(fixture.cell.view().actor_count(), 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn rate_limited_customer_is_refused_before_proposing() {
-    let floor = Floor::new().await;
-    let conversation = floor.open("anna").await;
+    let fixture = CellFixture::new().await;
+    let conversation = fixture.open("anna").await;
     for n in 0..16 {
-        floor
+        fixture
             .cell
-            .act(floor.send(conversation, &format!("m{n}")))
+            .execute(fixture.send_command(conversation, &format!("m{n}")))
             .await
             .expect("stored");
     }
-    let before = floor.group.proposed();
-    let refused = floor
+    let before = fixture.group.committed_count();
+    let refused = fixture
         .cell
-        .act(floor.send(conversation, "one too many"))
+        .execute(fixture.send_command(conversation, "one too many"))
         .await;
     assert!(
         matches!(
             refused,
-            Err(ActError::Refused(Refusal::TooManyRequests {
+            Err(CellActionError::Refused(Refusal::TooManyRequests {
                 retry_after_ms: 1..
             }))
         ),
         "{refused:?}"
     );
-    assert_eq!(floor.group.proposed(), before);
+    assert_eq!(fixture.group.committed_count(), before);
 }
 
 #[tokio::test(start_paused = true)]
 async fn offer_reaches_agent_stream_and_expires_on_tick() {
-    let floor = Floor::new().await;
-    let conversation = floor.open("anna").await;
-    let agent = floor.eligible(conversation);
-    let waiting = floor
+    let fixture = CellFixture::new().await;
+    let conversation = fixture.open("anna").await;
+    let agent = fixture.eligible_agent(conversation);
+    let waiting = fixture
         .cell
         .attach(conversation, Sequence(0), false, EDGE)
         .await
         .expect("attached");
-    let session = floor.log_in(&agent).await;
-    let mut desk = floor
+    let session = fixture.log_in(&agent).await;
+    let mut agent_stream = fixture
         .cell
-        .desk(&agent, session, EDGE)
+        .subscribe_agent(&agent, session, EDGE)
         .expect("the session is current");
-    let offer = floor
+    let offer = fixture
         .cell
         .view()
         .with(|cell, _| cell.conversation(conversation).cloned())
@@ -284,37 +284,37 @@ async fn offer_reaches_agent_stream_and_expires_on_tick() {
     );
     for _ in 0..5 {
         tokio::time::sleep(Duration::from_secs(4)).await;
-        floor
+        fixture
             .cell
             .heartbeat(&agent, session, EDGE)
             .expect("the session is current");
     }
     let ended = async {
         loop {
-            if let Some(DeskEvent::Event(event)) = desk.events.recv().await
+            if let Some(AgentStreamEvent::Event(event)) = agent_stream.events.recv().await
                 && let Event::OfferEnded { outcome, .. } = &*event
             {
                 return *outcome;
             }
         }
     };
-    assert_eq!(ended.await.word(), "expired");
+    assert_eq!(ended.await.as_str(), "expired");
     drop(waiting);
 }
 
 #[tokio::test(start_paused = true)]
 async fn accepted_conversation_events_reach_agent_stream() {
-    let floor = Floor::new().await;
-    let first = floor.open("anna").await;
-    let agent = floor.eligible(first);
-    let session = floor.log_in(&agent).await;
-    let mut desk = floor
+    let fixture = CellFixture::new().await;
+    let first = fixture.open("anna").await;
+    let agent = fixture.eligible_agent(first);
+    let session = fixture.log_in(&agent).await;
+    let mut agent_stream = fixture
         .cell
-        .desk(&agent, session, EDGE)
+        .subscribe_agent(&agent, session, EDGE)
         .expect("the session is current");
-    let second = floor.open("bert").await;
+    let second = fixture.open("bert").await;
     let offer: OfferMade = loop {
-        if let Some(DeskEvent::Event(event)) = desk.events.recv().await
+        if let Some(AgentStreamEvent::Event(event)) = agent_stream.events.recv().await
             && let Event::OfferMade(offer) = &*event
         {
             break (**offer).clone();
@@ -322,7 +322,7 @@ async fn accepted_conversation_events_reach_agent_stream() {
     };
     assert_eq!(offer.conversation, second);
     let accept = Command::Accept(Accept {
-        request_id: floor.request(),
+        request_id: fixture.next_request_id(),
         offer: OfferRef {
             offer: offer.offer,
             agent: agent.clone(),
@@ -330,14 +330,14 @@ async fn accepted_conversation_events_reach_agent_stream() {
         },
         owner_epoch: offer.owner_epoch,
     });
-    assert!(matches!(floor.cell.act(accept).await, Ok(Done::Owned(_))));
-    floor
+    assert!(matches!(fixture.cell.execute(accept).await, Ok(CommandResult::Owned(_))));
+    fixture
         .cell
-        .act(floor.send(second, "hello"))
+        .execute(fixture.send_command(second, "hello"))
         .await
         .expect("stored");
     let text = loop {
-        if let Some(DeskEvent::Event(event)) = desk.events.recv().await
+        if let Some(AgentStreamEvent::Event(event)) = agent_stream.events.recv().await
             && let Event::ItemAdded { item, .. } = &*event
             && let Some(message) = item.message()
         {
@@ -345,78 +345,78 @@ async fn accepted_conversation_events_reach_agent_stream() {
         }
     };
     assert_eq!(text, "hello");
-    floor
+    fixture
         .cell
-        .mark(second, MarkFrom::Customer, true, Sequence(0))
+        .send_indicator(second, IndicatorSender::Customer, true, Sequence(0))
         .expect("the indicator is relayed");
-    let marked = loop {
-        if let Some(DeskEvent::Marker {
+    let indicator = loop {
+        if let Some(AgentStreamEvent::Indicator {
             conversation,
             typing,
             ..
-        }) = desk.events.recv().await
+        }) = agent_stream.events.recv().await
         {
             break (conversation, typing);
         }
     };
-    assert_eq!(marked, (second, true));
+    assert_eq!(indicator, (second, true));
 }
 
 #[tokio::test(start_paused = true)]
 async fn silent_agent_becomes_suspect_and_heartbeat_restores_lease() {
     use domain::cell::command::LeaseState;
-    let floor = Floor::new().await;
-    let conversation = floor.open("anna").await;
-    let agent = floor.eligible(conversation);
-    let session = floor.log_in(&agent).await;
-    let lease = |floor: &Floor| {
-        floor
+    let fixture = CellFixture::new().await;
+    let conversation = fixture.open("anna").await;
+    let agent = fixture.eligible_agent(conversation);
+    let session = fixture.log_in(&agent).await;
+    let lease = |fixture: &CellFixture| {
+        fixture
             .cell
             .view()
             .with(|cell, _| cell.state().agent(&agent).map(|found| found.lease))
     };
-    floor
+    fixture
         .cell
         .heartbeat(&agent, session, EDGE)
         .expect("the session is current");
     tokio::time::sleep(Duration::from_millis(14_000)).await;
-    assert_eq!(lease(&floor), Some(LeaseState::Alive));
-    floor
-        .until(|floor| lease(floor) == Some(LeaseState::Suspect))
+    assert_eq!(lease(&fixture), Some(LeaseState::Alive));
+    fixture
+        .wait_until(|fixture| lease(fixture) == Some(LeaseState::Suspect))
         .await;
-    floor
+    fixture
         .cell
         .heartbeat(&agent, session, EDGE)
         .expect("the session is current");
-    floor
-        .until(|floor| lease(floor) == Some(LeaseState::Alive))
+    fixture
+        .wait_until(|fixture| lease(fixture) == Some(LeaseState::Alive))
         .await;
-    let stale = floor.cell.heartbeat(&agent, Session(1), EDGE);
+    let stale = fixture.cell.heartbeat(&agent, Session(1), EDGE);
     assert!(
-        matches!(stale, Err(ActError::Refused(Refusal::StaleSession { .. }))),
+        matches!(stale, Err(CellActionError::Refused(Refusal::StaleSession { .. }))),
         "{stale:?}"
     );
 }
 
 #[tokio::test(start_paused = true)]
 async fn quorum_loss_interrupts_streams_then_ends_them_after_election_timeout() {
-    let floor = Floor::new().await;
-    let conversation = floor.open("anna").await;
-    let mut attachment = floor
+    let fixture = CellFixture::new().await;
+    let conversation = fixture.open("anna").await;
+    let mut subscription = fixture
         .cell
         .attach(conversation, Sequence(0), false, EDGE)
         .await
         .expect("attached");
-    floor.group.quorum(false);
-    let told = loop {
-        match attachment.events.recv().await {
-            Some(AttachEvent::Interrupted { since_ms }) => break since_ms,
+    fixture.group.quorum(false);
+    let interrupted_ms = loop {
+        match subscription.events.recv().await {
+            Some(ConversationStreamEvent::Interrupted { since_ms }) => break since_ms,
             Some(_) => continue,
             None => panic!("the stream ended before the interruption was reported"),
         }
     };
-    assert!(told < 300, "interruption reported after {told} ms");
-    let mut late = floor
+    assert!(interrupted_ms < 300, "interruption reported after {interrupted_ms} ms");
+    let mut late = fixture
         .cell
         .attach(conversation, Sequence(0), true, EDGE)
         .await
@@ -424,31 +424,31 @@ async fn quorum_loss_interrupts_streams_then_ends_them_after_election_timeout() 
     assert!(
         matches!(
             late.events.recv().await,
-            Some(AttachEvent::Interrupted { .. })
+            Some(ConversationStreamEvent::Interrupted { .. })
         ),
         "a stream that attaches later is also notified"
     );
-    while attachment.events.recv().await.is_some() {}
-    assert_eq!(attachment.why(), EndReason::QuorumLost);
+    while subscription.events.recv().await.is_some() {}
+    assert_eq!(subscription.end_reason(), StreamEndReason::QuorumLost);
     assert_eq!(
-        floor.cell.act(floor.send(conversation, "x")).await,
-        Err(ActError::QuorumLost)
+        fixture.cell.execute(fixture.send_command(conversation, "x")).await,
+        Err(CellActionError::QuorumLost)
     );
-    floor.group.quorum(true);
-    floor.until(|floor| floor.cell.serves()).await;
+    fixture.group.quorum(true);
+    fixture.wait_until(|fixture| fixture.cell.is_serving()).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn actor_at_proposal_limit_still_sees_quorum_loss() {
-    let floor = Floor::new().await;
-    let conversation = floor.open("anna").await;
-    let mut attachment = floor
+    let fixture = CellFixture::new().await;
+    let conversation = fixture.open("anna").await;
+    let mut subscription = fixture
         .cell
         .attach(conversation, Sequence(0), false, EDGE)
         .await
         .expect("attached");
-    floor.group.hold(true);
-    let before = floor.group.asked();
+    fixture.group.block_commits(true);
+    let before = fixture.group.proposals_received();
     let presence = || {
         Command::CustomerPresence(CustomerPresence {
             conversation,
@@ -457,30 +457,30 @@ async fn actor_at_proposal_limit_still_sees_quorum_loss() {
         })
     };
     // Exceed the limit on in-flight proposals, so that the actor stops reading its mailbox.
-    let acts: Vec<_> = (0..64).map(|_| floor.cell.begin(presence())).collect();
-    floor
-        .until(|floor| floor.group.asked() >= before + 32)
+    let actions: Vec<_> = (0..64).map(|_| fixture.cell.submit(presence())).collect();
+    fixture
+        .wait_until(|fixture| fixture.group.proposals_received() >= before + 32)
         .await;
-    let began = Instant::now();
-    floor.group.quorum(false);
-    while attachment.events.recv().await.is_some() {}
-    assert_eq!(attachment.why(), EndReason::QuorumLost);
-    assert!(began.elapsed() < Duration::from_secs(2));
-    drop(acts);
+    let started = Instant::now();
+    fixture.group.quorum(false);
+    while subscription.events.recv().await.is_some() {}
+    assert_eq!(subscription.end_reason(), StreamEndReason::QuorumLost);
+    assert!(started.elapsed() < Duration::from_secs(2));
+    drop(actions);
 }
 
 #[tokio::test(start_paused = true)]
 async fn cell_time_advances_normally_after_full_cluster_restart() {
-    let floor = Floor::new().await;
-    let conversation = floor.open("anna").await;
-    let before = floor.cell.view().with(|cell, _| cell.now());
+    let fixture = CellFixture::new().await;
+    let conversation = fixture.open("anna").await;
+    let before = fixture.cell.view().with(|cell, _| cell.now());
     // Simulate another leader after a one-hour outage, which advances cell time by the wall clock.
     let hour_ms = 3_600_000;
     let first = domain::cell::command::Entry {
         at: before,
         wall_ms: 0,
         command: Command::LeaderStarted(domain::cell::command::LeaderStarted {
-            wall_ms: floor
+            wall_ms: fixture
                 .cell
                 .view()
                 .with(|cell, _| cell.state().meta().wall_ms)
@@ -489,24 +489,24 @@ async fn cell_time_advances_normally_after_full_cluster_restart() {
             after_restart_of_all: true,
         }),
     };
-    floor.group.inject(&wire::cell::encode_entry(&first));
-    floor.group.follow(2, None);
-    floor.until(|floor| !floor.cell.serves()).await;
-    floor.group.lead(3);
-    floor.until(|floor| floor.cell.serves()).await;
-    let moved = floor.cell.view().with(|cell, _| cell.now());
+    fixture.group.inject(&wire::cell::encode_entry(&first));
+    fixture.group.follow(2, None);
+    fixture.wait_until(|fixture| !fixture.cell.is_serving()).await;
+    fixture.group.lead(3);
+    fixture.wait_until(|fixture| fixture.cell.is_serving()).await;
+    let moved = fixture.cell.view().with(|cell, _| cell.now());
     assert!(
         moved.since_ms(before) >= hour_ms,
         "moved by {} ms",
         moved.since_ms(before)
     );
     tokio::time::sleep(Duration::from_secs(5)).await;
-    floor
+    fixture
         .cell
-        .act(floor.send(conversation, "later"))
+        .execute(fixture.send_command(conversation, "later"))
         .await
         .expect("stored");
-    let later = floor.cell.view().with(|cell, _| cell.now());
+    let later = fixture.cell.view().with(|cell, _| cell.now());
     assert!(
         (5_000..6_000).contains(&later.since_ms(moved)),
         "{} ms",
@@ -516,45 +516,45 @@ async fn cell_time_advances_normally_after_full_cluster_restart() {
 
 #[tokio::test(start_paused = true)]
 async fn customer_who_reconnects_immediately_stays_connected() {
-    let floor = Floor::new().await;
-    let conversation = floor.open("anna").await;
-    let first = floor
+    let fixture = CellFixture::new().await;
+    let conversation = fixture.open("anna").await;
+    let first = fixture
         .cell
         .attach(conversation, Sequence(0), false, EDGE)
         .await
         .expect("attached");
-    let gone = |floor: &Floor| {
-        floor.cell.view().with(|cell, _| {
+    let gone = |fixture: &CellFixture| {
+        fixture.cell.view().with(|cell, _| {
             cell.conversation(conversation)
-                .map(|found| found.gone.is_some())
+                .map(|found| found.disconnect.is_some())
         })
     };
-    floor.group.hold(true);
+    fixture.group.block_commits(true);
     drop(first);
     tokio::time::sleep(Duration::from_millis(5)).await;
-    let second = floor
+    let second = fixture
         .cell
         .attach(conversation, Sequence(0), false, EDGE)
         .await
         .expect("attached");
-    floor.group.hold(false);
+    fixture.group.block_commits(false);
     tokio::time::sleep(Duration::from_millis(500)).await;
-    assert_eq!(gone(&floor), Some(false));
+    assert_eq!(gone(&fixture), Some(false));
     drop(second);
-    floor.until(|floor| gone(floor) == Some(true)).await;
+    fixture.wait_until(|fixture| gone(fixture) == Some(true)).await;
 }
 
 /// Fills a conversation until it continues in a successor. Returns the customer's stream on the
 /// full conversation and the successor's ID.
-async fn left_behind(floor: &Floor, customer: &str) -> (conversation::Attachment, ConversationId) {
-    let full = floor.open(customer).await;
-    let stream = floor.cell.attach(full, Sequence(0), false, EDGE);
+async fn fill_until_continued(fixture: &CellFixture, customer: &str) -> (conversation::ConversationSubscription, ConversationId) {
+    let full = fixture.open(customer).await;
+    let stream = fixture.cell.attach(full, Sequence(0), false, EDGE);
     let stream = stream.await.expect("attached");
     let text = "x".repeat(64 * 1_024);
     loop {
-        match floor.cell.act(floor.send(full, &text)).await {
-            Ok(Done::Sent(sent)) if sent.conversation == full => {}
-            Ok(Done::Sent(sent)) => return (stream, sent.conversation),
+        match fixture.cell.execute(fixture.send_command(full, &text)).await {
+            Ok(CommandResult::Sent(sent)) if sent.conversation == full => {}
+            Ok(CommandResult::Sent(sent)) => return (stream, sent.conversation),
             other => panic!("not sent: {other:?}"),
         }
     }
@@ -562,21 +562,21 @@ async fn left_behind(floor: &Floor, customer: &str) -> (conversation::Attachment
 
 #[tokio::test(start_paused = true)]
 async fn disconnect_from_full_conversation_applies_to_successor_unless_attached_there() {
-    let floor = Floor::with_plan(|plan| plan.policy.customer_commands_max = 100).await;
-    let gone = |floor: &Floor, id| {
-        let view = floor.cell.view();
-        view.with(|cell, _| cell.conversation(id).map(|found| found.gone.is_some()))
+    let fixture = CellFixture::with_config(|plan| plan.policy.customer_commands_max = 100).await;
+    let gone = |fixture: &CellFixture, id| {
+        let view = fixture.cell.view();
+        view.with(|cell, _| cell.conversation(id).map(|found| found.disconnect.is_some()))
     };
-    let (behind, next) = left_behind(&floor, "ben").await;
-    assert_eq!(gone(&floor, next), Some(false));
-    drop(behind);
-    floor.until(|floor| gone(floor, next) == Some(true)).await;
-    let (behind, next) = left_behind(&floor, "anna").await;
-    let followed = floor.cell.attach(next, Sequence(0), false, EDGE);
+    let (old_stream, next) = fill_until_continued(&fixture, "ben").await;
+    assert_eq!(gone(&fixture, next), Some(false));
+    drop(old_stream);
+    fixture.wait_until(|fixture| gone(fixture, next) == Some(true)).await;
+    let (old_stream, next) = fill_until_continued(&fixture, "anna").await;
+    let followed = fixture.cell.attach(next, Sequence(0), false, EDGE);
     let followed = followed.await.expect("attached");
-    drop(behind);
+    drop(old_stream);
     tokio::time::sleep(Duration::from_secs(61)).await;
-    assert_eq!(gone(&floor, next), Some(false));
+    assert_eq!(gone(&fixture, next), Some(false));
     drop(followed);
-    floor.until(|floor| gone(floor, next) == Some(true)).await;
+    fixture.wait_until(|fixture| gone(fixture, next) == Some(true)).await;
 }

@@ -16,25 +16,25 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conversation::{
-    CellHandle, CellParts, CellReplica, Edge, Faults, Registry, Seen, View, Voters, start_known,
+    CellHandle, CellDeps, CellReplica, ClientEdge, FaultAttribution, CellRegistry, ReplicaHashes, ReplicaView, VoterClient, start_cell,
 };
-use domain::cell::checkpoint::{Checkpoint, Digest, Mark};
+use domain::cell::checkpoint::{Checkpoint, Digest, ChainHashes};
 use domain::cell::command::{Command, Entry};
-use domain::cell::homes::HeldBuckets;
+use domain::cell::bucket_ownership::OwnedBuckets;
 use domain::cell::version::NEWEST_VERSION;
-use domain::ids::{CellId, CellTime, LogIndex, MachineVersion, SiteId};
+use domain::ids::{CellId, CellTimeChecker, LogIndex, MachineVersion, SiteId};
 use group::{LocalGroup, chain_at};
 use parking_lot::Mutex;
-use ports::{Cure, LogChain, Machine, MustStop, Position};
-use runtime::StopSource;
+use ports::{HaltRemedy, LogChain, StateMachine, HaltRequest, LogPosition};
+use runtime::CancellationSource;
 use tokio::sync::watch;
 
 const CELL: CellId = CellId(1);
 
 struct NoFault;
 
-impl Faults for NoFault {
-    fn our_fault(&self, _edge: &Edge) -> bool {
+impl FaultAttribution for NoFault {
+    fn is_edge_unreachable(&self, _edge: &ClientEdge) -> bool {
         false
     }
 
@@ -44,73 +44,73 @@ impl Faults for NoFault {
 }
 
 /// A registry in which every node supports the newest version.
-struct Newest;
+struct NewestVersionRegistry;
 
-impl Registry for Newest {
+impl CellRegistry for NewestVersionRegistry {
     fn machine_version(&self, _node: u64) -> Option<MachineVersion> {
         Some(NEWEST_VERSION)
     }
 
-    fn buckets(&self, _cell: CellId) -> Option<HeldBuckets> {
+    fn buckets(&self, _cell: CellId) -> Option<OwnedBuckets> {
         None
     }
 }
 
 /// Three voters that report the local replica's hashes unless a test overrides them.
-struct Three {
-    view: View,
-    odd: Mutex<BTreeMap<u64, Seen>>,
+struct FakeVoters {
+    view: ReplicaView,
+    overrides: Mutex<BTreeMap<u64, ReplicaHashes>>,
 }
 
 #[async_trait::async_trait]
-impl Voters for Three {
-    async fn seen(&self, node: u64, index: LogIndex) -> Seen {
-        let odd = self.odd.lock().get(&node).copied();
-        odd.unwrap_or_else(|| self.view.seen(index, Some(chain_at(index.0))))
+impl VoterClient for FakeVoters {
+    async fn hashes_at(&self, node: u64, index: LogIndex) -> ReplicaHashes {
+        let overridden = self.overrides.lock().get(&node).copied();
+        overridden.unwrap_or_else(|| self.view.hashes_at(index, Some(chain_at(index.0))))
     }
 }
 
 /// Provides fake log hashes.
-struct Made;
+struct FakeLogChain;
 
-impl LogChain for Made {
+impl LogChain for FakeLogChain {
     fn chain(&self, index: u64) -> Option<[u8; 16]> {
         Some(chain_at(index))
     }
 }
 
-struct Running {
+struct TestLeader {
     cell: CellHandle,
     group: Arc<LocalGroup>,
-    voters: Arc<Three>,
-    _plan: watch::Sender<Option<domain::plan::VersionedPlan>>,
-    _stop: StopSource,
+    voters: Arc<FakeVoters>,
+    _plan: watch::Sender<Option<domain::routing_config::VersionedRoutingConfig>>,
+    _stop: CancellationSource,
 }
 
-impl Running {
+impl TestLeader {
     /// Starts the leader of a group with three voters.
     async fn new() -> Self {
         let (mut replica, view) = conversation::replica(CELL);
-        replica.follow(Arc::new(Made));
+        replica.set_log_chain(Arc::new(FakeLogChain));
         let group = Arc::new(LocalGroup::new(replica));
-        let voters = Arc::new(Three {
+        let voters = Arc::new(FakeVoters {
             view: view.clone(),
-            odd: Mutex::default(),
+            overrides: Mutex::default(),
         });
         let (plan, newest) = watch::channel(None);
-        let stop = StopSource::new();
-        let parts = CellParts {
+        let stop = CancellationSource::new();
+        let parts = CellDeps {
             cell: CELL,
             env: runtime::memory::env(1),
             group: group.clone(),
             view,
-            plan: newest,
+            routing_config: newest,
             faults: Arc::new(NoFault),
             interrupted_after_ms: 300,
             archives: conversation::Archives::none(),
             stop: stop.token(),
         };
-        let (cell, task) = start_known(parts, Arc::new(Newest), voters.clone());
+        let (cell, task) = start_cell(parts, Arc::new(NewestVersionRegistry), voters.clone());
         task.detach();
         group.lead(1);
         Self {
@@ -132,8 +132,8 @@ impl Running {
     }
 }
 
-fn differs(with: u8) -> Seen {
-    Seen::Mark {
+fn fake_hashes(with: u8) -> ReplicaHashes {
+    ReplicaHashes::Available {
         log: Digest([with; 16]),
         machine: Digest([with; 16]),
     }
@@ -141,65 +141,65 @@ fn differs(with: u8) -> Seen {
 
 #[tokio::test(start_paused = true)]
 async fn checkpoint_is_written_after_an_active_minute_but_not_while_idle() {
-    let running = Running::new().await;
-    running.wait(59).await;
-    assert_eq!(running.last(), None);
-    running.wait(2).await;
-    let first = running.last().expect("a minute has passed");
-    assert_eq!(first.mark.log, Digest(chain_at(first.mark.index.0)));
-    let settled = running.group.proposed();
-    running.wait(3_600).await;
-    assert_eq!(running.group.proposed(), settled, "an idle cell writes nothing");
-    running.cell.act(Command::MatchMore).await.unwrap();
-    running.wait(1).await;
-    let second = running.last().expect("a checkpoint exists");
-    assert_eq!(second.mark.index, LogIndex(settled + 1));
+    let leader = TestLeader::new().await;
+    leader.wait(59).await;
+    assert_eq!(leader.last(), None);
+    leader.wait(2).await;
+    let first = leader.last().expect("a minute has passed");
+    assert_eq!(first.hashes.log, Digest(chain_at(first.hashes.index.0)));
+    let proposed_before = leader.group.committed_count();
+    leader.wait(3_600).await;
+    assert_eq!(leader.group.committed_count(), proposed_before, "an idle cell writes nothing");
+    leader.cell.execute(Command::MatchMore).await.unwrap();
+    leader.wait(1).await;
+    let second = leader.last().expect("a checkpoint exists");
+    assert_eq!(second.hashes.index, LogIndex(proposed_before + 1));
 }
 
 #[tokio::test(start_paused = true)]
 async fn checkpoint_tolerates_one_dissenting_voter_but_not_two() {
-    let running = Running::new().await;
-    running.voters.odd.lock().insert(2, differs(9));
-    running.wait(61).await;
-    let first = running.last().expect("two of three agree");
-    running.voters.odd.lock().insert(3, Seen::Unknown);
-    running.cell.act(Command::MatchMore).await.unwrap();
-    let before = running.group.proposed();
-    running.wait(120).await;
-    assert_eq!(running.last(), Some(first), "one of three is not a majority");
-    assert_eq!(running.group.proposed(), before, "nothing was appended");
-    let alarm = running.cell.view().alarm().expect("an alarm is raised");
+    let leader = TestLeader::new().await;
+    leader.voters.overrides.lock().insert(2, fake_hashes(9));
+    leader.wait(61).await;
+    let first = leader.last().expect("two of three agree");
+    leader.voters.overrides.lock().insert(3, ReplicaHashes::Unknown);
+    leader.cell.execute(Command::MatchMore).await.unwrap();
+    let before = leader.group.committed_count();
+    leader.wait(120).await;
+    assert_eq!(leader.last(), Some(first), "one of three is not a majority");
+    assert_eq!(leader.group.committed_count(), before, "nothing was appended");
+    let alarm = leader.cell.view().checkpoint_alarm().expect("an alarm is raised");
     assert!(alarm.contains("node 2 has log hash 0909"), "{alarm}");
     assert!(alarm.contains("node 3 reported no hashes"), "{alarm}");
-    running.voters.odd.lock().clear();
-    running.wait(20).await;
-    assert!(running.last().unwrap().mark.index > first.mark.index);
-    assert_eq!(running.cell.view().alarm(), None);
+    leader.voters.overrides.lock().clear();
+    leader.wait(20).await;
+    assert!(leader.last().unwrap().hashes.index > first.hashes.index);
+    assert_eq!(leader.cell.view().checkpoint_alarm(), None);
 }
 
 fn entry(command: Command) -> Vec<u8> {
     wire::cell::encode_entry(&Entry {
-        at: CellTime(1),
+        at: CellTimeChecker(1),
         wall_ms: 1,
         command,
     })
 }
 
 /// Returns a replica that has applied two entries, its view and its hashes.
-fn replica() -> (CellReplica, View, Mark) {
+fn replica() -> (CellReplica, ReplicaView, ChainHashes) {
     let (mut replica, view) = conversation::replica(CELL);
-    replica.follow(Arc::new(Made));
+    replica.set_log_chain(Arc::new(FakeLogChain));
     let raise = Command::RaiseVersion(NEWEST_VERSION);
     for (index, command) in (1..).zip([raise, Command::MatchMore]) {
-        let applied = replica.apply(Position { index, term: 1 }, &entry(command));
+        let applied = replica.apply(LogPosition { index, term: 1 }, &entry(command));
         assert!(applied.is_ok());
     }
     replica.flush();
-    let Seen::Mark { log, machine } = view.seen(LogIndex(2), Some(chain_at(2))) else {
+    let ReplicaHashes::Available { log, machine } = view.hashes_at(LogIndex(2), Some(chain_at(2))) else {
         panic!("the replica should have applied index 2");
     };
     let index = LogIndex(2);
-    let mark = Mark {
+    let mark = ChainHashes {
         index,
         log,
         machine,
@@ -208,34 +208,34 @@ fn replica() -> (CellReplica, View, Mark) {
 }
 
 /// Applies a checkpoint at index 3 and returns the halt reason if the replica halts.
-fn checked(replica: &mut CellReplica, mark: Mark) -> Option<MustStop> {
-    let at = Position { index: 3, term: 1 };
+fn apply_checkpoint(replica: &mut CellReplica, mark: ChainHashes) -> Option<HaltRequest> {
+    let at = LogPosition { index: 3, term: 1 };
     let checkpoint = entry(Command::Checkpoint(mark));
     let panic = catch_unwind(AssertUnwindSafe(|| replica.apply(at, &checkpoint))).err()?;
-    Some(*panic.downcast::<MustStop>().expect("the panic payload is a halt reason"))
+    Some(*panic.downcast::<HaltRequest>().expect("the panic payload is a halt reason"))
 }
 
 #[test]
 fn matching_replica_records_checkpoint() {
     let (mut replica, view, mark) = replica();
-    assert!(checked(&mut replica, mark).is_none());
+    assert!(apply_checkpoint(&mut replica, mark).is_none());
     replica.flush();
     let (kept, _) = view.checkpoint().expect("the checkpoint is recorded");
-    assert_eq!((kept.mark, kept.logged), (mark, LogIndex(3)));
+    assert_eq!((kept.hashes, kept.logged), (mark, LogIndex(3)));
 }
 
 #[test]
 fn diverged_replica_halts_with_index_hash_and_remedy() {
     let other = Digest([5; 16]);
-    for (chain, odd) in [("log hash", true), ("state machine hash", false)] {
+    for (chain, overridden) in [("log hash", true), ("state machine hash", false)] {
         let (mut replica, _view, mut mark) = replica();
-        if odd {
+        if overridden {
             mark.log = other;
         } else {
             mark.machine = other;
         }
-        let stop = checked(&mut replica, mark).expect("the replica halts");
-        assert_eq!(stop.cure, Cure::Replace);
+        let stop = apply_checkpoint(&mut replica, mark).expect("the replica halts");
+        assert_eq!(stop.remedy, HaltRemedy::Replace);
         let reason = stop.reason;
         for part in [
             "log index 2",
@@ -252,13 +252,13 @@ fn diverged_replica_halts_with_index_hash_and_remedy() {
 #[test]
 fn hash_that_is_no_longer_kept_is_not_compared() {
     let (mut replica, _view, mark) = replica();
-    let unknown = Mark {
+    let unknown = ChainHashes {
         index: LogIndex(1_000),
         log: Digest(chain_at(1_000)),
         machine: Digest([5; 16]),
     };
     assert_ne!(unknown.machine, mark.machine);
-    assert!(checked(&mut replica, unknown).is_none());
+    assert!(apply_checkpoint(&mut replica, unknown).is_none());
 }
 
 #[test]
@@ -271,7 +271,7 @@ fn restored_replica_verifies_checkpoint_at_snapshot_index() {
     for machine in [mark.machine, Digest([5; 16])] {
         let (mut restored, _view) = conversation::replica(CELL);
         restored.restore(chunks.clone()).unwrap();
-        let stop = checked(&mut restored, Mark { machine, ..mark });
+        let stop = apply_checkpoint(&mut restored, ChainHashes { machine, ..mark });
         assert_eq!(stop.is_some(), machine != mark.machine);
     }
 }

@@ -5,7 +5,7 @@
 //! `server`, and the effects of entries in `acd`.
 
 #[allow(dead_code, reason = "each test file uses only part of the module")]
-mod floor;
+mod fixture;
 #[allow(dead_code, reason = "each test file uses only part of the module")]
 mod group;
 
@@ -13,13 +13,13 @@ use std::time::Duration;
 
 use domain::cell::command::{Accept, Command, Entry, LeaderStarted, LeaseState, OfferRef};
 use domain::cell::conversation::Phase;
-use domain::ids::{AgentId, CellTime, ConversationId, NodeId, OfferId, Sequence, SiteId};
-use floor::{EDGE, Floor, Lost};
+use domain::ids::{AgentId, CellTimeChecker, ConversationId, NodeId, OfferId, Sequence, SiteId};
+use fixture::{EDGE, CellFixture, FakeFaults};
 
 const OTHER: NodeId = NodeId(3);
 
-fn open_offer(floor: &Floor, id: ConversationId) -> Option<OfferId> {
-    floor
+fn open_offer(fixture: &CellFixture, id: ConversationId) -> Option<OfferId> {
+    fixture
         .cell
         .view()
         .with(|cell, _| match &cell.conversation(id)?.phase {
@@ -29,66 +29,66 @@ fn open_offer(floor: &Floor, id: ConversationId) -> Option<OfferId> {
 }
 
 /// Returns the number of missed offers counted against an agent across all channels.
-fn misses(floor: &Floor, agent: &AgentId) -> u32 {
-    let view = floor.cell.view();
+fn misses(fixture: &CellFixture, agent: &AgentId) -> u32 {
+    let view = fixture.cell.view();
     view.with(|cell, _| {
         let agent = cell.state().agent(agent).expect("the agent is signed in");
-        agent.channels.iter().map(|pause| pause.misses).sum()
+        agent.backoffs.iter().map(|pause| pause.misses).sum()
     })
 }
 
-fn lease(floor: &Floor, agent: &AgentId) -> LeaseState {
-    let view = floor.cell.view();
+fn lease(fixture: &CellFixture, agent: &AgentId) -> LeaseState {
+    let view = fixture.cell.view();
     view.with(|cell, _| cell.state().agent(agent).expect("the agent is signed in").lease)
 }
 
 /// Creates an offer to an agent whose last heartbeat came through `edge`.
-async fn offered(floor: &Floor, edge: NodeId) -> (AgentId, ConversationId) {
-    let conversation = floor.open("anna").await;
-    let agent = floor.eligible(conversation);
-    let session = floor.log_in(&agent).await;
-    floor
+async fn offered(fixture: &CellFixture, edge: NodeId) -> (AgentId, ConversationId) {
+    let conversation = fixture.open("anna").await;
+    let agent = fixture.eligible_agent(conversation);
+    let session = fixture.log_in(&agent).await;
+    fixture
         .cell
         .heartbeat(&agent, session, edge)
         .expect("the session is current");
-    floor
-        .until(|floor| open_offer(floor, conversation).is_some())
+    fixture
+        .wait_until(|fixture| open_offer(fixture, conversation).is_some())
         .await;
     (agent, conversation)
 }
 
 /// Lets a 20 s offer expire while the agent sends heartbeats through `EDGE`, and returns the
 /// agent's missed offers. Calls `fault` with the agent's site shortly before the expiry.
-async fn misses_after(fault: impl FnOnce(&Lost, SiteId)) -> u32 {
-    let floor = Floor::new().await;
-    let (agent, conversation) = offered(&floor, EDGE).await;
-    let (session, site) = floor.cell.view().with(|cell, _| {
+async fn misses_after(fault: impl FnOnce(&FakeFaults, SiteId)) -> u32 {
+    let fixture = CellFixture::new().await;
+    let (agent, conversation) = offered(&fixture, EDGE).await;
+    let (session, site) = fixture.cell.view().with(|cell, _| {
         let found = cell.state().agent(&agent).expect("the agent exists");
         (found.session.expect("the agent is signed in"), found.site.clone())
     });
     // Send heartbeats late enough that the lease does not revoke the offer before it expires.
     for wait_s in [14, 4] {
         tokio::time::sleep(Duration::from_secs(wait_s)).await;
-        floor
+        fixture
             .cell
             .heartbeat(&agent, session, EDGE)
             .expect("the session is current");
     }
-    fault(&floor.faults, site);
-    let first = open_offer(&floor, conversation);
+    fault(&fixture.faults, site);
+    let first = open_offer(&fixture, conversation);
     assert!(first.is_some());
-    floor
-        .until(|floor| open_offer(floor, conversation) != first)
+    fixture
+        .wait_until(|fixture| open_offer(fixture, conversation) != first)
         .await;
-    assert_eq!(lease(&floor, &agent), LeaseState::Alive);
-    misses(&floor, &agent)
+    assert_eq!(lease(&fixture, &agent), LeaseState::Alive);
+    misses(&fixture, &agent)
 }
 
 #[tokio::test(start_paused = true)]
 async fn offer_expiring_behind_unreachable_edge_is_not_missed() {
-    assert_eq!(misses_after(|lost, _| lost.cut(EDGE)).await, 0);
+    assert_eq!(misses_after(|faults, _| faults.disconnect_edge(EDGE)).await, 0);
     assert_eq!(
-        misses_after(|lost, _| lost.cut(OTHER)).await,
+        misses_after(|faults, _| faults.disconnect_edge(OTHER)).await,
         1,
         "an outage of another edge does not excuse the miss"
     );
@@ -96,10 +96,10 @@ async fn offer_expiring_behind_unreachable_edge_is_not_missed() {
 
 #[tokio::test(start_paused = true)]
 async fn offer_expiring_at_degraded_site_is_not_missed() {
-    assert_eq!(misses_after(Lost::degrade).await, 0);
+    assert_eq!(misses_after(FakeFaults::degrade).await, 0);
     let elsewhere = SiteId::new("syd").expect("well formed");
     assert_eq!(
-        misses_after(|lost, _| lost.degrade(elsewhere)).await,
+        misses_after(|faults, _| faults.degrade(elsewhere)).await,
         1,
         "an outage of another site does not excuse the miss"
     );
@@ -108,29 +108,29 @@ async fn offer_expiring_at_degraded_site_is_not_missed() {
 #[tokio::test(start_paused = true)]
 async fn only_agent_behind_unreachable_edge_becomes_suspect_early() {
     for (cut, expected) in [(EDGE, LeaseState::Suspect), (OTHER, LeaseState::Alive)] {
-        let floor = Floor::new().await;
+        let fixture = CellFixture::new().await;
         // A new leader waits three heartbeat intervals before it marks an agent as suspect.
         tokio::time::sleep(Duration::from_secs(15)).await;
-        let (agent, _) = offered(&floor, EDGE).await;
-        floor.faults.cut(cut);
+        let (agent, _) = offered(&fixture, EDGE).await;
+        fixture.faults.disconnect_edge(cut);
         tokio::time::sleep(Duration::from_secs(7)).await;
-        assert_eq!(lease(&floor, &agent), expected);
-        assert_eq!(misses(&floor, &agent), 0);
+        assert_eq!(lease(&fixture, &agent), expected);
+        assert_eq!(misses(&fixture, &agent), 0);
     }
 }
 
 /// Has an agent who is connected through `EDGE` accept an offered conversation.
-async fn owned(floor: &Floor) -> (AgentId, ConversationId) {
-    let (agent, conversation) = offered(floor, EDGE).await;
-    let view = floor.cell.view();
+async fn owned(fixture: &CellFixture) -> (AgentId, ConversationId) {
+    let (agent, conversation) = offered(fixture, EDGE).await;
+    let view = fixture.cell.view();
     let (session, owner_epoch) = view.with(|cell, _| {
         let session = cell.state().agent(&agent).and_then(|found| found.session);
         let found = cell.conversation(conversation).expect("the conversation is open");
         (session.expect("the agent is signed in"), found.owner_epoch)
     });
-    let offer = open_offer(floor, conversation).expect("the conversation is offered");
+    let offer = open_offer(fixture, conversation).expect("the conversation is offered");
     let accept = Command::Accept(Accept {
-        request_id: floor.request(),
+        request_id: fixture.next_request_id(),
         offer: OfferRef {
             offer,
             agent: agent.clone(),
@@ -138,21 +138,21 @@ async fn owned(floor: &Floor) -> (AgentId, ConversationId) {
         },
         owner_epoch,
     });
-    floor.cell.act(accept).await.expect("accepted");
-    let heard = floor.cell.heartbeat(&agent, session, EDGE);
+    fixture.cell.execute(accept).await.expect("accepted");
+    let heard = fixture.cell.heartbeat(&agent, session, EDGE);
     heard.expect("the session is current");
     (agent, conversation)
 }
 
 #[tokio::test(start_paused = true)]
 async fn agent_behind_unreachable_edge_keeps_work_for_15_seconds() {
-    let floor = Floor::new().await;
+    let fixture = CellFixture::new().await;
     // A new leader waits three heartbeat intervals before it marks an agent as suspect.
     tokio::time::sleep(Duration::from_secs(15)).await;
-    let (agent, conversation) = owned(&floor).await;
-    floor.faults.cut(EDGE);
-    let owner = |floor: &Floor| {
-        let view = floor.cell.view();
+    let (agent, conversation) = owned(&fixture).await;
+    fixture.faults.disconnect_edge(EDGE);
+    let owner = |fixture: &CellFixture| {
+        let view = fixture.cell.view();
         view.with(|cell, _| {
             let found = cell.conversation(conversation);
             found.and_then(|found| match &found.phase {
@@ -162,70 +162,70 @@ async fn agent_behind_unreachable_edge_keeps_work_for_15_seconds() {
         })
     };
     tokio::time::sleep(Duration::from_millis(14_900)).await;
-    assert_eq!(owner(&floor).as_ref(), Some(&agent));
+    assert_eq!(owner(&fixture).as_ref(), Some(&agent));
     tokio::time::sleep(Duration::from_millis(1_100)).await;
-    assert_eq!(lease(&floor, &agent), LeaseState::Lost);
-    assert_eq!(owner(&floor), None);
+    assert_eq!(lease(&fixture, &agent), LeaseState::Lost);
+    assert_eq!(owner(&fixture), None);
 }
 
 #[tokio::test(start_paused = true)]
 async fn customer_behind_unreachable_edge_gets_longer_grace_period() {
     for (cut, our_fault) in [(EDGE, true), (OTHER, false)] {
-        let floor = Floor::new().await;
-        let conversation = floor.open("anna").await;
-        let attached = floor
+        let fixture = CellFixture::new().await;
+        let conversation = fixture.open("anna").await;
+        let attached = fixture
             .cell
             .attach(conversation, Sequence(0), false, EDGE)
             .await
             .expect("attached");
-        floor.faults.cut(cut);
+        fixture.faults.disconnect_edge(cut);
         drop(attached);
-        let gone = |floor: &Floor| {
-            floor
+        let gone = |fixture: &CellFixture| {
+            fixture
                 .cell
                 .view()
-                .with(|cell, _| cell.conversation(conversation).and_then(|found| found.gone))
+                .with(|cell, _| cell.conversation(conversation).and_then(|found| found.disconnect))
         };
-        floor.until(|floor| gone(floor).is_some()).await;
-        assert_eq!(gone(&floor).map(|gone| gone.our_fault), Some(our_fault));
+        fixture.wait_until(|fixture| gone(fixture).is_some()).await;
+        assert_eq!(gone(&fixture).map(|gone| gone.our_fault), Some(our_fault));
     }
 }
 
-fn is_closed(floor: &Floor, id: ConversationId) -> bool {
-    let view = floor.cell.view();
+fn is_closed(fixture: &CellFixture, id: ConversationId) -> bool {
+    let view = fixture.cell.view();
     view.with(|cell, _| {
         cell.conversation(id)
             .is_none_or(|found| found.phase.is_over())
     })
 }
 
-fn gone_since(floor: &Floor, id: ConversationId) -> Option<CellTime> {
-    let view = floor.cell.view();
-    view.with(|cell, _| Some(cell.conversation(id)?.gone?.at))
+fn disconnected_since(fixture: &CellFixture, id: ConversationId) -> Option<CellTimeChecker> {
+    let view = fixture.cell.view();
+    view.with(|cell, _| Some(cell.conversation(id)?.disconnect?.at))
 }
 
 /// Removes the quorum for `seconds`, then restores it.
-async fn without_a_quorum(floor: &Floor, seconds: u64) {
-    floor.group.quorum(false);
-    floor.until(|floor| !floor.cell.serves()).await;
+async fn without_a_quorum(fixture: &CellFixture, seconds: u64) {
+    fixture.group.quorum(false);
+    fixture.wait_until(|fixture| !fixture.cell.is_serving()).await;
     tokio::time::sleep(Duration::from_secs(seconds)).await;
-    floor.group.quorum(true);
-    floor.until(|floor| floor.cell.serves()).await;
+    fixture.group.quorum(true);
+    fixture.wait_until(|fixture| fixture.cell.is_serving()).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn quorum_outage_does_not_penalize_agents_or_customers() {
-    let floor = Floor::new().await;
+    let fixture = CellFixture::new().await;
     // This customer disconnects first. When the quorum is lost, 100 s of the 120 s grace period
     // have passed.
-    let left = floor.open("bert").await;
-    drop(floor.cell.attach(left, Sequence(0), false, EDGE).await);
-    floor.until(|floor| gone_since(floor, left).is_some()).await;
+    let disconnected = fixture.open("bert").await;
+    drop(fixture.cell.attach(disconnected, Sequence(0), false, EDGE).await);
+    fixture.wait_until(|fixture| disconnected_since(fixture, disconnected).is_some()).await;
     tokio::time::sleep(Duration::from_secs(100)).await;
-    let (agent, conversation) = offered(&floor, EDGE).await;
-    let offer = open_offer(&floor, conversation);
-    without_a_quorum(&floor, 90).await;
-    let started = floor.group.started();
+    let (agent, conversation) = offered(&fixture, EDGE).await;
+    let offer = open_offer(&fixture, conversation);
+    without_a_quorum(&fixture, 90).await;
+    let started = fixture.group.leader_started_entries();
     let lapse_ms = started.last().map(|started| started.without_leader_ms);
     assert_eq!(
         started.len(),
@@ -237,71 +237,71 @@ async fn quorum_outage_does_not_penalize_agents_or_customers() {
         "{lapse_ms:?}"
     );
     for second in 0..14 {
-        assert_eq!(lease(&floor, &agent), LeaseState::Alive, "second {second}");
-        assert_eq!(open_offer(&floor, conversation), offer, "second {second}");
-        assert!(!is_closed(&floor, left), "second {second}");
+        assert_eq!(lease(&fixture, &agent), LeaseState::Alive, "second {second}");
+        assert_eq!(open_offer(&fixture, conversation), offer, "second {second}");
+        assert!(!is_closed(&fixture, disconnected), "second {second}");
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
-    assert_eq!(misses(&floor, &agent), 0);
+    assert_eq!(misses(&fixture, &agent), 0);
     tokio::time::sleep(Duration::from_secs(6)).await;
-    let silent = lease(&floor, &agent);
+    let silent = lease(&fixture, &agent);
     assert_eq!(silent, LeaseState::Suspect, "silence is measured from when the quorum was restored");
     tokio::time::sleep(Duration::from_secs(94)).await;
-    assert!(!is_closed(&floor, left), "the grace period restarts in full");
-    floor.until(|floor| is_closed(floor, left)).await;
+    assert!(!is_closed(&fixture, disconnected), "the grace period restarts in full");
+    fixture.wait_until(|fixture| is_closed(fixture, disconnected)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn no_timeouts_fire_without_confirmed_quorum() {
-    let floor = Floor::new().await;
-    let (agent, conversation) = offered(&floor, EDGE).await;
-    let attached = floor
+    let fixture = CellFixture::new().await;
+    let (agent, conversation) = offered(&fixture, EDGE).await;
+    let attached = fixture
         .cell
         .attach(conversation, Sequence(0), false, EDGE)
         .await
         .expect("attached");
     tokio::time::sleep(Duration::from_secs(1)).await;
-    floor.group.quorum(false);
-    floor.until(|floor| !floor.cell.serves()).await;
+    fixture.group.quorum(false);
+    fixture.wait_until(|fixture| !fixture.cell.is_serving()).await;
     drop(attached);
-    let before = floor.group.asked();
+    let before = fixture.group.proposals_received();
     tokio::time::sleep(Duration::from_secs(120)).await;
     assert_eq!(
-        floor.group.asked(),
+        fixture.group.proposals_received(),
         before,
         "no tick, lease or presence entry is proposed"
     );
-    assert_eq!(lease(&floor, &agent), LeaseState::Alive);
+    assert_eq!(lease(&fixture, &agent), LeaseState::Alive);
 }
 
 #[tokio::test(start_paused = true)]
 async fn customer_disconnected_during_election_gets_ten_minutes() {
-    let floor = Floor::new().await;
-    let conversation = floor.open("anna").await;
-    let attached = floor
+    let fixture = CellFixture::new().await;
+    let conversation = fixture.open("anna").await;
+    let attached = fixture
         .cell
         .attach(conversation, Sequence(0), false, EDGE)
         .await
         .expect("attached");
-    let is_here = |floor: &Floor| {
-        let view = floor.cell.view();
+    let is_in_state = |fixture: &CellFixture| {
+        let view = fixture.cell.view();
         view.with(|cell, _| {
             let found = cell.conversation(conversation);
-            found.is_some_and(|found| found.attached_once && found.gone.is_none())
+            found.is_some_and(|found| found.attached_once && found.disconnect.is_none())
         })
     };
-    floor.until(is_here).await;
-    floor.group.follow(2, None);
-    floor.until(|floor| !floor.cell.serves()).await;
+    fixture.wait_until(is_in_state).await;
+    fixture.group.follow(2, None);
+    fixture.wait_until(|fixture| !fixture.cell.is_serving()).await;
     drop(attached);
     tokio::time::sleep(Duration::from_secs(5)).await;
-    floor.group.lead(3);
-    floor.until(|floor| floor.cell.serves()).await;
+    fixture.group.lead(3);
+    fixture.wait_until(|fixture| fixture.cell.is_serving()).await;
     tokio::time::sleep(Duration::from_secs(599)).await;
-    assert!(!is_closed(&floor, conversation), "ten minutes have not passed");
+    assert!(!is_closed(&fixture, conversation), "ten minutes have not passed");
     tokio::time::sleep(Duration::from_secs(30)).await;
     assert!(
-        is_closed(&floor, conversation),
+        is_closed(&fixture, conversation),
         "ten minutes plus the reconnect grace period have passed"
     );
 }
@@ -316,27 +316,27 @@ async fn first_entry_after_a_restart(heard: bool) -> LeaderStarted {
             after_restart_of_all: false,
         };
         wire::cell::encode_entry(&Entry {
-            at: CellTime(at),
+            at: CellTimeChecker(at),
             wall_ms,
             command: Command::LeaderStarted(first),
         })
     };
-    let floor = Floor::before_any_leader(|group| {
+    let fixture = CellFixture::before_any_leader(|group| {
         group.inject(&entry(5_000, 1_000));
         // The vote from before the restart names the leader at that time.
         group.follow(4, Some(7));
     });
     tokio::time::sleep(Duration::from_secs(4)).await;
     if heard {
-        floor.group.inject(&entry(9_000, 2_000));
+        fixture.group.inject(&entry(9_000, 2_000));
     }
     tokio::time::sleep(Duration::from_secs(6)).await;
     // The node is elected but not yet confirmed, so it names itself as the leader.
-    floor.group.follow(5, Some(1));
+    fixture.group.follow(5, Some(1));
     tokio::time::sleep(Duration::from_millis(50)).await;
-    floor.group.lead(5);
-    floor.has_a_plan().await;
-    floor.group.started()[0]
+    fixture.group.lead(5);
+    fixture.wait_for_config().await;
+    fixture.group.leader_started_entries()[0]
 }
 
 #[tokio::test(start_paused = true)]

@@ -16,19 +16,19 @@ use domain::cell::Cell;
 use domain::cell::archive::ArchivedUpto;
 use domain::cell::checkpoint::Digest;
 use domain::cell::command::{
-    Accept, Actor, Close, Command, Entry, Intent, LogIn, Open, OwnerAct, Send,
+    Accept, Actor, Close, Command, Entry, AgentStatus, LogIn, Open, OwnerAction, Send,
 };
 use domain::cell::conversation::Phase;
-use domain::cell::reply::Done;
+use domain::cell::reply::CommandResult;
 use domain::ids::*;
-use domain::plan::*;
+use domain::routing_config::*;
 
 const OPEN: u64 = 100_000;
 const AGENTS: u64 = 400;
 /// Number of life cycles between two archive runs.
 const ARCHIVED_EVERY: u64 = 256;
 /// Number of long-lived background conversations that each agent handles.
-const HELD: u32 = 250;
+const CONVERSATIONS_PER_AGENT: u32 = 250;
 
 fn name<T: std::str::FromStr>(text: &str) -> T {
     text.parse()
@@ -46,20 +46,20 @@ fn request(n: u64) -> RequestId {
 
 const LANGUAGES: [&str; 3] = ["zh", "en", "de"];
 
-fn plan() -> FloorPlan {
-    let queue = |language: &str| QueuePlan {
+fn routing_config() -> RoutingConfig {
+    let queue = |language: &str| QueueConfig {
         requires: vec![Requirement::Language(name(language), Level(3))],
         waiting_max: 1_000_000,
-        ..QueuePlan::default()
+        ..QueueConfig::default()
     };
-    let chat = ChannelPlan {
+    let chat = ChannelConfig {
         cost: 1,
-        ..ChannelPlan::WEB
+        ..ChannelConfig::WEB
     };
-    let agent = |n: u64| AgentPlan {
+    let agent = |n: u64| AgentProfile {
         display_name: format!("Agent {n}"),
         site: name("fra"),
-        capacity: HELD + 4,
+        capacity: CONVERSATIONS_PER_AGENT + 4,
         skills: BTreeMap::new(),
         languages: LANGUAGES
             .iter()
@@ -68,19 +68,19 @@ fn plan() -> FloorPlan {
             .collect(),
         count_max: BTreeMap::new(),
         tier: 1,
-        pool: Pool::Floor,
+        pool: Pool::Frontline,
         tags: BTreeSet::new(),
         shift: None,
         team: String::new(),
     };
-    let account = AccountPlan {
+    let account = ChannelAccountConfig {
         channel: name("web"),
         site: name("fra"),
         queue: name("q-de"),
         boost_ms: 0,
-        residency: domain::plan::Residency::default(),
+        residency: domain::routing_config::Residency::default(),
     };
-    FloorPlan {
+    RoutingConfig {
         tenant: name("default"),
         sites: BTreeMap::new(),
         skills: BTreeMap::new(),
@@ -89,7 +89,7 @@ fn plan() -> FloorPlan {
             .map(|tag| (name(tag), (*tag).to_owned()))
             .collect(),
         channels: BTreeMap::from([(name("web"), chat)]),
-        accounts: BTreeMap::from([(name("web"), account)]),
+        channel_accounts: BTreeMap::from([(name("web"), account)]),
         intake: Vec::new(),
         hours: BTreeMap::new(),
         attributes: BTreeMap::new(),
@@ -101,12 +101,12 @@ fn plan() -> FloorPlan {
         agents: (0..AGENTS)
             .map(|n| (name(&format!("agent-{n:03}")), agent(n)))
             .collect(),
-        policy: FloorPolicy::default(),
+        policy: RoutingPolicy::default(),
     }
 }
 
 /// A cell together with its current log index and clock.
-struct Log {
+struct BenchCell {
     cell: Cell,
     index: u64,
     at: u64,
@@ -115,25 +115,25 @@ struct Log {
     ids: Vec<ConversationId>,
 }
 
-impl Log {
+impl BenchCell {
     fn entry(&mut self, command: Command) -> (LogIndex, Entry) {
         self.index += 1;
         (
             LogIndex(self.index),
             Entry {
-                at: CellTime(self.at),
+                at: CellTimeChecker(self.at),
                 wall_ms: self.at,
                 command,
             },
         )
     }
 
-    fn apply(&mut self, command: Command) -> Done {
+    fn apply(&mut self, command: Command) -> CommandResult {
         let (index, entry) = self.entry(command);
         self.cell
             .apply(index, &entry)
             .reply
-            .unwrap_or_else(|no| panic!("{no}"))
+            .unwrap_or_else(|refusal| panic!("{refusal}"))
     }
 
     /// Seals the ended conversations that are due or over the limit and removes them from the
@@ -142,7 +142,7 @@ impl Log {
         // Advance time so slowly that no background conversation's timer fires during a
         // measurement.
         self.at += 1;
-        let by = CellTime(self.at);
+        let by = CellTimeChecker(self.at);
         while self.cell.next_deadline().is_some_and(|due| due <= by) {
             self.apply(Command::tick());
         }
@@ -163,7 +163,7 @@ impl Log {
         Open {
             display_name: "Jo".into(),
             queue: Some(name(queue)),
-            body: Some(Body::clear(
+            body: Some(Body::plaintext(
                 "I have a question about my order of yesterday evening.",
             )),
             sent_ms: 1,
@@ -182,7 +182,7 @@ impl Log {
             panic!("not offered: {:?}", conversation.phase)
         };
         let offer = &offered.to[0];
-        let named = domain::cell::command::OfferRef {
+        let offer_ref = domain::cell::command::OfferRef {
             offer: offer.id,
             agent: offer.agent.clone(),
             session: offer.session,
@@ -190,30 +190,30 @@ impl Log {
         let owner_epoch = conversation.owner_epoch;
         let accept = Accept {
             request_id: request(self.index + 1),
-            offer: named,
+            offer: offer_ref,
             owner_epoch,
         };
         match self.apply(Command::Accept(accept)) {
-            Done::Owned(owned) => owned.owner_epoch,
+            CommandResult::Owned(owned) => owned.owner_epoch,
             other => panic!("{other:?}"),
         }
     }
 }
 
 /// Builds a cell with 100,000 active conversations spread over 400 agents.
-fn standing() -> Log {
-    let mut log = Log {
+fn populated_cell() -> BenchCell {
+    let mut log = BenchCell {
         cell: Cell::new(CellId(1)),
         index: 0,
         at: 1_000,
         sessions: BTreeMap::new(),
         ids: Vec::new(),
     };
-    let plan = VersionedPlan {
-        version: PlanVersion(1),
-        plan: Arc::new(plan()),
+    let plan = VersionedRoutingConfig {
+        version: RoutingConfigVersion(1),
+        plan: Arc::new(routing_config()),
     };
-    log.apply(Command::AdoptPlan(plan));
+    log.apply(Command::ActivateRoutingConfig(plan));
     for n in 0..AGENTS {
         let agent: AgentId = name(&format!("agent-{n:03}"));
         let done = log.apply(Command::LogIn(LogIn {
@@ -221,18 +221,18 @@ fn standing() -> Log {
             request_id: request(n),
             device: name("desk"),
             session: None,
-            intent: Intent::Ready,
+            status: AgentStatus::Ready,
             site: name("fra"),
-            seat: LogIndex(0),
+            placement: LogIndex(0),
         }));
-        let Done::LoggedIn(logged_in) = done else {
+        let CommandResult::LoggedIn(logged_in) = done else {
             panic!("{done:?}")
         };
         log.sessions.insert(agent, logged_in.session);
     }
     for customer in 0..OPEN {
         let open = log.open(customer);
-        let Done::Opened(opened) = log.apply(Command::Open(open)) else {
+        let CommandResult::Opened(opened) = log.apply(Command::Open(open)) else {
             panic!("the conversation was not opened")
         };
         if matches!(
@@ -249,8 +249,8 @@ fn standing() -> Log {
 }
 
 /// Builds `count` message entries across all conversations, alternating between customer and agent.
-fn sends(log: &mut Log, count: u64, round: u64) -> Vec<(LogIndex, Entry)> {
-    let body = Body::clear(
+fn sends(log: &mut BenchCell, count: u64, round: u64) -> Vec<(LogIndex, Entry)> {
+    let body = Body::plaintext(
         "Thank you, that is all that I wanted to know about the delivery of my parcel, I will wait for it.",
     );
     (0..count)
@@ -296,7 +296,7 @@ fn bench_sends(criterion: &mut Criterion) {
         .throughput(Throughput::Elements(BATCH))
         .sample_size(20)
         .measurement_time(Duration::from_secs(8));
-    let log = RefCell::new(standing());
+    let log = RefCell::new(populated_cell());
     let mut round = 0;
     group.bench_function("sends on 100,000 open conversations", |bencher| {
         bencher.iter_batched(
@@ -321,9 +321,9 @@ fn bench_sends(criterion: &mut Criterion) {
 
 /// Runs one conversation through open, accept, four messages, close and end of wrap-up. Returns the
 /// number of commands, which is eight.
-fn life_cycle(log: &mut Log, customer: u64) -> u32 {
+fn life_cycle(log: &mut BenchCell, customer: u64) -> u32 {
     let open = log.open(customer);
-    let Done::Opened(opened) = log.apply(Command::Open(open)) else {
+    let CommandResult::Opened(opened) = log.apply(Command::Open(open)) else {
         panic!("the conversation was not opened")
     };
     let id = opened.conversation;
@@ -334,18 +334,18 @@ fn life_cycle(log: &mut Log, customer: u64) -> u32 {
         .and_then(|found| found.phase.owner().cloned())
         .expect("an accepted conversation should have an owner");
     let session = log.sessions[&agent];
-    let ours = Actor::Agent {
+    let agent_actor = Actor::Agent {
         agent,
         session,
         owner_epoch,
     };
     for n in 0..4_u64 {
         let author = if n % 2 == 0 {
-            ours.clone()
+            agent_actor.clone()
         } else {
             Actor::Customer
         };
-        let body = Body::clear(
+        let body = Body::plaintext(
             "Thank you, that is all that I wanted to know about the delivery of my parcel, I will wait for it.",
         );
         let request_id = request(log.index + 1);
@@ -362,15 +362,15 @@ fn life_cycle(log: &mut Log, customer: u64) -> u32 {
     log.apply(Command::Close(Close {
         conversation: id,
         request_id,
-        by: ours.clone(),
+        by: agent_actor.clone(),
         reason: String::new(),
         wrap_up: false,
     }));
     let request_id = request(log.index + 1);
-    log.apply(Command::FinishWrapUp(OwnerAct {
+    log.apply(Command::FinishWrapUp(OwnerAction {
         conversation: id,
         request_id,
-        by: ours,
+        by: agent_actor,
     }));
     8
 }
@@ -381,7 +381,7 @@ fn bench_life_cycle(criterion: &mut Criterion) {
         .throughput(Throughput::Elements(8))
         .sample_size(20)
         .measurement_time(Duration::from_secs(8));
-    let mut log = standing();
+    let mut log = populated_cell();
     let mut customer = OPEN;
     group.bench_function("life cycle with 100,000 open conversations", |bencher| {
         bencher.iter(|| {

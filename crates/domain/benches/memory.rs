@@ -13,15 +13,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use domain::cell::Cell;
-use domain::cell::command::{Accept, Actor, Command, Entry, Instance, Intent, LogIn, Open, Send};
+use domain::cell::command::{Accept, Actor, Command, Entry, ClientInstance, AgentStatus, LogIn, Open, Send};
 use domain::cell::conversation::{Conversation, Phase};
 use domain::cell::items::Items;
-use domain::cell::reply::Done;
-use domain::cell::requests::Remembered;
+use domain::cell::reply::CommandResult;
+use domain::cell::idempotency::IdempotencyRecord;
 use domain::ids::*;
-use domain::plan::*;
+use domain::routing_config::*;
 
-use counting::live;
+use counting::live_bytes;
 
 /// Number of conversations measured. It is large enough to make bounded per-cell data, such as the
 /// list of ended offers, negligible.
@@ -43,8 +43,8 @@ fn request(n: u64) -> RequestId {
     RequestId::new(&format!("{n:08x}-0000-4000-8000-{n:012x}")).expect("a well-formed UUID")
 }
 
-fn agent(n: u64) -> AgentPlan {
-    AgentPlan {
+fn agent(n: u64) -> AgentProfile {
+    AgentProfile {
         display_name: format!("Agent {n}"),
         site: name("fra"),
         capacity: 2_000,
@@ -52,50 +52,50 @@ fn agent(n: u64) -> AgentPlan {
         languages: BTreeMap::new(),
         count_max: BTreeMap::new(),
         tier: 1,
-        pool: Pool::Floor,
+        pool: Pool::Frontline,
         tags: BTreeSet::new(),
         shift: None,
         team: String::new(),
     }
 }
 
-fn plan() -> FloorPlan {
-    let queue = QueuePlan {
+fn routing_config() -> RoutingConfig {
+    let queue = QueueConfig {
         waiting_max: 1_000_000,
         texts: QueueTexts {
             greeting: "Welcome. We usually answer within two minutes.".into(),
             ..QueueTexts::default()
         },
-        ..QueuePlan::default()
+        ..QueueConfig::default()
     };
-    let chat = ChannelPlan {
+    let chat = ChannelConfig {
         cost: 1,
         count_max: None,
         exclusive: false,
-        gone_ms: 120_000,
-        gone_our_fault_ms: 600_000,
+        abandon_timeout_ms: 120_000,
+        abandon_timeout_outage_ms: 600_000,
         short_abandon_ms: 10_000,
     };
-    let site = SitePlan {
+    let site = SiteRoutingConfig {
         display_name: "Frankfurt".into(),
         time_zone: "Europe/Berlin".into(),
         outsourced_max: None,
         outsourced_per_hour: None,
     };
-    let account = AccountPlan {
+    let account = ChannelAccountConfig {
         channel: name("web"),
         site: name("fra"),
         queue: name("help"),
         boost_ms: 0,
-        residency: domain::plan::Residency::default(),
+        residency: domain::routing_config::Residency::default(),
     };
-    FloorPlan {
+    RoutingConfig {
         tenant: name("default"),
         sites: BTreeMap::from([(name("fra"), site)]),
         skills: BTreeMap::new(),
         languages: BTreeMap::from([(name("de"), "German".to_owned())]),
         channels: BTreeMap::from([(name("web"), chat)]),
-        accounts: BTreeMap::from([(name("web"), account)]),
+        channel_accounts: BTreeMap::from([(name("web"), account)]),
         intake: Vec::new(),
         hours: BTreeMap::new(),
         attributes: BTreeMap::new(),
@@ -104,27 +104,27 @@ fn plan() -> FloorPlan {
         agents: (0..AGENTS)
             .map(|n| (name(&format!("agent-{n:03}")), agent(n)))
             .collect(),
-        policy: FloorPolicy::default(),
+        policy: RoutingPolicy::default(),
     }
 }
 
 /// A cell together with its current log index.
-struct Log {
+struct BenchCell {
     cell: Cell,
     index: u64,
     sessions: BTreeMap<AgentId, Session>,
 }
 
-impl Log {
-    fn apply(&mut self, command: Command) -> Done {
+impl BenchCell {
+    fn apply(&mut self, command: Command) -> CommandResult {
         self.index += 1;
         let entry = Entry {
-            at: CellTime(CELL_AGE_MS + self.index),
+            at: CellTimeChecker(CELL_AGE_MS + self.index),
             wall_ms: WALL_MS + self.index,
             command,
         };
         let applied = self.cell.apply(LogIndex(self.index), &entry);
-        applied.reply.unwrap_or_else(|no| panic!("{no}"))
+        applied.reply.unwrap_or_else(|refusal| panic!("{refusal}"))
     }
 
     fn log_in(&mut self, n: u64) {
@@ -134,11 +134,11 @@ impl Log {
             request_id: request(n),
             device: name("desk"),
             session: None,
-            intent: Intent::Ready,
+            status: AgentStatus::Ready,
             site: name("fra"),
-            seat: LogIndex(0),
+            placement: LogIndex(0),
         }));
-        let Done::LoggedIn(logged_in) = done else {
+        let CommandResult::LoggedIn(logged_in) = done else {
             panic!("{done:?}")
         };
         self.sessions.insert(agent, logged_in.session);
@@ -146,7 +146,7 @@ impl Log {
 
     /// Opens a conversation with a customer message and has an agent accept it. Returns the
     /// conversation ID and that agent as an actor.
-    fn begin(&mut self, customer: u64) -> (ConversationId, Actor) {
+    fn open_and_accept(&mut self, customer: u64) -> (ConversationId, Actor) {
         let opened = self.apply(Command::Open(Open {
             display_name: "Jo Miller".into(),
             language: Some(name("de")),
@@ -160,7 +160,7 @@ impl Log {
                 name("fra"),
             )
         }));
-        let Done::Opened(opened) = opened else {
+        let CommandResult::Opened(opened) = opened else {
             panic!("{opened:?}")
         };
         let id = opened.conversation;
@@ -168,9 +168,9 @@ impl Log {
     }
 
     /// Sends the remaining messages, alternating between agent and customer.
-    fn converse(&mut self, customer: u64, (id, ours): (ConversationId, Actor)) {
+    fn exchange_messages(&mut self, customer: u64, (id, agent_actor): (ConversationId, Actor)) {
         for n in 1..MESSAGES {
-            let author = [Actor::Customer, ours.clone()][(n % 2) as usize].clone();
+            let author = [Actor::Customer, agent_actor.clone()][(n % 2) as usize].clone();
             self.apply(Command::Send(Send {
                 conversation: id,
                 request_id: request(self.index + 1),
@@ -200,7 +200,7 @@ impl Log {
             offer,
             owner_epoch,
         }));
-        let Done::Owned(owned) = accepted else {
+        let CommandResult::Owned(owned) = accepted else {
             panic!("{accepted:?}")
         };
         Actor::Agent {
@@ -211,36 +211,36 @@ impl Log {
     }
 }
 
-fn instance(customer: u64, counter: u64) -> Instance {
-    Instance {
+fn instance(customer: u64, counter: u64) -> ClientInstance {
+    ClientInstance {
         device: name(&format!("device-{customer:08}")),
         counter,
     }
 }
 
 fn body() -> Body {
-    Body::clear(&"x".repeat(MESSAGE_BYTES))
+    Body::plaintext(&"x".repeat(MESSAGE_BYTES))
 }
 
 fn main() {
-    let mut log = Log {
+    let mut log = BenchCell {
         cell: Cell::new(CellId(1)),
         index: 0,
         sessions: BTreeMap::new(),
     };
-    log.apply(Command::AdoptPlan(VersionedPlan {
-        version: PlanVersion(1),
-        plan: Arc::new(plan()),
+    log.apply(Command::ActivateRoutingConfig(VersionedRoutingConfig {
+        version: RoutingConfigVersion(1),
+        plan: Arc::new(routing_config()),
     }));
     (0..AGENTS).for_each(|n| log.log_in(n));
-    let mut begun = Vec::with_capacity(CONVERSATIONS as usize);
-    let before = live();
-    begun.extend((0..CONVERSATIONS).map(|customer| log.begin(customer)));
-    let began = live();
-    for (customer, who) in (0..).zip(begun.drain(..)) {
-        log.converse(customer, who);
+    let mut opened = Vec::with_capacity(CONVERSATIONS as usize);
+    let before = live_bytes();
+    opened.extend((0..CONVERSATIONS).map(|customer| log.open_and_accept(customer)));
+    let after_open = live_bytes();
+    for (customer, conversation) in (0..).zip(opened.drain(..)) {
+        log.exchange_messages(customer, conversation);
     }
-    let now = live();
+    let now = live_bytes();
     let each = |bytes: usize, of: u64| bytes / (CONVERSATIONS * of) as usize;
     println!(
         "an open conversation with {MESSAGES} messages of {MESSAGE_BYTES} bytes: {} bytes, {} \
@@ -251,14 +251,14 @@ fn main() {
     println!(
         "breakdown: {} bytes for the conversation with its first message, agent and routing \
          decision; {} for each further message",
-        each(began.0 - before.0, 1),
-        each(now.0 - began.0, MESSAGES - 1)
+        each(after_open.0 - before.0, 1),
+        each(now.0 - after_open.0, MESSAGES - 1)
     );
     println!(
         "struct sizes: conversation {} (transcript {}), idempotency record {}",
         size_of::<Conversation>(),
         size_of::<Items>(),
-        size_of::<Remembered>()
+        size_of::<IdempotencyRecord>()
     );
     std::hint::black_box(&log);
 }

@@ -27,13 +27,13 @@ pub const DEPTH_MAX: usize = 16;
 
 /// The type of an attribute's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum ValueType {
     /// A non-negative integer.
     Number,
     /// A string.
     Text,
     /// A set of strings.
-    Texts,
+    TextSet,
 }
 
 /// The attributes that conditions can use for one type of subject.
@@ -44,7 +44,7 @@ pub trait Attribute: Sized + Clone + PartialEq + fmt::Debug {
 
     /// Resolves `name` or `name.member` to an attribute and its type. Returns `None` if there is no
     /// such attribute.
-    fn named(name: &str, member: Option<&str>) -> Option<(Self, Kind)>;
+    fn lookup(name: &str, member: Option<&str>) -> Option<(Self, ValueType)>;
 }
 
 /// A value that conditions are evaluated against, such as an agent or a conversation. Each method
@@ -62,7 +62,7 @@ pub trait Subject<A> {
 #[derive(Clone)]
 pub struct Expression<A> {
     source: Box<str>,
-    root: Node<A>,
+    root: ExprNode<A>,
 }
 
 /// A syntax or type error in a condition.
@@ -79,7 +79,7 @@ pub struct ExpressionError {
 
 /// A use of an attribute in a condition, or of a string that the attribute is compared with.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Mention<A> {
+pub struct AttributeRef<A> {
     /// The attribute that is used.
     pub attribute: A,
     /// The string that the attribute is compared with, or `None` if this refers to the attribute
@@ -100,10 +100,10 @@ enum Relation {
 }
 
 #[derive(Debug, Clone)]
-enum Node<A> {
-    Any(Box<[Node<A>]>),
-    All(Box<[Node<A>]>),
-    Not(Box<Node<A>>),
+enum ExprNode<A> {
+    Any(Box<[ExprNode<A>]>),
+    All(Box<[ExprNode<A>]>),
+    Not(Box<ExprNode<A>>),
     Number(A, Relation, u64),
     NumberIn(A, Box<[u64]>),
     Text(A, Box<str>),
@@ -131,24 +131,24 @@ impl<A: Attribute> Expression<A> {
 
     /// Returns the attributes and strings that the condition refers to, so that callers can check
     /// that they are defined.
-    pub fn mentions(&self) -> Vec<Mention<A>> {
-        parse::parse(&self.source).map_or_else(|_| Vec::new(), |(_, mentions)| mentions)
+    pub fn references(&self) -> Vec<AttributeRef<A>> {
+        parse::parse(&self.source).map_or_else(|_| Vec::new(), |(_, references)| references)
     }
 
     /// Evaluates the condition for `subject`.
-    pub fn holds(&self, subject: &impl Subject<A>) -> bool {
-        self.root.holds(subject)
+    pub fn evaluate(&self, subject: &impl Subject<A>) -> bool {
+        self.root.evaluate(subject)
     }
 }
 
-impl<A> Node<A> {
-    fn holds(&self, subject: &impl Subject<A>) -> bool {
+impl<A> ExprNode<A> {
+    fn evaluate(&self, subject: &impl Subject<A>) -> bool {
         match self {
             Self::Any(nodes) => nodes.iter().any(|node| node.holds(subject)),
             Self::All(nodes) => nodes.iter().all(|node| node.holds(subject)),
             Self::Not(node) => !node.holds(subject),
             Self::Number(attribute, relation, value) => {
-                relation.holds(subject.number(attribute), *value)
+                relation.evaluate(subject.number(attribute), *value)
             }
             Self::NumberIn(attribute, values) => values.contains(&subject.number(attribute)),
             Self::Text(attribute, text) => subject.text(attribute) == &**text,
@@ -162,7 +162,7 @@ impl<A> Node<A> {
 }
 
 impl Relation {
-    fn holds(self, left: u64, right: u64) -> bool {
+    fn evaluate(self, left: u64, right: u64) -> bool {
         match self {
             Self::Equal => left == right,
             Self::Unequal => left != right,
@@ -174,7 +174,7 @@ impl Relation {
     }
 
     /// Returns the equivalent relation with the operands swapped.
-    fn turned(self) -> Self {
+    fn flipped(self) -> Self {
         match self {
             Self::Less => Self::Greater,
             Self::LessOrEqual => Self::GreaterOrEqual,

@@ -110,7 +110,7 @@ macro_rules! kept {
             }
 
             /// Wraps a string that was taken from an ID of this type, without validating it again.
-            pub(crate) fn of_text(text: Arc<str>) -> Self {
+            pub(crate) fn from_shared(text: Arc<str>) -> Self {
                 Self(text)
             }
         })*
@@ -240,7 +240,7 @@ number_id!(
 );
 number_id!(
     /// The version number of a routing configuration.
-    PlanVersion(u64)
+    RoutingConfigVersion(u64)
 );
 number_id!(
     /// A version of the replicated state machines. It determines which commands exist and how they
@@ -257,10 +257,10 @@ number_id!(
 );
 number_id!(
     /// A cell's logical time, in milliseconds. It advances only with log entries.
-    CellTime(u64)
+    CellTimeChecker(u64)
 );
 
-impl CellTime {
+impl CellTimeChecker {
     /// Returns this time plus `ms`, saturating on overflow.
     pub fn plus_ms(self, ms: u64) -> Self {
         Self(self.0.saturating_add(ms))
@@ -290,7 +290,7 @@ impl fmt::Display for ConversationId {
 impl FromStr for ConversationId {
     type Err = IdError;
     fn from_str(text: &str) -> Result<Self, IdError> {
-        let [cell, index] = numbers(text, "c1-1234")?;
+        let [cell, index] = parse_numbers(text, "c1-1234")?;
         let cell = u32::try_from(cell).map_err(|_| IdError::BadForm { form: "c1-1234" })?;
         Ok(Self {
             cell: CellId(cell),
@@ -320,7 +320,7 @@ impl FromStr for OfferId {
     type Err = IdError;
     fn from_str(text: &str) -> Result<Self, IdError> {
         let bad = IdError::BadForm { form: "o1-1-42" };
-        let [cell, agent_cell, n] = numbers(text, "o1-1-42")?;
+        let [cell, agent_cell, n] = parse_numbers(text, "o1-1-42")?;
         let cell = u32::try_from(cell).map_err(|_| bad.clone())?;
         let agent_cell = u32::try_from(agent_cell).map_err(|_| bad)?;
         Ok(Self {
@@ -332,7 +332,7 @@ impl FromStr for OfferId {
 }
 
 /// Parses the numbers of an ID such as `o1-2-3`. The prefix must be the first letter of `form`.
-fn numbers<const N: usize>(text: &str, form: &'static str) -> Result<[u64; N], IdError> {
+fn parse_numbers<const N: usize>(text: &str, form: &'static str) -> Result<[u64; N], IdError> {
     let bad = || IdError::BadForm { form };
     let rest = text.strip_prefix(&form[..1]).ok_or_else(bad)?;
     let mut found = [0; N];
@@ -483,7 +483,7 @@ pub struct Body {
 
 impl Body {
     /// Creates an unencrypted body.
-    pub fn clear(text: &str) -> Self {
+    pub fn plaintext(text: &str) -> Self {
         Self {
             key_id: 0,
             bytes: Arc::from(text.as_bytes()),
@@ -569,7 +569,7 @@ mod tests {
     #[test]
     fn body_debug_output_hides_content() {
         assert_eq!(
-            format!("{:?}", Body::clear("secret")),
+            format!("{:?}", Body::plaintext("secret")),
             "Body(key 0, 6 bytes)"
         );
     }

@@ -11,7 +11,7 @@
 
 pub mod expression;
 pub mod ids;
-pub mod plan;
+pub mod routing_config;
 
 pub mod cell;
 pub mod control;

@@ -10,18 +10,18 @@ use std::fmt::Debug;
 use std::str::FromStr;
 
 use domain::expression::Expression;
-use domain::plan::{AgentAttribute, AgentCost, AgentPlan, Level, Pool, QueuePlan, Requirement};
+use domain::routing_config::{AgentAttribute, AgentCost, AgentProfile, Level, Pool, QueueConfig, Requirement};
 
 thread_local! {
     /// The number of allocations that this thread has made.
     static ASKED: Cell<u64> = const { Cell::new(0) };
 }
 
-struct Counting;
+struct CountingAllocator;
 
 #[expect(unsafe_code, reason = "implementing `GlobalAlloc` requires unsafe code")]
 // SAFETY: every call is forwarded unchanged to the system allocator.
-unsafe impl GlobalAlloc for Counting {
+unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         ASKED.set(ASKED.get() + 1);
         // SAFETY: the caller upholds the contract of `GlobalAlloc::alloc`.
@@ -35,7 +35,7 @@ unsafe impl GlobalAlloc for Counting {
 }
 
 #[global_allocator]
-static ALLOCATOR: Counting = Counting;
+static ALLOCATOR: CountingAllocator = CountingAllocator;
 
 fn name<T: FromStr<Err: Debug>>(text: &str) -> T {
     text.parse().expect("the name should be valid")
@@ -45,8 +45,8 @@ fn condition(source: &str) -> Expression<AgentAttribute> {
     Expression::compile(source).expect(source)
 }
 
-fn ana() -> AgentPlan {
-    AgentPlan {
+fn ana() -> AgentProfile {
+    AgentProfile {
         display_name: "Ana".to_owned(),
         site: name("fra"),
         capacity: 100,
@@ -55,7 +55,7 @@ fn ana() -> AgentPlan {
         count_max: BTreeMap::new(),
         team: "europe".to_owned(),
         tier: 2,
-        pool: Pool::Floor,
+        pool: Pool::Frontline,
         tags: ["refunds".to_owned()].into(),
         shift: None,
     }
@@ -70,29 +70,29 @@ fn eligibility_and_cost_checks_do_not_allocate() {
         "pool == \"outsourcer\" or capacity < 50",
     ]
     .map(condition);
-    let queue = QueuePlan {
+    let queue = QueueConfig {
         requires: vec![
             Requirement::Skill(name("travel"), Level(2)),
             Requirement::Language(name("de"), Level(3)),
             Requirement::Sites([name("fra")].into()),
             Requirement::Tier(2),
-            Requirement::Pools([Pool::Floor].into()),
+            Requirement::Pools([Pool::Frontline].into()),
             Requirement::Condition(condition("tags has \"refunds\"")),
         ],
         costs: vec![AgentCost {
             agents: condition("language.de < 5"),
             ms: 20_000,
         }],
-        ..QueuePlan::default()
+        ..QueueConfig::default()
     };
     let ana = ana();
     let before = ASKED.get();
     assert!(before > 0, "compiling the conditions should have been counted");
 
-    let fitting = conditions.iter().filter(|one| one.holds(&ana)).count();
-    let found = (fitting, queue.is_served_by(&ana), queue.cost_ms(&ana));
-    let asked = ASKED.get() - before;
+    let matching = conditions.iter().filter(|one| one.evaluate(&ana)).count();
+    let found = (matching, queue.is_eligible(&ana), queue.cost_ms(&ana));
+    let allocations = ASKED.get() - before;
 
     assert_eq!(found, (3, true, 20_000));
-    assert_eq!(asked, 0);
+    assert_eq!(allocations, 0);
 }

@@ -3,21 +3,21 @@
 //! The leader must be able to convert every request that passes edge validation, and the resulting
 //! log entry must round-trip. Applying commands is fuzzed in `state_machines`.
 
-use api::{check, convert};
-use domain::cell::command::{Command, Entry, Intent};
-use domain::ids::{CellTime, Session};
-use pb::api::v1::{Refusal, WorkRequest, work_request};
+use api::{validate, convert};
+use domain::cell::command::{Command, Entry, AgentStatus};
+use domain::ids::{CellTimeChecker, Session};
+use pb::api::v1::{Refusal, AgentSessionRequest, agent_session_request};
 use pb::raft::v1::forward_call::Request;
-use pb::raft::v1::{ForwardCall, ForwardRequest, ForwardResponse, forward_request, forward_up};
-use pb::raft::v1::{ForwardUp, JoinRequest, JoinResponse};
+use pb::raft::v1::{ForwardCall, ForwardRequest, ForwardResponse, forward_request, forward_stream_request};
+use pb::raft::v1::{ForwardStreamRequest, JoinRequest, JoinResponse};
 use prost::Message;
-use runtime::trace::Trace;
+use runtime::trace::TraceContext;
 
 /// The site of the edge that receives every call.
 const SITE: &str = "fra";
 /// Maximum size of a log entry beyond its request's content: numbers, tags, lengths and the site
 /// name.
-const ENTRY_BYTES_BESIDE: usize = 1_024;
+const ENTRY_OVERHEAD_BYTES: usize = 1_024;
 
 /// Fuzzes a unary call or one stream action. The input is a `ForwardCall`, whose envelope selects
 /// the request type.
@@ -25,16 +25,16 @@ pub fn api_request(data: &[u8]) {
     let Some(request) = ForwardCall::decode(data).ok().and_then(|call| call.request) else {
         return;
     };
-    let passed = edge(&request);
-    let Some(command) = owner(request) else {
+    let validation = validate_at_edge(&request);
+    let Some(command) = convert_at_leader(request) else {
         return;
     };
     match command {
-        Ok(command) => stored(command, data.len()),
+        Ok(command) => assert_entry_round_trip(command, data.len()),
         Err(refusal) => {
             assert!(!refusal.message.is_empty(), "a refusal must have a message");
             assert!(
-                passed.is_err(),
+                validation.is_err(),
                 "the edge accepted a request that the leader refuses: {refusal:?}"
             );
         }
@@ -48,15 +48,15 @@ pub fn forward_frame(data: &[u8]) {
     };
     match kind % 4 {
         0 => request_frame(bytes),
-        1 => comes_back::<ForwardResponse>(bytes),
-        2 => comes_back::<JoinRequest>(bytes),
-        _ => comes_back::<JoinResponse>(bytes),
+        1 => assert_round_trip::<ForwardResponse>(bytes),
+        2 => assert_round_trip::<JoinRequest>(bytes),
+        _ => assert_round_trip::<JoinResponse>(bytes),
     }
 }
 
 fn request_frame(bytes: &[u8]) {
     use forward_request::Frame;
-    comes_back::<ForwardRequest>(bytes);
+    assert_round_trip::<ForwardRequest>(bytes);
     let Some(frame) = ForwardRequest::decode(bytes)
         .ok()
         .and_then(|frame| frame.frame)
@@ -65,40 +65,40 @@ fn request_frame(bytes: &[u8]) {
     };
     match frame {
         Frame::Unary(call) => {
-            if let Some(trace) = Trace::read(&call.traceparent) {
-                assert_eq!(Trace::read(&trace.to_string()), Some(trace));
+            if let Some(trace) = TraceContext::parse_sampled(&call.traceparent) {
+                assert_eq!(TraceContext::parse_sampled(&trace.to_string()), Some(trace));
             }
-            if let Some(Ok(command)) = call.request.and_then(owner) {
-                stored(command, bytes.len());
+            if let Some(Ok(command)) = call.request.and_then(convert_at_leader) {
+                assert_entry_round_trip(command, bytes.len());
             }
         }
-        Frame::Up(up) => stream(up, bytes.len()),
-        Frame::Hello(_) | Frame::Stop(_) | Frame::Grant(_) | Frame::Unread(_) => {}
+        Frame::StreamRequest(up) => stream(up, bytes.len()),
+        Frame::Hello(_) | Frame::Stop(_) | Frame::WindowUpdate(_) | Frame::Discard(_) => {}
     }
 }
 
 /// Decodes one stream message the way the leader does.
-fn stream(up: ForwardUp, bytes: usize) {
-    use pb::api::v1::attach_request::Request as Up;
+fn stream(up: ForwardStreamRequest, bytes: usize) {
+    use pb::api::v1::stream_conversation_request::Request as Up;
     let command = match up.request {
-        Some(forward_up::Request::Attach(attach)) => match attach.request {
-            Some(Up::Send(send)) => check::conversation(&send.conversation_id)
+        Some(forward_stream_request::Request::Conversation(attach)) => match attach.request {
+            Some(Up::Send(send)) => validate::conversation(&send.conversation_id)
                 .and_then(|conversation| convert::send(&send, conversation)),
             _ => return,
         },
-        Some(forward_up::Request::Work(work)) => match act(work) {
+        Some(forward_stream_request::Request::AgentSession(work)) => match act(work) {
             Some(command) => command,
             None => return,
         },
-        Some(forward_up::Request::Guest(_)) | None => return,
+        Some(forward_stream_request::Request::RemoteAgent(_)) | None => return,
     };
     if let Ok(command) = command {
-        stored(command, bytes);
+        assert_entry_round_trip(command, bytes);
     }
 }
 
 /// Asserts that a decoded message can be encoded and decoded again with the same length.
-fn comes_back<M: Message + Default + PartialEq>(bytes: &[u8]) {
+fn assert_round_trip<M: Message + Default + PartialEq>(bytes: &[u8]) {
     if let Ok(read) = M::decode(bytes) {
         let written = read.encode_to_vec();
         let again = M::decode(&written[..]).expect("encoded output must decode");
@@ -107,102 +107,102 @@ fn comes_back<M: Message + Default + PartialEq>(bytes: &[u8]) {
 }
 
 /// Runs the edge's validation.
-fn edge(request: &Request) -> Result<(), Refusal> {
+fn validate_at_edge(request: &Request) -> Result<(), Refusal> {
     match request {
-        Request::Open(open) => check::open(open),
+        Request::Open(open) => validate::open(open),
         Request::Send(send) => {
-            check::conversation(&send.conversation_id)?;
-            check::send(send)
+            validate::conversation(&send.conversation_id)?;
+            validate::send(send)
         }
         Request::Close(close) => {
-            check::conversation(&close.conversation_id)?;
-            check::close(close)
+            validate::conversation(&close.conversation_id)?;
+            validate::close(close)
         }
         Request::Rate(rate) => {
-            check::conversation(&rate.conversation_id)?;
-            check::rate(rate)
+            validate::conversation(&rate.conversation_id)?;
+            validate::rate(rate)
         }
-        Request::Work(work) => match &work.request {
+        Request::AgentAction(work) => match &work.request {
             Some(act) => {
-                check::act(act)?;
-                check::name("agent", check::described(act).agent)
+                validate::action(act)?;
+                validate::name("agent", validate::action_fields(act).agent)
             }
             None => Ok(()),
         },
-        Request::EndConversation(end) => check::staff::end(end).map(drop),
-        Request::TransferConversation(transfer) => check::staff::transfer(transfer).map(drop),
-        Request::RequeueConversation(requeue) => check::staff::requeue(requeue).map(drop),
-        Request::AssignConversation(assign) => check::staff::assign(assign).map(drop),
-        Request::ReleaseConversation(release) => check::staff::release(release).map(drop),
-        Request::SetAgentIntent(intent) => check::staff::set_agent_intent(intent),
-        Request::SetAgentGroup(group) => check::staff::set_agent_group(group),
-        Request::PauseQueue(pause) => check::staff::pause(pause),
-        Request::ResumeQueue(resume) => check::staff::resume(resume),
+        Request::EndConversation(end) => validate::supervisor::end(end).map(drop),
+        Request::TransferConversation(transfer) => validate::supervisor::transfer(transfer).map(drop),
+        Request::RequeueConversation(requeue) => validate::supervisor::requeue(requeue).map(drop),
+        Request::AssignConversation(assign) => validate::supervisor::assign(assign).map(drop),
+        Request::UnquarantineConversation(release) => validate::supervisor::unquarantine(release).map(drop),
+        Request::SetAgentStatus(intent) => validate::supervisor::set_agent_status(intent),
+        Request::ReassignAgent(group) => validate::supervisor::reassign_agent(group),
+        Request::PauseQueue(pause) => validate::supervisor::pause(pause),
+        Request::ResumeQueue(resume) => validate::supervisor::resume(resume),
         // Other requests contain no names to check here, and are validated by their handlers.
         _ => Ok(()),
     }
 }
 
 /// Runs the leader's conversion to a command. Returns `None` for requests that are not commands.
-fn owner(request: Request) -> Option<Result<Command, Refusal>> {
+fn convert_at_leader(request: Request) -> Option<Result<Command, Refusal>> {
     Some(match request {
         Request::Open(open) => convert::open(open, SITE).map(Command::Open),
-        Request::Send(send) => check::conversation(&send.conversation_id)
+        Request::Send(send) => validate::conversation(&send.conversation_id)
             .and_then(|conversation| convert::send(&send, conversation)),
         Request::Close(close) => convert::close(close),
         Request::Rate(rate) => convert::rate(rate),
-        Request::Work(work) => return act(work),
+        Request::AgentAction(work) => return act(work),
         Request::EndConversation(end) => convert::end(end),
         Request::TransferConversation(transfer) => convert::transfer(transfer),
         Request::RequeueConversation(requeue) => convert::requeue(requeue),
         Request::AssignConversation(assign) => convert::assign(assign),
-        Request::ReleaseConversation(release) => convert::release(release),
-        Request::SetAgentIntent(intent) => convert::set_agent_intent(intent),
-        Request::SetAgentGroup(group) => convert::set_agent_group(group),
+        Request::UnquarantineConversation(release) => convert::unquarantine(release),
+        Request::SetAgentStatus(intent) => convert::set_agent_status(intent),
+        Request::ReassignAgent(group) => convert::reassign_agent(group),
         Request::PauseQueue(pause) => convert::pause(pause),
         Request::ResumeQueue(resume) => convert::resume(resume),
         Request::SearchArchive(search) => {
             if let Ok(query) = api::archive_query(&search) {
-                assert!(query.size <= api::limits::ARCHIVE_PAGE.most);
+                assert!(query.size <= api::limits::ARCHIVE_PAGE.max);
             }
             return None;
         }
         Request::ListConversations(list) => {
-            drop(api::Place::of(&list.page_token));
+            drop(api::PageCursor::parse(&list.page_token));
             return None;
         }
         _ => return None,
     })
 }
 
-fn act(work: WorkRequest) -> Option<Result<Command, Refusal>> {
+fn act(work: AgentSessionRequest) -> Option<Result<Command, Refusal>> {
     let request = work.request?;
-    if let work_request::Request::Hello(hello) = &request {
+    if let agent_session_request::Request::Hello(hello) = &request {
         return Some(convert::log_in(hello, SITE).map(Command::LogIn));
     }
-    let agent = match convert::agent_name(check::described(&request).agent) {
+    let agent = match convert::agent_name(validate::action_fields(&request).agent) {
         Ok(agent) => agent,
         Err(refusal) => return Some(Err(refusal)),
     };
-    let whose = convert::Whose {
+    let caller = convert::AgentIdentity {
         agent,
         session: Session(1),
     };
-    convert::act(&request, &whose, || Intent::Ready).transpose()
+    convert::action(&request, &caller, || AgentStatus::Ready).transpose()
 }
 
 /// Asserts that a log entry with this command round-trips and that its size is bounded by the size
 /// of the request.
-fn stored(command: Command, asked_bytes: usize) {
+fn assert_entry_round_trip(command: Command, request_bytes: usize) {
     let entry = Entry {
-        at: CellTime(1),
+        at: CellTimeChecker(1),
         wall_ms: 1,
         command,
     };
     let bytes = wire::cell::encode_entry(&entry);
     assert!(
-        bytes.len() <= 2 * asked_bytes + ENTRY_BYTES_BESIDE,
-        "an entry of {} bytes for a request of {asked_bytes}",
+        bytes.len() <= 2 * request_bytes + ENTRY_OVERHEAD_BYTES,
+        "an entry of {} bytes for a request of {request_bytes}",
         bytes.len()
     );
     assert_eq!(wire::cell::decode_entry(&bytes), Ok(entry));

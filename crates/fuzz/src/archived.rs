@@ -9,14 +9,14 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use runtime::Compute;
-use runtime::index::{Change, Index, IndexFault, OpenIndex, Pair};
+use runtime::index::{IndexChange, Index, IndexError, IndexFactory, IndexEntry};
 use runtime::memory::{MemoryDisk, MemoryIndexes};
 use store::archive::{
-    Archive, ArchiveOptions, Dimension, Facts, Label, Page, PageToken, Record, Sealing, Within,
+    Archive, ArchiveOptions, Dimension, ReportFacts, ReportLabel, PageRequest, PageToken, ArchiveRecord, SealPosition, SearchScope,
 };
 
-use crate::ground::{block_on, env, put, settle};
-use crate::{made, seal};
+use crate::sandbox::{block_on, env, write_file, run_pending_tasks};
+use crate::{fixtures, checksums};
 
 const CELL: u32 = 1;
 /// Midnight on 2026-01-01, in Unix milliseconds.
@@ -41,43 +41,43 @@ fn discards() -> PathBuf {
     dir().join("1/discards")
 }
 
-fn record(number: u64) -> Record {
-    Record {
+fn record(number: u64) -> ArchiveRecord {
+    ArchiveRecord {
         cell: CELL,
         sealed: 10 * number,
         conversation: number,
         customer: format!("web/customer-{}", number % 3).into(),
         agents: vec![format!("agent-{}", number % 2)],
-        labels: vec![Label::new(Dimension::Queue, "help", 2 * number)],
+        labels: vec![ReportLabel::new(Dimension::Queue, "help", 2 * number)],
         opened_wall_ms: DAY_MS,
         closed_wall_ms: DAY_MS + number * 60_000,
-        facts: Facts {
+        facts: ReportFacts {
             answered: true,
             abandoned: false,
             abandoned_short: false,
             wait_ms: number,
             rating: (number % 4 == 1).then_some(4),
         },
-        blob: made::blob(20 + number as usize),
+        blob: fixtures::blob(20 + number as usize),
     }
 }
 
 /// An in-memory index whose key-value pairs can be inspected.
 #[derive(Clone, Default)]
-struct Shown(Arc<Mutex<BTreeMap<Vec<u8>, Vec<u8>>>>);
+struct InspectableIndex(Arc<Mutex<BTreeMap<Vec<u8>, Vec<u8>>>>);
 
-impl Shown {
-    fn with<T>(&self, look: impl FnOnce(&mut BTreeMap<Vec<u8>, Vec<u8>>) -> T) -> T {
-        look(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+impl InspectableIndex {
+    fn with<T>(&self, access: impl FnOnce(&mut BTreeMap<Vec<u8>, Vec<u8>>) -> T) -> T {
+        access(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
-impl OpenIndex for Shown {
-    fn open(&self, _: &Path) -> Result<Box<dyn Index>, IndexFault> {
+impl IndexFactory for InspectableIndex {
+    fn open(&self, _: &Path) -> Result<Box<dyn Index>, IndexError> {
         Ok(Box::new(self.clone()))
     }
 
-    fn set_aside(&self, _: &Path) -> Result<(), IndexFault> {
+    fn set_aside(&self, _: &Path) -> Result<(), IndexError> {
         self.with(BTreeMap::clear);
         Ok(())
     }
@@ -87,8 +87,8 @@ impl OpenIndex for Shown {
     }
 }
 
-impl Index for Shown {
-    fn last_within(&self, low: &[u8], high: &[u8]) -> Result<Option<Pair>, IndexFault> {
+impl Index for InspectableIndex {
+    fn last_within(&self, low: &[u8], high: &[u8]) -> Result<Option<IndexEntry>, IndexError> {
         let found = self.with(|pairs| {
             let mut range = (low <= high).then(|| pairs.range(low.to_vec()..=high.to_vec()));
             let last = range.as_mut().and_then(DoubleEndedIterator::next_back);
@@ -97,7 +97,7 @@ impl Index for Shown {
         Ok(found)
     }
 
-    fn each(&self, prefix: &[u8], visit: &mut dyn FnMut(&[u8], &[u8])) -> Result<(), IndexFault> {
+    fn scan_prefix(&self, prefix: &[u8], visit: &mut dyn FnMut(&[u8], &[u8])) -> Result<(), IndexError> {
         let pairs = self.with(|pairs| pairs.clone());
         pairs
             .range(prefix.to_vec()..)
@@ -106,7 +106,7 @@ impl Index for Shown {
         Ok(())
     }
 
-    fn write(&mut self, changes: Vec<Change>) -> Result<(), IndexFault> {
+    fn write(&mut self, changes: Vec<IndexChange>) -> Result<(), IndexError> {
         self.with(|pairs| {
             for (key, value) in changes {
                 match value {
@@ -118,11 +118,11 @@ impl Index for Shown {
         Ok(())
     }
 
-    fn flush(&mut self) -> Result<(), IndexFault> {
+    fn flush(&mut self) -> Result<(), IndexError> {
         Ok(())
     }
 
-    fn check(&self) -> Result<(), IndexFault> {
+    fn check(&self) -> Result<(), IndexError> {
         Ok(())
     }
 
@@ -132,15 +132,15 @@ impl Index for Shown {
 }
 
 /// The files and index of a valid archive, as written by `storage`.
-struct Kept {
+struct ArchiveFixture {
     disk: MemoryDisk,
-    pairs: Vec<Pair>,
+    pairs: Vec<IndexEntry>,
 }
 
-fn kept() -> Kept {
+fn fixture() -> ArchiveFixture {
     let made = block_on(async {
-        let (disk, shown) = (MemoryDisk::default(), Shown::default());
-        let opened = Archive::open(&env(&disk), dir(), Arc::new(shown.clone()), OPTIONS).await;
+        let (disk, index) = (MemoryDisk::default(), InspectableIndex::default());
+        let opened = Archive::open(&env(&disk), dir(), Arc::new(index.clone()), OPTIONS).await;
         let (archive, _) = opened.ok()?;
         archive
             .append((1..=RECORDS / 2).map(record).collect())
@@ -150,35 +150,35 @@ fn kept() -> Kept {
             .append((RECORDS / 2 + 1..=RECORDS).map(record).collect())
             .await
             .ok()?;
-        let at = |number: u64| Sealing {
+        let at = |number: u64| SealPosition {
             sealed: 10 * number,
             conversation: number,
         };
         archive.discard(CELL, at(3), at(4)).await.ok()?;
         archive.close().await;
-        settle().await;
-        let pairs = shown.with(|pairs| pairs.clone().into_iter().collect());
-        Some(Kept { disk, pairs })
+        run_pending_tasks().await;
+        let pairs = index.with(|pairs| pairs.clone().into_iter().collect());
+        Some(ArchiveFixture { disk, pairs })
     });
     made.expect("writing an archive to an in-memory disk cannot fail")
 }
 
 thread_local! {
-    static KEPT: OnceCell<Kept> = const { OnceCell::new() };
-    static ASKED: OnceCell<Archive> = const { OnceCell::new() };
+    static FIXTURE: OnceCell<ArchiveFixture> = const { OnceCell::new() };
+    static SEARCH_ARCHIVE: OnceCell<Archive> = const { OnceCell::new() };
 }
 
-fn with_kept<T>(look: impl FnOnce(&Kept) -> T) -> T {
-    KEPT.with(|cell| look(cell.get_or_init(kept)))
+fn with_fixture<T>(access: impl FnOnce(&ArchiveFixture) -> T) -> T {
+    FIXTURE.with(|cell| access(cell.get_or_init(fixture)))
 }
 
 fn content(path: &Path) -> Vec<u8> {
-    with_kept(|kept| kept.disk.content(path)).unwrap_or_default()
+    with_fixture(|fixture| fixture.disk.content(path)).unwrap_or_default()
 }
 
 /// Runs every kind of query and asserts that each returned record was archived.
-async fn ask_all(archive: &Archive) {
-    let page = || Page {
+async fn run_all_queries(archive: &Archive) {
+    let page = || PageRequest {
         after: None,
         records_max: 5,
     };
@@ -187,8 +187,8 @@ async fn ask_all(archive: &Archive) {
     // Fetch the maximum possible number of pages, plus one.
     for _ in 0..=RECORDS {
         let Some(page) = next.take() else { break };
-        if let Ok(found) = archive.by_time(Within::default(), page).await {
-            next = found.next.map(|after| Page {
+        if let Ok(found) = archive.by_time(SearchScope::default(), page).await {
+            next = found.next.map(|after| PageRequest {
                 after: Some(after),
                 ..page
             });
@@ -198,20 +198,20 @@ async fn ask_all(archive: &Archive) {
     assert!(next.is_none(), "pagination must terminate");
     for found in [
         archive
-            .by_customer(b"web/customer-1", Within::default(), page())
+            .by_customer(b"web/customer-1", SearchScope::default(), page())
             .await,
-        archive.by_agent("agent-1", Within::default(), page()).await,
+        archive.by_agent("agent-1", SearchScope::default(), page()).await,
     ] {
         served.extend(found.map(|found| found.records).unwrap_or_default());
     }
     for number in [0, 1, RECORDS, u64::MAX] {
         served.extend(archive.get(CELL, number).await.ok().flatten());
     }
-    let sealed = archive.in_order(CELL, Sealing::default(), u64::MAX).await;
+    let sealed = archive.in_seal_order(CELL, SealPosition::default(), u64::MAX).await;
     served.extend(sealed.map(|sealed| sealed.records).unwrap_or_default());
-    drop(archive.hashes(CELL, Sealing::default(), u64::MAX).await);
+    drop(archive.hashes(CELL, SealPosition::default(), u64::MAX).await);
     drop(archive.chain(CELL, 0, u64::MAX, [0; 16]).await);
-    drop(archive.figures(CELL, Dimension::Queue, 0..=u32::MAX).await);
+    drop(archive.report_totals(CELL, Dimension::Queue, 0..=u32::MAX).await);
     drop(archive.scrub_step(1).await);
     for found in served {
         let number = found.conversation;
@@ -235,7 +235,7 @@ pub fn archive_files(data: &[u8]) {
     };
     let mut file = file.to_vec();
     if mode & 1 != 0 {
-        seal::frames(&mut file, 2);
+        checksums::frames(&mut file, 2);
     }
     let (path, other) = match mode & 2 {
         0 => (segment(), None),
@@ -243,15 +243,15 @@ pub fn archive_files(data: &[u8]) {
     };
     block_on(async {
         let disk = MemoryDisk::default();
-        put(&disk, &path, &file).await;
+        write_file(&disk, &path, &file).await;
         if let Some(other) = &other {
-            put(&disk, &segment(), other).await;
+            write_file(&disk, &segment(), other).await;
         }
         let opened = Archive::open(&env(&disk), dir(), Arc::new(MemoryIndexes), OPTIONS).await;
         if let Ok((archive, _)) = opened {
             read_through(&archive, file.len()).await;
             archive.close().await;
-            settle().await;
+            run_pending_tasks().await;
         }
     });
 }
@@ -259,21 +259,21 @@ pub fn archive_files(data: &[u8]) {
 /// Queries an archive with a fuzzed segment. Any record with a matching blob hash is valid, so this
 /// only checks that the results are bounded and readable.
 async fn read_through(archive: &Archive, bytes: usize) {
-    let page = Page {
+    let page = PageRequest {
         after: None,
         records_max: 64,
     };
-    if let Ok(found) = archive.by_time(Within::default(), page).await {
+    if let Ok(found) = archive.by_time(SearchScope::default(), page).await {
         assert!(found.records.len() <= 64);
         for record in &found.records {
             let again = archive.get(record.cell, record.conversation).await;
             assert!(again.is_ok(), "a record in a result page must be readable");
         }
     }
-    drop(archive.in_order(CELL, Sealing::default(), u64::MAX).await);
-    drop(archive.hashes(CELL, Sealing::default(), u64::MAX).await);
+    drop(archive.in_seal_order(CELL, SealPosition::default(), u64::MAX).await);
+    drop(archive.hashes(CELL, SealPosition::default(), u64::MAX).await);
     drop(archive.chain(CELL, 0, u64::MAX, [0; 16]).await);
-    drop(archive.figures(CELL, Dimension::Queue, 0..=u32::MAX).await);
+    drop(archive.report_totals(CELL, Dimension::Queue, 0..=u32::MAX).await);
     let scrubbed = archive.scrub_step(1).await;
     assert!(scrubbed.is_err() || bytes < 1 << 20);
 }
@@ -287,31 +287,31 @@ pub fn archive_index(data: &[u8]) {
     let pairs = pairs(rest, mode % 2 == 1);
     let (file, ranges) = (content(&segment()), content(&discards()));
     block_on(async {
-        let (disk, shown) = (MemoryDisk::default(), Shown::default());
-        put(&disk, &segment(), &file).await;
-        put(&disk, &discards(), &ranges).await;
-        shown.with(|known| known.extend(pairs));
-        let opened = Archive::open(&env(&disk), dir(), Arc::new(shown), OPTIONS).await;
+        let (disk, index) = (MemoryDisk::default(), InspectableIndex::default());
+        write_file(&disk, &segment(), &file).await;
+        write_file(&disk, &discards(), &ranges).await;
+        index.with(|known| known.extend(pairs));
+        let opened = Archive::open(&env(&disk), dir(), Arc::new(index), OPTIONS).await;
         if let Ok((archive, _)) = opened {
-            ask_all(&archive).await;
+            run_all_queries(&archive).await;
             archive.close().await;
-            settle().await;
+            run_pending_tasks().await;
         }
     });
 }
 
-fn pairs(mut rest: &[u8], sealed: bool) -> Vec<Pair> {
+fn pairs(mut rest: &[u8], sealed: bool) -> Vec<IndexEntry> {
     let mut part = || {
-        let (len, behind) = rest.split_first_chunk()?;
-        let len = usize::from(u16::from_le_bytes(*len)).min(behind.len());
-        let (part, behind) = behind.split_at(len);
-        rest = behind;
+        let (len, tail) = rest.split_first_chunk()?;
+        let len = usize::from(u16::from_le_bytes(*len)).min(tail.len());
+        let (part, tail) = tail.split_at(len);
+        rest = tail;
         Some(part.to_vec())
     };
     let mut pairs = Vec::new();
     while let (Some(key), Some(mut value)) = (part(), part()) {
         if sealed {
-            seal::value(&key, &mut value);
+            checksums::value(&key, &mut value);
         }
         pairs.push((key, value));
     }
@@ -327,17 +327,17 @@ pub fn archive_search(data: &[u8]) {
         let eight = head[at..].first_chunk().expect("the header is long enough");
         u64::from_be_bytes(*eight)
     };
-    let within = Within {
+    let within = SearchScope {
         cell: (head[36] & 1 != 0).then_some(CELL),
         closed_ms: number(20)..=number(28),
     };
-    let page = Page {
+    let page = PageRequest {
         after: (head[36] & 2 != 0)
             .then(|| PageToken::from_bytes(&head[..20]))
             .flatten(),
         records_max: usize::from(head[37]),
     };
-    let archive = ASKED.with(|asked| asked.get_or_init(asked_archive).clone());
+    let archive = SEARCH_ARCHIVE.with(|cached| cached.get_or_init(open_search_archive).clone());
     let found = block_on(async {
         match head[38] % 4 {
             0 => archive.by_time(within.clone(), page).await,
@@ -348,14 +348,14 @@ pub fn archive_search(data: &[u8]) {
                     .await
             }
             _ => {
-                let after = Sealing {
+                let after = SealPosition {
                     sealed: number(0),
                     conversation: number(8),
                 };
-                let sealed = archive.in_order(CELL, after, number(20)).await;
+                let sealed = archive.in_seal_order(CELL, after, number(20)).await;
                 drop(archive.hashes(CELL, after, number(20)).await);
                 drop(archive.chain(CELL, number(20), number(28), [0; 16]).await);
-                let fits = |record: &Record| {
+                let fits = |record: &ArchiveRecord| {
                     let at = (record.sealed, record.conversation);
                     (after.sealed, after.conversation) < at && record.sealed <= number(20)
                 };
@@ -379,12 +379,12 @@ pub fn archive_search(data: &[u8]) {
     assert!(times.len() <= page.records_max.max(1));
 }
 
-fn asked_archive() -> Archive {
+fn open_search_archive() -> Archive {
     let (file, ranges) = (content(&segment()), content(&discards()));
     block_on(async {
         let disk = MemoryDisk::default();
-        put(&disk, &segment(), &file).await;
-        put(&disk, &discards(), &ranges).await;
+        write_file(&disk, &segment(), &file).await;
+        write_file(&disk, &discards(), &ranges).await;
         let opened = Archive::open(&env(&disk), dir(), Arc::new(MemoryIndexes), OPTIONS).await;
         opened.expect("a closed archive must reopen").0
     })
@@ -401,8 +401,8 @@ pub fn file_seeds() -> Vec<Vec<u8>> {
 /// Returns the valid index of a segment.
 pub fn index_seeds() -> Vec<Vec<u8>> {
     let mut seed = vec![1];
-    with_kept(|kept| {
-        for part in kept.pairs.iter().flat_map(|(key, value)| [key, value]) {
+    with_fixture(|fixture| {
+        for part in fixture.pairs.iter().flat_map(|(key, value)| [key, value]) {
             seed.extend_from_slice(&(part.len() as u16).to_le_bytes());
             seed.extend_from_slice(part);
         }

@@ -2,12 +2,12 @@
 //!
 //! A parsed history must round-trip unchanged. Real histories are recorded by `sim`.
 
-use sim::judge::conversation::{Extent, judge};
-use sim::judge::history::History;
+use sim::checker::conversation::{Completeness, check_history};
+use sim::checker::history::History;
 
 /// Maximum number of calls passed to the checker. Its search has a state limit, and this also
 /// bounds its running time.
-const CALLS_JUDGED_MAX: usize = 10;
+const CALLS_CHECKED_MAX: usize = 10;
 
 /// Fuzzes a history in its text format.
 pub fn sim_history(data: &[u8]) {
@@ -20,10 +20,10 @@ pub fn sim_history(data: &[u8]) {
         .expect("writing to a buffer cannot fail");
     let again = History::read(&written[..]).expect("encoded output must decode");
     assert_eq!(again.calls(), history.calls());
-    if history.calls().len() <= CALLS_JUDGED_MAX {
-        for extent in [Extent::Whole, Extent::Cut] {
-            let judged = judge(history.calls(), extent);
-            assert!(judged.conversations as usize <= history.calls().len());
+    if history.calls().len() <= CALLS_CHECKED_MAX {
+        for extent in [Completeness::Complete, Completeness::Truncated] {
+            let verdict = check_history(history.calls(), extent);
+            assert!(verdict.conversations as usize <= history.calls().len());
         }
     }
 }

@@ -9,27 +9,27 @@
 pub mod mutate;
 pub mod pack;
 
-mod answers;
+mod server_responses;
 mod api_calls;
 mod archived;
-mod first_words;
-mod ground;
+mod classification;
+mod sandbox;
 mod history;
-mod machines;
-mod made;
+mod state_machines;
+mod fixtures;
 mod replicas;
-mod seal;
+mod checksums;
 mod snapshots;
 mod spooled;
 mod texts;
 mod wals;
 
-pub use answers::server_answer;
+pub use server_responses::server_answer;
 pub use api_calls::{api_request, forward_frame};
 pub use archived::{archive_files, archive_index, archive_search};
-pub use first_words::first_message;
+pub use classification::first_message;
 pub use history::sim_history;
-pub use machines::{
+pub use state_machines::{
     archived_conversation, cell_entry, cell_snapshot, control_entry, control_snapshot,
 };
 pub use replicas::raft_frame;
@@ -63,15 +63,15 @@ macro_rules! targets {
 }
 
 targets! {
-    api_request from made::calls,
-    server_answer from answers::seeds,
-    forward_frame from made::forward_frames,
-    raft_frame from made::raft_frames,
-    cell_entry from made::cell_entries,
-    control_entry from made::control_entries,
-    cell_snapshot from made::cell_snapshots,
-    control_snapshot from made::control_snapshots,
-    archived_conversation from made::archived_conversations,
+    api_request from fixtures::calls,
+    server_answer from server_responses::seeds,
+    forward_frame from fixtures::forward_frames,
+    raft_frame from fixtures::raft_frames,
+    cell_entry from fixtures::cell_entries,
+    control_entry from fixtures::control_entries,
+    cell_snapshot from fixtures::cell_snapshots,
+    control_snapshot from fixtures::control_snapshots,
+    archived_conversation from fixtures::archived_conversations,
     wal_scan from wals::seeds,
     wal_open from wals::seeds,
     wal_journal from wals::seeds,
@@ -80,12 +80,12 @@ targets! {
     archive_files from archived::file_seeds,
     archive_index from archived::index_seeds,
     archive_search from archived::search_seeds,
-    first_message from first_words::seeds,
-    floor_plan from texts::plan_seeds,
+    first_message from classification::seeds,
+    floor_plan from texts::routing_config_seeds,
     config from texts::config_seeds,
     identity from texts::identity_seeds,
     tokens from texts::token_seeds,
-    connection_head from texts::head_seeds,
+    connection_head from texts::preamble_seeds,
     sim_history from history::seeds,
 }
 

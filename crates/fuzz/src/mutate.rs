@@ -7,7 +7,7 @@ use runtime::Random;
 use crate::INPUT_BYTES_MAX;
 
 /// Boundary values that are likely to break a length, count or offset.
-const EDGES: [u64; 8] = [
+const BOUNDARY_VALUES: [u64; 8] = [
     0,
     1,
     0x7f,
@@ -51,7 +51,7 @@ fn change(input: &mut Vec<u8>, other: &[u8], random: &Random) {
         2 => input.insert(at, random.next_u64() as u8),
         3 if !input.is_empty() => drop(input.drain(at..end)),
         4 => {
-            let edge = EDGES[below(random, EDGES.len())].to_le_bytes();
+            let edge = BOUNDARY_VALUES[below(random, BOUNDARY_VALUES.len())].to_le_bytes();
             let width = 1 << below(random, 4);
             let spot = input.iter_mut().skip(at);
             spot.zip(&edge[..width])

@@ -22,11 +22,11 @@ pub fn pack(inputs: &[Vec<u8>]) -> Vec<u8> {
 pub fn unpack(pack: &[u8]) -> Option<Vec<Vec<u8>>> {
     let mut rest = pack.strip_prefix(MAGIC)?;
     let mut inputs = Vec::new();
-    while let Some((len, behind)) = rest.split_first_chunk() {
+    while let Some((len, tail)) = rest.split_first_chunk() {
         let len = u32::from_le_bytes(*len) as usize;
-        let (input, behind) = behind.split_at_checked(len)?;
+        let (input, tail) = tail.split_at_checked(len)?;
         inputs.push(input.to_vec());
-        rest = behind;
+        rest = tail;
     }
     rest.is_empty().then_some(inputs)
 }

@@ -44,40 +44,40 @@ macro_rules! comes_back {
 fn read_call(call: Call) {
     match call {
         Call::Vote(vote) | Call::PreVote(vote) => {
-            comes_back!(vote, wire::vote_call_from, wire::vote_call_to);
+            comes_back!(vote, wire::vote_request_from_proto, wire::vote_request_to_proto);
         }
         Call::Transfer(transfer) => {
-            comes_back!(transfer, wire::transfer_from, wire::transfer_to);
+            comes_back!(transfer, wire::transfer_from_proto, wire::transfer_to_proto);
         }
         Call::Heartbeat(append) | Call::Append(append) => {
             let entries = append.entries.len();
-            if let Ok(read) = wire::append_from(append.clone()) {
+            if let Ok(read) = wire::append_from_proto(append.clone()) {
                 assert_eq!(read.entries.len(), entries);
             }
-            comes_back!(append, wire::append_from, wire::append_to);
+            comes_back!(append, wire::append_from_proto, wire::append_to_proto);
         }
         Call::SnapshotBegin(begin) => {
             if let Some(meta) = begin.meta {
-                comes_back!(meta, wire::meta_from, wire::meta_to);
+                comes_back!(meta, wire::meta_from_proto, wire::meta_to_proto);
             }
         }
-        Call::Hello(_) | Call::Farewell(_) | Call::SnapshotChunk(_) | Call::SnapshotEnd(_) => {}
+        Call::Hello(_) | Call::Cancel(_) | Call::SnapshotChunk(_) | Call::SnapshotEnd(_) => {}
     }
 }
 
 fn read_answer(answer: Answer) {
     match answer {
         Answer::Vote(vote) => {
-            comes_back!(vote, wire::vote_answer_from, wire::vote_answer_to);
+            comes_back!(vote, wire::vote_response_from_proto, wire::vote_response_to_proto);
         }
         Answer::Append(append) => {
-            comes_back!(append, wire::append_answer_from, wire::append_answer_to);
+            comes_back!(append, wire::append_response_from_proto, wire::append_response_to_proto);
         }
         Answer::Transfer(transfer) => {
             comes_back!(
                 transfer,
-                wire::transfer_answer_from,
-                wire::transfer_answer_to
+                wire::transfer_response_from_proto,
+                wire::transfer_response_to_proto
             );
         }
         Answer::Welcome(_)

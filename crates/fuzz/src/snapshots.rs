@@ -10,8 +10,8 @@ use bytes::Bytes;
 use runtime::memory::MemoryDisk;
 use store::{GroupId, SnapshotStore};
 
-use crate::ground::{block_on, env, put};
-use crate::{made, seal};
+use crate::sandbox::{block_on, env, write_file};
+use crate::{fixtures, checksums};
 
 const GROUP: GroupId = GroupId(1);
 
@@ -26,15 +26,15 @@ pub fn snapshot_file(data: &[u8]) {
     };
     let mut file = file.to_vec();
     if mode % 2 == 1 {
-        seal::snapshot(&mut file);
+        checksums::snapshot(&mut file);
     }
     block_on(read(&file));
 }
 
 async fn read(file: &[u8]) {
     let disk = MemoryDisk::default();
-    put(&disk, &dir().join("0000000001-0000000000000001.snap"), file).await;
-    let store = SnapshotStore::as_they_stand(Arc::new(disk), dir());
+    write_file(&disk, &dir().join("0000000001-0000000000000001.snap"), file).await;
+    let store = SnapshotStore::open_read_only(Arc::new(disk), dir());
     let Ok(current) = store.current(GROUP).await else {
         return;
     };
@@ -61,7 +61,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let written = block_on(async {
         let disk = MemoryDisk::default();
         let store = SnapshotStore::open(&env(&disk), dir()).await?;
-        for chunks in [vec![], vec![Bytes::from_static(b"one"), made::blob(40)]] {
+        for chunks in [vec![], vec![Bytes::from_static(b"one"), fixtures::blob(40)]] {
             let mut writer = store.begin(GROUP, Bytes::from_static(b"header")).await?;
             for chunk in chunks {
                 writer.write(chunk).await?;

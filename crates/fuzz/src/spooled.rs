@@ -5,20 +5,20 @@
 
 use std::path::{Path, PathBuf};
 
-use node::Shelf;
+use node::SpoolStore;
 use pb::api::v1::{OpenRequest, SendRequest};
-use pb::raft::v1::SpooledMessage;
+use pb::raft::v1::SpoolRecord;
 use runtime::memory::MemoryDisk;
 
-use crate::ground::{block_on, env, put};
-use crate::seal;
+use crate::sandbox::{block_on, env, write_file};
+use crate::checksums;
 
 fn dir() -> &'static Path {
     Path::new("/node")
 }
 
 /// Returns the path of the first spooled message.
-fn first() -> PathBuf {
+fn first_message_path() -> PathBuf {
     dir().join("spool/00000000000000000001.message")
 }
 
@@ -29,31 +29,31 @@ pub fn kept_message(data: &[u8]) {
     };
     let mut file = file.to_vec();
     if mode % 2 == 1 {
-        seal::message(&mut file);
+        checksums::message(&mut file);
     }
     block_on(async {
         let disk = MemoryDisk::default();
-        put(&disk, &first(), &file).await;
-        let found = kept(&disk).await;
-        assert_eq!(disk.content(&first()), Some(file), "the file must not be modified");
+        write_file(&disk, &first_message_path(), &file).await;
+        let found = load_spool(&disk).await;
+        assert_eq!(disk.content(&first_message_path()), Some(file), "the file must not be modified");
         for message in found {
             let other = MemoryDisk::default();
-            let shelf = Shelf::open(&env(&other), dir()).await;
-            let shelf = shelf.expect("an empty spool must open");
-            let again = shelf.keep(message.clone()).await;
+            let spool = SpoolStore::open(&env(&other), dir()).await;
+            let spool = spool.expect("an empty spool must open");
+            let again = spool.insert(message.clone()).await;
             again.expect("a decoded message must be storable again");
-            assert_eq!(kept(&other).await, [message]);
+            assert_eq!(load_spool(&other).await, [message]);
         }
     });
 }
 
 /// Returns the messages that a node would load from the spool on this disk.
-async fn kept(disk: &MemoryDisk) -> Vec<SpooledMessage> {
-    let shelf = Shelf::open(&env(disk), dir()).await;
-    let shelf = shelf.expect("no spool file may prevent a node from starting");
-    let customers = shelf.by_customer().into_iter().flatten();
+async fn load_spool(disk: &MemoryDisk) -> Vec<SpoolRecord> {
+    let spool = SpoolStore::open(&env(disk), dir()).await;
+    let spool = spool.expect("no spool file may prevent a node from starting");
+    let customers = spool.by_customer().into_iter().flatten();
     customers
-        .map(|(_, message)| SpooledMessage::clone(&message))
+        .map(|(_, message)| SpoolRecord::clone(&message))
         .collect()
 }
 
@@ -75,19 +75,19 @@ pub fn seeds() -> Vec<Vec<u8>> {
         text: "is anybody there?".to_owned(),
         ..SendRequest::default()
     };
-    let messages = [None, Some(sent)].map(|message| SpooledMessage {
+    let messages = [None, Some(sent)].map(|message| SpoolRecord {
         message,
-        otherwise: Some(opening.clone()),
+        open: Some(opening.clone()),
     });
     messages.map(written).to_vec()
 }
 
-fn written(message: SpooledMessage) -> Vec<u8> {
+fn written(message: SpoolRecord) -> Vec<u8> {
     let file = block_on(async {
         let disk = MemoryDisk::default();
-        let shelf = Shelf::open(&env(&disk), dir()).await.ok()?;
-        shelf.keep(message).await.ok()?;
-        disk.content(&first())
+        let spool = SpoolStore::open(&env(&disk), dir()).await.ok()?;
+        spool.insert(message).await.ok()?;
+        disk.content(&first_message_path())
     });
     let file = file.expect("writing a message to an in-memory disk cannot fail");
     [&[1], &file[..]].concat()

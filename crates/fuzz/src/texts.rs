@@ -7,19 +7,19 @@ use std::fmt::{Debug, Display};
 use std::path::Path;
 use std::str::FromStr;
 
-use api::edge::merged;
+use api::edge::merge_pages;
 use domain::ids::{CellId, ConversationId, OfferId, QueueId, RequestId};
-use node::config::{Config, Layered, Sources};
+use node::config::{Config, LayeredConfig, ConfigSources};
 use pb::api::v1::SearchArchiveRequest;
 use runtime::memory::MemoryDisk;
-use runtime::trace::{Trace, TraceParent};
-use runtime::{BoxConn, PURPOSE_BYTES, Purpose};
+use runtime::trace::{TraceContext, TraceParent};
+use runtime::{BoxConn, PREAMBLE_BYTES, ConnPurpose};
 use store::archive::PageToken;
-use store::{DataDir, Identity};
+use store::{DataDir, NodeIdentity};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::ground::{block_on, env, put};
-use crate::seal;
+use crate::sandbox::{block_on, env, write_file};
+use crate::checksums;
 
 /// Fuzzes a routing configuration in TOML.
 pub fn floor_plan(data: &[u8]) {
@@ -27,27 +27,27 @@ pub fn floor_plan(data: &[u8]) {
         return;
     };
     let lines = text.lines().count() as u32 + 1;
-    match wire::floor::parse_unchecked(text) {
+    match wire::routing_toml::parse_unchecked(text) {
         Ok(plan) => {
-            let stored = wire::plan::encode_plan(&plan);
-            assert_eq!(wire::plan::decode_plan(&stored).as_ref(), Ok(&plan));
-            let rendered = wire::floor::render(&plan);
-            let again = wire::floor::parse_unchecked(&rendered);
+            let stored = wire::routing_config::encode_routing_config(&plan);
+            assert_eq!(wire::routing_config::decode_routing_config(&stored).as_ref(), Ok(&plan));
+            let rendered = wire::routing_toml::render(&plan);
+            let again = wire::routing_toml::parse_unchecked(&rendered);
             assert_eq!(again.as_ref(), Ok(&plan), "{rendered}");
-            assert!(wire::floor::differences(Some(&plan), &plan).is_empty());
+            assert!(wire::routing_toml::differences(Some(&plan), &plan).is_empty());
         }
         Err(faults) => {
             assert!(!faults.is_empty(), "a failure must report at least one error");
             assert!(faults.iter().all(|fault| (1..=lines).contains(&fault.line)));
         }
     }
-    let sound = wire::floor::parse(text);
-    if let Err(faults) = &sound {
+    let validated = wire::routing_toml::parse(text);
+    if let Err(faults) = &validated {
         assert!(faults.iter().all(|fault| (1..=lines).contains(&fault.line)));
     }
     // The node's parser also validates hours, time zones, patterns and phrases.
-    match api::plan_changes::parse(text) {
-        Ok(plan) => assert_eq!(sound.as_ref(), Ok(&plan), "the node's validation must be at least as strict"),
+    match api::config_diff::parse(text) {
+        Ok(plan) => assert_eq!(validated.as_ref(), Ok(&plan), "the node's validation must be at least as strict"),
         Err(faults) => assert!(faults.iter().all(|fault| fault.line <= lines)),
     }
 }
@@ -59,11 +59,11 @@ pub fn config(data: &[u8]) {
         return;
     };
     let mut parts = text.split('\0');
-    let mut sources = Sources {
+    let mut sources = ConfigSources {
         file: parts
             .next()
             .map(|file| ("antiphon.toml".to_owned(), file.to_owned())),
-        ..Sources::default()
+        ..ConfigSources::default()
     };
     for (name, value) in parts.filter_map(|part| part.split_once('=')) {
         let layer = match name.contains('.') {
@@ -72,7 +72,7 @@ pub fn config(data: &[u8]) {
         };
         layer.push((name.to_owned(), value.to_owned()));
     }
-    match Layered::load(&sources) {
+    match LayeredConfig::load(&sources) {
         Ok(layered) => {
             // Problems such as a missing site name only matter when a node starts, so they are
             // ignored here.
@@ -80,7 +80,7 @@ pub fn config(data: &[u8]) {
             assert!(layered.changes(&layered.config).is_empty());
             assert_eq!(
                 layered.values().len(),
-                Layered::of_program(Config::default()).values().len()
+                LayeredConfig::from_program(Config::default()).values().len()
             );
         }
         Err(faults) => assert!(!faults.is_empty(), "a failure must report at least one error"),
@@ -94,12 +94,12 @@ pub fn identity(data: &[u8]) {
     };
     let mut text = text.to_vec();
     if mode % 2 == 1 {
-        seal::identity(&mut text);
+        checksums::identity(&mut text);
     }
     let dir = Path::new("/node");
     block_on(async {
         let disk = MemoryDisk::default();
-        put(&disk, &dir.join("identity"), &text).await;
+        write_file(&disk, &dir.join("identity"), &text).await;
         let Ok(mut opened) = DataDir::open(&env(&disk), dir).await else {
             return;
         };
@@ -113,14 +113,14 @@ pub fn identity(data: &[u8]) {
 }
 
 /// Asserts that a parsed value displays as exactly the original text.
-fn shown_as_written<T: FromStr<Err: Debug> + Display>(text: &str) {
+fn assert_displays_verbatim<T: FromStr<Err: Debug> + Display>(text: &str) {
     if let Ok(id) = text.parse::<T>() {
         assert_eq!(id.to_string(), text);
     }
 }
 
 /// Asserts that a parsed value's canonical form parses to the same value.
-fn comes_back<T: FromStr<Err: Debug + PartialEq> + Display + PartialEq + Debug>(text: &str) {
+fn assert_round_trip<T: FromStr<Err: Debug + PartialEq> + Display + PartialEq + Debug>(text: &str) {
     if let Ok(id) = text.parse::<T>() {
         assert_eq!(id.to_string().parse::<T>().as_ref(), Ok(&id));
     }
@@ -134,25 +134,25 @@ pub fn tokens(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else {
         return;
     };
-    comes_back::<ConversationId>(text);
-    comes_back::<OfferId>(text);
-    shown_as_written::<QueueId>(text);
+    assert_round_trip::<ConversationId>(text);
+    assert_round_trip::<OfferId>(text);
+    assert_displays_verbatim::<QueueId>(text);
     if let Ok(id) = RequestId::new(text) {
         assert_eq!(id.to_string(), text);
         assert!(id.tag() > 0);
     }
     drop((
-        api::check::request_id(text),
-        api::check::conversation(text),
-        api::check::offer(text),
+        api::validate::request_id(text),
+        api::validate::conversation(text),
+        api::validate::offer(text),
     ));
-    if let Ok(Some(place)) = api::Place::of(text) {
-        assert_eq!(api::Place::of(&place.token()), Ok(Some(place)));
+    if let Ok(Some(place)) = api::PageCursor::parse(text) {
+        assert_eq!(api::PageCursor::parse(&place.token()), Ok(Some(place)));
     }
     let cells = [1, 2, u32::MAX].map(CellId);
-    if let Ok(places) = merged::places(&cells, text) {
+    if let Ok(places) = merge_pages::cell_cursors(&cells, text) {
         assert!(places.keys().all(|cell| cells.contains(cell)));
-        assert_eq!(merged::places(&cells, &merged::token(&places)), Ok(places));
+        assert_eq!(merge_pages::cell_cursors(&cells, &merge_pages::token(&places)), Ok(places));
     }
     let search = SearchArchiveRequest {
         page_token: text.to_owned(),
@@ -162,7 +162,7 @@ pub fn tokens(data: &[u8]) {
         assert_eq!(query.after.is_none(), text.is_empty());
     }
     if let Ok(TraceParent::Sampled(trace)) = text.parse() {
-        assert_eq!(Trace::read(&trace.to_string()), Some(trace));
+        assert_eq!(TraceContext::parse_sampled(&trace.to_string()), Some(trace));
     }
 }
 
@@ -173,19 +173,19 @@ pub fn connection_head(data: &[u8]) {
         far.write_all(data).await.expect("the pipe fits the whole input");
         drop(far);
         let mut conn: BoxConn = Box::new(near);
-        if let Ok(purpose) = Purpose::of(&mut conn).await {
-            assert!(data.len() >= PURPOSE_BYTES, "{purpose:?} was accepted from a truncated preamble");
+        if let Ok(purpose) = ConnPurpose::read_from(&mut conn).await {
+            assert!(data.len() >= PREAMBLE_BYTES, "{purpose:?} was accepted from a truncated preamble");
             let mut rest = Vec::new();
             let read = conn.read_to_end(&mut rest).await;
             assert!(read.is_ok());
-            assert_eq!(rest, data[PURPOSE_BYTES..], "bytes after the preamble must remain unread");
+            assert_eq!(rest, data[PREAMBLE_BYTES..], "bytes after the preamble must remain unread");
         }
     });
 }
 
 /// A routing configuration fragment with the fields that have their own syntax: hours, keywords and
 /// patterns.
-const HOURS_AND_WORDS: &str = r#"
+const HOURS_AND_KEYWORDS: &str = r#"
 [hours.early]
 time_zone = "Europe/Berlin"
 open = ["mon-fri 08:00-12:00, 13:00-17:00", "sat 22:00-06:00", "2026-12-24..2026-12-26 closed"]
@@ -206,9 +206,9 @@ queue = "desk"
 
 /// Returns the sample routing configuration, whole and by section, plus the features that it does
 /// not use.
-pub fn plan_seeds() -> Vec<Vec<u8>> {
-    let sections = wire::floor::SAMPLE.split("\n\n");
-    let all = sections.chain([wire::floor::SAMPLE, HOURS_AND_WORDS]);
+pub fn routing_config_seeds() -> Vec<Vec<u8>> {
+    let sections = wire::routing_toml::SAMPLE.split("\n\n");
+    let all = sections.chain([wire::routing_toml::SAMPLE, HOURS_AND_KEYWORDS]);
     all.map(|part| part.as_bytes().to_vec()).collect()
 }
 
@@ -231,7 +231,7 @@ pub fn identity_seeds() -> Vec<Vec<u8>> {
     let text = block_on(async {
         let disk = MemoryDisk::default();
         let mut opened = DataDir::open(&env(&disk), dir).await.ok()?;
-        let identity = Identity {
+        let identity = NodeIdentity {
             cluster_id: "6f1c2d3e-0000-4abc-8def-0123456789ab".to_owned(),
             node_id: 2,
             node_name: "fra-n1".to_owned(),
@@ -262,7 +262,7 @@ pub fn token_seeds() -> Vec<Vec<u8>> {
 }
 
 /// Returns both valid preambles, and HTTP requests that may reach the peer port by mistake.
-pub fn head_seeds() -> Vec<Vec<u8>> {
+pub fn preamble_seeds() -> Vec<Vec<u8>> {
     vec![
         b"antiphon\0\0\0\x01\0\0\0\x01rest".to_vec(),
         b"antiphon\0\0\0\x01\0\0\0\x02".to_vec(),

@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use runtime::memory::{MemoryDisk, Unsynced};
-use store::{EntryId, GroupId, LogScan, Record, Wal, WalOptions, journal_dir, read_journal};
+use store::{EntryId, GroupId, LogScan, LogRecord, Wal, WalOptions, journal_dir, read_journal};
 
-use crate::ground::{block_on, env, put, settle};
-use crate::{made, seal};
+use crate::sandbox::{block_on, env, write_file, run_pending_tasks};
+use crate::{fixtures, checksums};
 
 /// The segment size for these targets, enough for the few frames of a seed.
 const SEGMENT_BYTES: u64 = 4_096;
@@ -41,7 +41,7 @@ fn file(data: &[u8]) -> Vec<u8> {
     };
     let mut file = file.to_vec();
     if mode & 1 != 0 {
-        seal::frames(&mut file, 1);
+        checksums::frames(&mut file, 1);
     }
     if mode & 2 != 0 {
         file.resize(file.len().next_multiple_of(SEGMENT_BYTES as usize), 0);
@@ -54,7 +54,7 @@ pub fn wal_scan(data: &[u8]) {
     let file = file(data);
     block_on(async {
         let disk = MemoryDisk::default();
-        put(&disk, &segment(), &file).await;
+        write_file(&disk, &segment(), &file).await;
         let Ok(mut scan) = LogScan::open(Arc::new(disk.clone()), dir()).await else {
             return;
         };
@@ -74,11 +74,11 @@ pub fn wal_scan(data: &[u8]) {
 
 /// The complete log state of one group.
 #[derive(Debug, PartialEq)]
-struct Held {
+struct GroupLogState {
     group: GroupId,
     purged: Option<EntryId>,
     vote: Option<Bytes>,
-    records: Vec<Record>,
+    records: Vec<LogRecord>,
 }
 
 /// Fuzzes opening a log from a segment, as a node does at startup.
@@ -86,19 +86,19 @@ pub fn wal_open(data: &[u8]) {
     let file = file(data);
     block_on(async {
         let disk = MemoryDisk::default();
-        put(&disk, &segment(), &file).await;
-        let Some(first) = held(&disk).await else {
+        write_file(&disk, &segment(), &file).await;
+        let Some(first) = read_log_state(&disk).await else {
             return;
         };
         let disk = disk.crash(&Unsynced::Kept);
-        let second = held(&disk)
+        let second = read_log_state(&disk)
             .await
             .expect("a log that opened once must reopen");
         assert_eq!(first, second, "reopening must not change the log's content");
     });
 }
 
-async fn held(disk: &MemoryDisk) -> Option<Vec<Held>> {
+async fn read_log_state(disk: &MemoryDisk) -> Option<Vec<GroupLogState>> {
     let (wal, _) = Wal::open(&env(disk), dir(), options()).await.ok()?;
     let mut all = Vec::new();
     for group in wal.groups() {
@@ -118,7 +118,7 @@ async fn held(disk: &MemoryDisk) -> Option<Vec<Held>> {
             next = last.index.checked_add(1);
             records.extend(read.unwrap_or_default());
         }
-        all.push(Held {
+        all.push(GroupLogState {
             group,
             purged,
             vote: log.vote(),
@@ -126,7 +126,7 @@ async fn held(disk: &MemoryDisk) -> Option<Vec<Held>> {
         });
     }
     wal.close().await;
-    settle().await;
+    run_pending_tasks().await;
     Some(all)
 }
 
@@ -136,7 +136,7 @@ pub fn wal_journal(data: &[u8]) {
     block_on(async {
         let disk = MemoryDisk::default();
         let path = journal_dir(dir()).join("2026-01-01-0000000001.wal");
-        put(&disk, &path, &file).await;
+        write_file(&disk, &path, &file).await;
         let read = read_journal(Arc::new(disk), dir()).await;
         let content = read.expect("corruption must not abort reading the journal");
         assert_eq!((content.segments, content.bytes), (1, file.len() as u64));
@@ -152,7 +152,7 @@ pub fn wal_journal(data: &[u8]) {
 
 /// Returns a segment with every kind of frame, written by `storage`.
 pub fn seeds() -> Vec<Vec<u8>> {
-    let entry = |index: u64, payload: Bytes| Record {
+    let entry = |index: u64, payload: Bytes| LogRecord {
         term: 1 + index / 3,
         leader_node: 1,
         index,
@@ -162,22 +162,22 @@ pub fn seeds() -> Vec<Vec<u8>> {
         let disk = MemoryDisk::default();
         let (wal, _) = Wal::open(&env(&disk), dir(), options()).await.ok()?;
         let (log, other) = (wal.group(GroupId(1)), wal.group(GroupId(7)));
-        let first = (0..4).map(|index| entry(index, made::blob(9 + index as usize)));
+        let first = (0..4).map(|index| entry(index, fixtures::blob(9 + index as usize)));
         log.append(first.collect(), |_| {}).await.ok()?;
         log.save_vote(Bytes::from_static(b"vote")).await.ok()?;
         log.save_committed(Bytes::from_static(b"mark"));
         log.truncate_after(Some(2)).await.ok()?;
         other
-            .append(vec![entry(0, made::blob(3))], |_| {})
+            .append(vec![entry(0, fixtures::blob(3))], |_| {})
             .await
             .ok()?;
         let upto = log.entry_id(1)?;
         log.purge(upto, log.chain(1)).await.ok()?;
-        log.append(vec![entry(3, made::blob(70))], |_| {})
+        log.append(vec![entry(3, fixtures::blob(70))], |_| {})
             .await
             .ok()?;
         wal.close().await;
-        settle().await;
+        run_pending_tasks().await;
         disk.content(&segment())
     });
     let mut file = whole.expect("writing a log to an in-memory disk cannot fail");

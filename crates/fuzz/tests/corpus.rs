@@ -12,7 +12,7 @@ use fuzz::{TARGETS, Target};
 const MUTATIONS: u64 = 400;
 
 /// Returns the saved corpus of a target and all inputs that have ever failed it.
-fn kept(target: &Target) -> Vec<Vec<u8>> {
+fn saved_inputs(target: &Target) -> Vec<Vec<u8>> {
     let name = target.name;
     let packs = [format!("{name}.pack"), format!("{name}.broke.pack")];
     packs.iter().flat_map(|pack| inputs(pack)).collect()
@@ -33,7 +33,7 @@ fn seeds_corpus_and_mutations_pass_all_targets() {
     for target in TARGETS {
         let mut inputs = (target.seeds)();
         assert!(!inputs.is_empty(), "{} has no seeds", target.name);
-        inputs.extend(kept(target));
+        inputs.extend(saved_inputs(target));
         inputs.iter().for_each(|input| (target.run)(input));
         (0..MUTATIONS).for_each(|number| (target.run)(&mutated(&inputs, number)));
     }

@@ -5,7 +5,7 @@ use std::process::Command;
 
 /// Runs the script with an engine that prints `engine_output` and, if `crash` is not empty, reports
 /// a failing input. Returns whether the script succeeded and which packs it wrote to.
-fn run(name: &str, says: &str, breaks: &str) -> (bool, String) {
+fn run(name: &str, engine_output: &str, crash: &str) -> (bool, String) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     std::fs::create_dir_all(&target).expect("the test directory is writable");
@@ -16,8 +16,8 @@ fn run(name: &str, says: &str, breaks: &str) -> (bool, String) {
         .args(["tokens", "1"])
         .env("ENGINE", folder.join("tests/in_place_of_engine.sh"))
         .env("CARGO_TARGET_DIR", &target)
-        .env("SAYS", says)
-        .env("BREAKS", breaks)
+        .env("SAYS", engine_output)
+        .env("BREAKS", crash)
         .env("PACKED", &packed)
         .output()
         .expect("bash is installed");
@@ -30,12 +30,12 @@ const RUNS: &str = "stat::number_of_executed_units: 7\n";
 
 #[test]
 fn incomplete_run_fails_and_leaves_corpus_unchanged() {
-    let told = |name, says: &str| run(name, says, "");
-    let whole = told("whole", &format!("{COVERAGE}{RUNS}"));
+    let run_with_output = |name, engine_output: &str| run(name, engine_output, "");
+    let whole = run_with_output("whole", &format!("{COVERAGE}{RUNS}"));
     assert_eq!(whole, (true, "corpus/tokens.pack\n".to_owned()));
-    assert_eq!(told("killed", COVERAGE), (false, String::new()));
-    assert_eq!(told("unmeasured", RUNS), (false, String::new()));
-    assert_eq!(told("silent", ""), (false, String::new()));
+    assert_eq!(run_with_output("killed", COVERAGE), (false, String::new()));
+    assert_eq!(run_with_output("unmeasured", RUNS), (false, String::new()));
+    assert_eq!(run_with_output("silent", ""), (false, String::new()));
 }
 
 #[test]

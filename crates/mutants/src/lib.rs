@@ -7,48 +7,48 @@
 //! `ALL` lists every `Mutant` with the invariant that it violates. The bugs themselves are in the
 //! crates that they affect, and the `sim` crate is responsible for detecting them.
 
-mod aside;
+mod mutant_state;
 #[cfg(feature = "planted")]
-mod chosen;
+mod enabled;
 mod list;
 
 use std::fmt;
 use std::str::FromStr;
 
-pub use aside::Aside;
+pub use mutant_state::MutantState;
 #[cfg(feature = "planted")]
-pub use chosen::{Refused, first_by_hash, plant};
-pub use list::{ALL, Bug, Mutant};
+pub use enabled::{Refused, first_by_hash, plant};
+pub use list::{ALL, MutantInfo, Mutant};
 
 /// Whether this build supports enabling a mutant.
-pub const CAN_BE_PLANTED: bool = cfg!(feature = "planted");
+pub const MUTANTS_AVAILABLE: bool = cfg!(feature = "planted");
 
 /// Returns true if `mutant` is enabled in this process.
 #[cfg(feature = "planted")]
 #[must_use]
-pub fn planted(mutant: Mutant) -> bool {
-    chosen::is(mutant)
+pub fn mutant_enabled(mutant: Mutant) -> bool {
+    enabled::is(mutant)
 }
 
 /// Always returns false, because mutants are disabled in this build.
 #[cfg(not(feature = "planted"))]
 #[inline(always)]
 #[must_use]
-pub const fn planted(_mutant: Mutant) -> bool {
+pub const fn mutant_enabled(_mutant: Mutant) -> bool {
     false
 }
 
 /// Always returns 0. With mutants compiled in, this returns an index that depends on hash order.
 #[cfg(not(feature = "planted"))]
 #[must_use]
-pub const fn first_by_hash(_many: usize) -> usize {
+pub const fn first_by_hash(_count: usize) -> usize {
     0
 }
 
 impl Mutant {
     /// Returns this mutant's name and the invariant that it violates.
     #[must_use]
-    pub fn bug(self) -> &'static Bug {
+    pub fn info(self) -> &'static MutantInfo {
         let known = ALL.iter().find(|bug| bug.mutant == self);
         known.expect("every mutant has an entry in ALL")
     }
@@ -56,30 +56,30 @@ impl Mutant {
 
 impl fmt::Display for Mutant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.bug().name)
+        f.write_str(self.info().name)
     }
 }
 
 /// The error returned when parsing a name that matches no mutant.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Unknown(pub String);
+pub struct UnknownMutant(pub String);
 
-impl fmt::Display for Unknown {
+impl fmt::Display for UnknownMutant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "unknown mutant: {}", self.0)
     }
 }
 
-impl std::error::Error for Unknown {}
+impl std::error::Error for UnknownMutant {}
 
 impl FromStr for Mutant {
-    type Err = Unknown;
+    type Err = UnknownMutant;
 
-    fn from_str(name: &str) -> Result<Self, Unknown> {
+    fn from_str(name: &str) -> Result<Self, UnknownMutant> {
         let found = ALL.iter().find(|bug| bug.name == name);
         found
             .map(|bug| bug.mutant)
-            .ok_or_else(|| Unknown(name.to_owned()))
+            .ok_or_else(|| UnknownMutant(name.to_owned()))
     }
 }
 
@@ -102,17 +102,17 @@ mod tests {
         }
         assert_eq!(
             "ack-before-lunch".parse::<Mutant>(),
-            Err(Unknown("ack-before-lunch".to_owned()))
+            Err(UnknownMutant("ack-before-lunch".to_owned()))
         );
     }
 
     #[cfg(not(feature = "planted"))]
     #[test]
     fn no_mutant_is_enabled_without_the_feature() {
-        const NEVER: bool = planted(Mutant::AckBeforeSync);
+        const NEVER: bool = mutant_enabled(Mutant::AckBeforeSync);
         const { assert!(!NEVER) };
-        assert!(ALL.iter().all(|bug| !planted(bug.mutant)));
-        let mut aside = Aside::default();
+        assert!(ALL.iter().all(|bug| !mutant_enabled(bug.mutant)));
+        let mut aside = MutantState::default();
         aside.put(|| 7);
         assert_eq!((aside.get(), size_of_val(&aside)), (None, 0));
     }

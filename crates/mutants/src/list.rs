@@ -5,7 +5,7 @@
 
 /// Metadata about a mutant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Bug {
+pub struct MutantInfo {
     /// The mutant that this entry describes.
     pub mutant: Mutant,
     /// The mutant's command-line name, in kebab-case.
@@ -14,7 +14,7 @@ pub struct Bug {
     pub breaks: &'static str,
 }
 
-impl Bug {
+impl MutantInfo {
     /// Returns how many minutes of fault injection a simulation run needs to trigger this mutant.
     ///
     /// Most mutants need two minutes. The others depend on slow or rare events:
@@ -27,7 +27,7 @@ impl Bug {
     /// - A site that joins late receives its customers after three minutes.
     /// - A customer's departure is missed only after a leader has run undisturbed for 30 seconds.
     #[must_use]
-    pub fn minutes(&self) -> u32 {
+    pub fn fault_minutes(&self) -> u32 {
         match self.mutant {
             Mutant::CountArchiveBehind | Mutant::ArchiveLosesLastItem => 15,
             Mutant::CutCoveredTail
@@ -48,7 +48,7 @@ impl Bug {
     /// `VoteByCommitted` needs a leader to fail before the others learn what it committed, while
     /// its successor lacks those entries. Only one of about 30 fault kinds causes this.
     #[must_use]
-    pub fn faults(&self) -> &'static str {
+    pub fn required_faults(&self) -> &'static str {
         match self.mutant {
             Mutant::VoteByCommitted => "half-heard",
             _ => "all",
@@ -66,8 +66,8 @@ macro_rules! mutants {
         }
 
         /// Metadata for every mutant.
-        pub const ALL: &[Bug] = &[
-            $(Bug { mutant: Mutant::$variant, name: $name, breaks: $breaks },)*
+        pub const ALL: &[MutantInfo] = &[
+            $(MutantInfo { mutant: Mutant::$variant, name: $name, breaks: $breaks },)*
         ];
     };
 }

@@ -13,41 +13,41 @@ use runtime::WallClock;
 use tokio::time::Instant;
 
 /// Maximum difference, in milliseconds, at which two clocks are considered to agree.
-const SAME_MS: u64 = 60_000;
+const AGREEMENT_TOLERANCE_MS: u64 = 60_000;
 
 /// A wall clock that tracks the cluster's median time. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Calendar {
-    own: Arc<dyn WallClock>,
+pub(crate) struct CalendarClock {
+    local: Arc<dyn WallClock>,
     /// The median time in Unix milliseconds and the instant at which it was sampled. `None` until
     /// the first successful comparison.
-    agreed: Arc<Mutex<Option<(u64, Instant)>>>,
+    median_sample: Arc<Mutex<Option<(u64, Instant)>>>,
 }
 
-impl Calendar {
+impl CalendarClock {
     /// Creates a clock that follows the local wall clock until the first comparison with peers.
-    pub(crate) fn new(own: Arc<dyn WallClock>) -> Self {
+    pub(crate) fn new(local: Arc<dyn WallClock>) -> Self {
         Self {
-            own,
-            agreed: Arc::default(),
+            local,
+            median_sample: Arc::default(),
         }
     }
 
     /// Updates the median. `ahead_ms` holds how far each peer's clock is ahead of the local one, in
     /// milliseconds.
-    pub(crate) fn compare(&self, ahead_ms: &[i64]) {
+    pub(crate) fn update_from_offsets(&self, ahead_ms: &[i64]) {
         if let Some(ahead_ms) = median(ahead_ms) {
-            let now_ms = self.own.now_ms().saturating_add_signed(ahead_ms);
-            *self.agreed.lock() = Some((now_ms, Instant::now()));
+            let now_ms = self.local.now_ms().saturating_add_signed(ahead_ms);
+            *self.median_sample.lock() = Some((now_ms, Instant::now()));
         }
     }
 }
 
-impl WallClock for Calendar {
+impl WallClock for CalendarClock {
     fn now_ms(&self) -> u64 {
-        match *self.agreed.lock() {
-            Some((then_ms, at)) => then_ms.saturating_add(crate::doors::millis(at.elapsed())),
-            None => self.own.now_ms(),
+        match *self.median_sample.lock() {
+            Some((then_ms, at)) => then_ms.saturating_add(crate::forward::millis(at.elapsed())),
+            None => self.local.now_ms(),
         }
     }
 }
@@ -59,7 +59,7 @@ impl WallClock for Calendar {
 fn median(ahead_ms: &[i64]) -> Option<i64> {
     match ahead_ms {
         [] => return None,
-        [other] => return (other.unsigned_abs() <= SAME_MS).then_some(0),
+        [other] => return (other.unsigned_abs() <= AGREEMENT_TOLERANCE_MS).then_some(0),
         _ => {}
     }
     let mut all: Vec<i64> = ahead_ms.iter().copied().chain([0]).collect();
@@ -90,17 +90,17 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn local_clock_step_or_single_disagreeing_peer_does_not_move_the_clock() {
-        let own = ManualClock::default();
-        let calendar = Calendar::new(Arc::new(own.clone()));
-        let began_ms = own.now_ms();
-        assert_eq!(calendar.now_ms(), began_ms, "follows the local clock before the first comparison");
-        calendar.compare(&[2 * HOUR_MS, 2 * HOUR_MS]);
-        let right_ms = began_ms + 2 * HOUR_MS as u64;
-        assert_eq!(calendar.now_ms(), right_ms);
-        own.advance_ms(9 * HOUR_MS as u64);
+        let local = ManualClock::default();
+        let calendar = CalendarClock::new(Arc::new(local.clone()));
+        let start_ms = local.now_ms();
+        assert_eq!(calendar.now_ms(), start_ms, "follows the local clock before the first comparison");
+        calendar.update_from_offsets(&[2 * HOUR_MS, 2 * HOUR_MS]);
+        let correct_ms = start_ms + 2 * HOUR_MS as u64;
+        assert_eq!(calendar.now_ms(), correct_ms);
+        local.advance_ms(9 * HOUR_MS as u64);
         tokio::time::advance(std::time::Duration::from_secs(5)).await;
-        calendar.compare(&[-7 * HOUR_MS]);
-        calendar.compare(&[]);
-        assert_eq!(calendar.now_ms(), right_ms + 5_000);
+        calendar.update_from_offsets(&[-7 * HOUR_MS]);
+        calendar.update_from_offsets(&[]);
+        assert_eq!(calendar.now_ms(), correct_ms + 5_000);
     }
 }

@@ -10,83 +10,83 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use api::FloorDetail;
-use domain::control::ControlParts;
+use api::StatsDetail;
+use domain::control::ControlState;
 use domain::ids::{CellId, NodeId};
 use futures::future::join_all;
-use pb::api::v1::{Endpoint, FloorView};
-use ports::Cluster;
-use store::Identity;
+use pb::api::v1::{Endpoint, RealtimeStats};
+use ports::ClusterInfo;
+use store::NodeIdentity;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::cells::{Cells, LocalCell};
-use crate::control::{PlanWatch, StateWatch, sites};
-use crate::doors::Doors;
-use crate::homes::Known;
-use crate::ready::Touch;
+use crate::cells::{CellManager, LocalCell};
+use crate::control::{RoutingConfigWatch, ControlStateWatch, sites};
+use crate::forward::Forwarder;
+use crate::shard_map::ControlSync;
+use crate::readiness::QuorumProbe;
 
 /// The edge's view of cluster membership and of this node's drain state.
 pub(crate) struct ClusterView {
-    identity: Identity,
-    control: StateWatch,
-    doors: Doors,
-    leaving: AtomicBool,
+    identity: NodeIdentity,
+    control: ControlStateWatch,
+    forwarder: Forwarder,
+    shutting_down: AtomicBool,
     /// True once all clients have been moved off this node after an operator drained it.
-    cleared: AtomicBool,
+    clients_moved: AtomicBool,
 }
 
 impl ClusterView {
-    pub(crate) fn new(identity: Identity, control: StateWatch, doors: Doors) -> Self {
+    pub(crate) fn new(identity: NodeIdentity, control: ControlStateWatch, forwarder: Forwarder) -> Self {
         Self {
             identity,
             control,
-            doors,
-            leaving: AtomicBool::new(false),
-            cleared: AtomicBool::new(false),
+            forwarder,
+            shutting_down: AtomicBool::new(false),
+            clients_moved: AtomicBool::new(false),
         }
     }
 
     /// Returns the latest control state applied by the local replica.
-    pub(crate) fn control(&self) -> Arc<ControlParts> {
+    pub(crate) fn control(&self) -> Arc<ControlState> {
         self.control.latest()
     }
 
     /// Returns a watch on the control state.
-    pub(crate) fn follow(&self) -> StateWatch {
+    pub(crate) fn watch_control(&self) -> ControlStateWatch {
         self.control.clone()
     }
 
     /// Marks the node as shutting down. Returns true if it was already marked.
-    pub(crate) fn begin_drain(&self) -> bool {
-        self.leaving.swap(true, Ordering::AcqRel)
+    pub(crate) fn begin_shutdown(&self) -> bool {
+        self.shutting_down.swap(true, Ordering::AcqRel)
     }
 
     /// Records whether all clients have been moved off this node during an operator drain.
-    pub(crate) fn set_cleared(&self, cleared: bool) {
-        self.cleared.store(cleared, Ordering::Release);
+    pub(crate) fn set_clients_moved(&self, clients_moved: bool) {
+        self.clients_moved.store(clients_moved, Ordering::Release);
     }
 
     /// Returns true while an operator drain is still moving clients off this node, one at a time.
     ///
     /// The node keeps its leaderships during this time, because a leader change would disconnect
     /// all of those clients simultaneously.
-    pub(crate) fn is_clearing(&self) -> bool {
-        let us = NodeId(self.identity.node_id);
-        self.control.latest().drained(us).is_some() && !self.cleared.load(Ordering::Acquire)
+    pub(crate) fn is_moving_clients(&self) -> bool {
+        let local_id = NodeId(self.identity.node_id);
+        self.control.latest().drained(local_id).is_some() && !self.clients_moved.load(Ordering::Acquire)
     }
 
     /// Returns true if the node is shutting down.
-    pub(crate) fn is_leaving(&self) -> bool {
-        self.leaving.load(Ordering::Acquire)
+    pub(crate) fn is_shutting_down(&self) -> bool {
+        self.shutting_down.load(Ordering::Acquire)
     }
 }
 
-impl Cluster for ClusterView {
+impl ClusterInfo for ClusterView {
     fn endpoints(&self) -> Vec<Endpoint> {
         let control = self.control.latest();
         let others = control
-            .living_nodes()
+            .member_nodes()
             .filter(|(id, _)| id.0 != self.identity.node_id);
         let mut endpoints: Vec<_> = others
             .map(|(id, node)| {
@@ -96,8 +96,8 @@ impl Cluster for ClusterView {
                     address: node.addresses.api.clone(),
                 };
                 let same_site = endpoint.site == self.identity.site;
-                let reachable = self.doors.is_connected(id.0);
-                ((!control.serves(id), !reachable, same_site, id), endpoint)
+                let reachable = self.forwarder.is_connected(id.0);
+                ((!control.is_in_service(id), !reachable, same_site, id), endpoint)
             })
             .collect();
         endpoints.sort_by_key(|(rank, _)| *rank);
@@ -116,82 +116,82 @@ impl Cluster for ClusterView {
     }
 
     fn draining(&self) -> bool {
-        let us = NodeId(self.identity.node_id);
-        self.is_leaving() || self.control.latest().drained(us).is_some()
+        let local_id = NodeId(self.identity.node_id);
+        self.is_shutting_down() || self.control.latest().drained(local_id).is_some()
     }
 }
 
 /// Collects real-time statistics for supervisor streams. Reads each cell from the local replica if
 /// there is one, and otherwise from a remote member.
-pub(crate) struct NodeFloor {
-    cells: Cells,
-    control: StateWatch,
-    plan: PlanWatch,
-    doors: Doors,
+pub(crate) struct NodeRealtimeStats {
+    cells: CellManager,
+    control: ControlStateWatch,
+    plan: RoutingConfigWatch,
+    forwarder: Forwarder,
     /// Checks whether this node can reach a quorum.
-    touch: Touch,
-    known: Known,
+    quorum_probe: QuorumProbe,
+    control_sync: ControlSync,
     site: String,
     /// The ID of the last member that responded, which is tried first next time.
-    answered: AtomicU64,
+    last_responder: AtomicU64,
 }
 
 /// Timeout for one member: a 250 ms round trip plus the time to compute the statistics.
-const MEMBER_WAIT: Duration = Duration::from_millis(400);
+const MEMBER_TIMEOUT: Duration = Duration::from_millis(400);
 /// Total timeout across all members of one cell.
-const MEMBERS_WAIT: Duration = api::limits::FLOOR_ASK_MAX;
+const ALL_MEMBERS_TIMEOUT: Duration = api::limits::STATS_FETCH_TIMEOUT;
 
-impl NodeFloor {
+impl NodeRealtimeStats {
     pub(crate) fn new(
-        cells: Cells,
-        (control, plan): (StateWatch, PlanWatch),
-        doors: Doors,
-        (site, touch, known): (String, Touch, Known),
+        cells: CellManager,
+        (control, plan): (ControlStateWatch, RoutingConfigWatch),
+        forwarder: Forwarder,
+        (site, quorum_probe, control_sync): (String, QuorumProbe, ControlSync),
     ) -> Self {
         Self {
             cells,
             control,
             plan,
-            doors,
-            touch,
-            known,
+            forwarder,
+            quorum_probe,
+            control_sync,
             site,
-            answered: AtomicU64::new(0),
+            last_responder: AtomicU64::new(0),
         }
     }
 
     /// Returns the local replicas in which this node is a voter.
     fn local(&self) -> Vec<Arc<LocalCell>> {
-        self.cells.seated()
+        self.cells.voting_replicas()
     }
 
     /// Returns the ID and name of every cell, with its voters in the order in which to query them.
-    fn all(&self) -> Vec<(CellId, String, Vec<u64>)> {
+    fn cells_with_voters(&self) -> Vec<(CellId, String, Vec<u64>)> {
         let control = self.control.latest();
-        let answered = self.answered.load(Ordering::Relaxed);
+        let last_responder = self.last_responder.load(Ordering::Relaxed);
         let cells = control.cells.iter().map(|(id, cell)| {
             let mut members: Vec<u64> = cell.voters().map(|node| node.0).collect();
-            members.sort_by_key(|node| (!self.doors.is_connected(*node), *node != answered));
+            members.sort_by_key(|node| (!self.forwarder.is_connected(*node), *node != last_responder));
             (*id, cell.name.clone(), members)
         });
         cells.collect()
     }
 
-    async fn elsewhere(
+    async fn fetch_remote(
         &self,
-        (cell, detail): (u32, FloorDetail),
+        (cell, detail): (u32, StatsDetail),
         members: Vec<u64>,
-    ) -> Option<FloorView> {
+    ) -> Option<RealtimeStats> {
         for member in members {
-            let asking = self.doors.floor_view(member, (cell, detail), MEMBER_WAIT);
-            if let Some(floor) = asking.await {
-                self.answered.store(member, Ordering::Relaxed);
+            let request = self.forwarder.realtime_stats(member, (cell, detail), MEMBER_TIMEOUT);
+            if let Some(floor) = request.await {
+                self.last_responder.store(member, Ordering::Relaxed);
                 return Some(floor);
             }
             // A hung member still appears connected for a while, so prefer another member next
             // time.
             let _ = self
-                .answered
+                .last_responder
                 .compare_exchange(member, 0, Ordering::Relaxed, Ordering::Relaxed);
         }
         None
@@ -199,18 +199,18 @@ impl NodeFloor {
 }
 
 #[async_trait::async_trait]
-impl api::Floor for NodeFloor {
-    async fn floor(&self, detail: FloorDetail) -> Option<FloorView> {
+impl api::StatsSource for NodeRealtimeStats {
+    async fn realtime_stats(&self, detail: StatsDetail) -> Option<RealtimeStats> {
         let local = self.local();
-        let counting = self.all().into_iter().map(|(id, name, members)| {
+        let counting = self.cells_with_voters().into_iter().map(|(id, name, members)| {
             let here = local.iter().find(|cell| cell.id == id);
-            let here = here.map(|cell| cell.floor.counted(detail));
+            let here = here.map(|cell| cell.realtime_stats.cell_stats(detail));
             async move {
                 let view = match here {
                     Some(view) => Some(view),
                     None => {
-                        let asking = self.elsewhere((id.0, detail), members);
-                        timeout(MEMBERS_WAIT, asking).await.ok().flatten()
+                        let request = self.fetch_remote((id.0, detail), members);
+                        timeout(ALL_MEMBERS_TIMEOUT, request).await.ok().flatten()
                     }
                 };
                 view.ok_or(name)
@@ -227,18 +227,18 @@ impl api::Floor for NodeFloor {
         if counted.is_empty() && !missing.is_empty() {
             return None;
         }
-        missing.extend(self.known.untold());
-        let mut floor = FloorView {
+        missing.extend(self.control_sync.pending_group());
+        let mut floor = RealtimeStats {
             missing_cells: missing,
-            ..api::convert::merged_floors(counted)
+            ..api::convert::merge_stats(counted)
         };
-        let isolated = (!self.touch.is_there()).then_some(&*self.site);
-        sites::show(&self.control.latest(), isolated, &mut floor.sites);
+        let isolated = (!self.quorum_probe.reaches_any_quorum()).then_some(&*self.site);
+        sites::add_site_health(&self.control.latest(), isolated, &mut floor.sites);
         Some(floor)
     }
 
-    fn plan(&self) -> Option<domain::plan::VersionedPlan> {
-        let adopted = self.local().first().and_then(|cell| cell.floor.plan());
+    fn routing_config(&self) -> Option<domain::routing_config::VersionedRoutingConfig> {
+        let adopted = self.local().first().and_then(|cell| cell.realtime_stats.routing_config());
         // Fall back to the control group's routing configuration. Every node replicates it, and the
         // cells adopt it shortly.
         adopted.or_else(|| self.plan.borrow().clone())
@@ -248,7 +248,7 @@ impl api::Floor for NodeFloor {
     /// polled instead.
     fn applied(&self) -> Option<watch::Receiver<u64>> {
         match &self.local()[..] {
-            [only] if self.control.latest().cells.len() == 1 => only.floor.applied(),
+            [only] if self.control.latest().cells.len() == 1 => only.realtime_stats.applied(),
             _ => None,
         }
     }

@@ -8,56 +8,56 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::control::ControlParts;
+use domain::control::ControlState;
 use domain::ids::{NodeId, SiteId};
 use futures::future::join_all;
-use ports::{Group, HandOverError, Machine};
+use ports::{Group, TransferLeadershipError, StateMachine};
 use raft::GroupHandle;
-use runtime::Stop;
+use runtime::CancellationToken;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::control::{CONTROL_NAME, StateWatch};
-use crate::doors::Doors;
-use crate::leads::hand_on;
+use crate::control::{CONTROL_NAME, ControlStateWatch};
+use crate::forward::Forwarder;
+use crate::leader_balancer::transfer_to_successor;
 use crate::listener::Server;
-use crate::start::Running;
+use crate::start::RunningNode;
 
 /// Timeout for a leadership transfer. A transfer takes one election, so exceeding this means that
 /// no voter can take over.
-const HAND_OVER_WAIT: Duration = Duration::from_secs(2);
+const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The period over which stream closures are spread during shutdown.
-const STREAMS_OVER: Duration = Duration::from_millis(300);
+const STREAM_CLOSE_SPREAD: Duration = Duration::from_millis(300);
 /// Interval for closing streams that were opened while the node was being drained.
-const LATE_EVERY: Duration = Duration::from_secs(1);
+const LATE_STREAM_INTERVAL: Duration = Duration::from_secs(1);
 /// The part of the shutdown deadline reserved for stopping the Raft groups and closing the log.
-const CLOSING: Duration = Duration::from_millis(800);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(800);
 
-impl Running {
+impl RunningNode {
     /// Shuts the node down gracefully within `deadline`. Later calls do nothing.
     pub(crate) async fn drain(self: &Arc<Self>, deadline: Duration) {
-        if self.cluster.begin_drain() {
+        if self.cluster.begin_shutdown() {
             return;
         }
-        let until = Instant::now() + deadline.saturating_sub(CLOSING);
+        let until = Instant::now() + deadline.saturating_sub(CLOSE_TIMEOUT);
         tracing::info!(at_node = self.identity.node_name, "the node is shutting down");
-        self.said.is_ready.send_replace(false);
+        self.readiness_state.is_ready.send_replace(false);
         self.health.set_ready(false).await;
         self.api.stop_accepting();
-        let handed = until.min(Instant::now() + HAND_OVER_WAIT);
+        let transfer = until.min(Instant::now() + LEADER_TRANSFER_TIMEOUT);
         let parts = self.cluster.control();
         tokio::join!(
-            hand_over(
-                &self.doors,
+            transfer_leadership_and_wait(
+                &self.forwarder,
                 &self.control,
                 (CONTROL_NAME, None),
                 &parts,
-                handed
+                transfer
             ),
-            self.hand_cells_over(&parts, handed),
+            self.transfer_cell_leaderships(&parts, transfer),
         );
-        self.streams.drain(STREAMS_OVER).await;
+        self.streams.drain(STREAM_CLOSE_SPREAD).await;
         self.api.drain(until).await;
-        if timeout(CLOSING, self.close()).await.is_err() {
+        if timeout(CLOSE_TIMEOUT, self.close()).await.is_err() {
             tracing::warn!(
                 "timed out stopping the Raft groups; all acknowledged writes are durable in the log"
             );
@@ -65,25 +65,25 @@ impl Running {
         tracing::info!(at_node = self.identity.node_name, "the node has shut down");
     }
 
-    async fn hand_cells_over(&self, parts: &ControlParts, until: Instant) {
+    async fn transfer_cell_leaderships(&self, parts: &ControlState, until: Instant) {
         let cells = self.cells.all();
-        let handed = cells.iter().map(|cell| {
+        let transfer = cells.iter().map(|cell| {
             let home = parts.cells.get(&cell.id).map(|cell| &cell.home);
-            hand_over(&self.doors, &cell.group, (&cell.name, home), parts, until)
+            transfer_leadership_and_wait(&self.forwarder, &cell.group, (&cell.name, home), parts, until)
         });
-        join_all(handed).await;
+        join_all(transfer).await;
     }
 
     /// Stops the Raft groups, closes the connections and the log, and releases the data directory
     /// lock.
     pub(crate) async fn close(&self) {
-        self.stop.stop();
+        self.stop.cancel();
         self.cells.shutdown().await;
         self.control.shutdown().await;
         self.host.stop();
-        self.peer.cut();
-        self.admin.iter().for_each(Server::cut);
-        self.doors.close();
+        self.peer.abort();
+        self.admin.iter().for_each(Server::abort);
+        self.forwarder.close();
         self.wal.close().await;
         drop(self.data.lock().take());
     }
@@ -91,30 +91,30 @@ impl Running {
 
 /// Moves clients to other nodes whenever an operator drains this node, until `stop` is canceled.
 /// The `leader_balancer` module transfers its leaderships.
-pub(crate) async fn keep_empty(node: Arc<Running>, control: StateWatch, stop: Stop) {
-    stop.unless(follow_drains(&node, control)).await;
+pub(crate) async fn watch_operator_drains(node: Arc<RunningNode>, control: ControlStateWatch, stop: CancellationToken) {
+    stop.run_until_cancelled(drain_loop(&node, control)).await;
 }
 
-async fn follow_drains(node: &Running, mut control: StateWatch) {
-    let us = NodeId(node.identity.node_id);
-    let within_ms = |parts: &ControlParts| parts.emptied_within_ms(us);
+async fn drain_loop(node: &RunningNode, mut control: ControlStateWatch) {
+    let local_id = NodeId(node.identity.node_id);
+    let within_ms = |parts: &ControlState| parts.drain_period_ms(local_id);
     loop {
         let drained = control.wait_for(|parts| within_ms(parts).is_some()).await;
         let Ok(Some(spread_ms)) = drained.map(|parts| within_ms(&parts)) else {
             return;
         };
-        let empties = async {
-            let mut over = Duration::from_millis(spread_ms);
-            let all = Instant::now() + over;
+        let move_clients = async {
+            let mut spread = Duration::from_millis(spread_ms);
+            let spread_end = Instant::now() + spread;
             loop {
-                node.streams.drain(over).await;
+                node.streams.drain(spread).await;
                 // In a site drain, the site's other nodes still have clients of the same cells
                 // until the spread period ends.
-                if !node.cluster.control().is_emptied_with_others(us) || Instant::now() >= all {
-                    node.cluster.set_cleared(true);
+                if !node.cluster.control().is_draining_with_site_peers(local_id) || Instant::now() >= spread_end {
+                    node.cluster.set_clients_moved(true);
                 }
-                over = Duration::ZERO;
-                sleep(LATE_EVERY).await;
+                spread = Duration::ZERO;
+                sleep(LATE_STREAM_INTERVAL).await;
             }
         };
         // Wait until the node is resumed or the drain's spread period changes.
@@ -122,33 +122,33 @@ async fn follow_drains(node: &Running, mut control: StateWatch) {
         tokio::select! {
             biased;
             changed = changed => if changed.is_err() { return },
-            () = empties => {}
+            () = move_clients => {}
         }
-        node.cluster.set_cleared(false);
+        node.cluster.set_clients_moved(false);
     }
 }
 
 /// Transfers leadership of a group, if this node leads it, and waits until the transfer completes
 /// or `until` passes.
-async fn hand_over<M: Machine>(
-    doors: &Doors,
+async fn transfer_leadership_and_wait<M: StateMachine>(
+    forwarder: &Forwarder,
     group: &GroupHandle<M>,
     (name, home): (&str, Option<&SiteId>),
-    parts: &ControlParts,
+    parts: &ControlState,
     until: Instant,
 ) {
     let mut leadership = group.leadership();
     if !leadership.borrow().is_self {
         return;
     }
-    let handed = match timeout_at(until, hand_on((doors, name), group, parts, home)).await {
-        Ok(handed) => handed,
+    let transfer = match timeout_at(until, transfer_to_successor((forwarder, name), group, parts, home)).await {
+        Ok(transfer) => transfer,
         Err(_) => group.transfer_leadership().await,
     };
-    match handed {
+    match transfer {
         Ok(()) => {}
-        Err(HandOverError::NotLeader { .. }) => return,
-        Err(error @ HandOverError::NoHeir) => {
+        Err(TransferLeadershipError::NotLeader { .. }) => return,
+        Err(error @ TransferLeadershipError::NoTarget) => {
             tracing::warn!(
                 group = name,
                 %error,
@@ -156,7 +156,7 @@ async fn hand_over<M: Machine>(
             );
             return;
         }
-        Err(error @ HandOverError::Stopped { .. }) => {
+        Err(error @ TransferLeadershipError::Stopped { .. }) => {
             tracing::warn!(group = name, %error, "failed to transfer leadership");
             return;
         }

@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::control::ControlParts;
-use domain::control::sites::{Stuck, WORSE_AFTER_MS, stuck_without};
+use domain::control::ControlState;
+use domain::control::sites::{StalledGroup, DEGRADE_AFTER_MS, stalled_without};
 use domain::ids::{NodeId, SiteId};
 use futures::future::join_all;
 use parking_lot::Mutex;
@@ -19,31 +19,31 @@ use pb::api::v1::DrillView;
 use pb::raft::v1::{WatchDrillRequest, WatchDrillResponse};
 use rpc::raft::v1::forward_service_client::ForwardServiceClient;
 use runtime::Network;
-use store::Identity;
+use store::NodeIdentity;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::control::{CONTROL_NAME, StateWatch};
-use crate::doors::{link, millis};
+use crate::control::{CONTROL_NAME, ControlStateWatch};
+use crate::forward::{link, millis};
 
 /// Interval for polling the other sites.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout after which a node counts as unreachable. Connecting and making one call takes three
 /// round trips of 250 ms.
-const ASK_WAIT: Duration = Duration::from_secs(1);
+const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a group may lack a quorum before the drill is aborted. This is enough for an election
 /// or a node restart, and equals the delay before a site is declared degraded or down.
-const STUCK_FOR: Duration = Duration::from_millis(WORSE_AFTER_MS);
+const QUORUM_LOSS_GRACE: Duration = Duration::from_millis(DEGRADE_AFTER_MS);
 
 /// Upper bound on the delay of a start request that was in flight when the drill ended. After this
 /// time it has either arrived or been dropped with its connection.
-const LATE: Duration = Duration::from_secs(10);
+const MAX_START_DELAY: Duration = Duration::from_secs(10);
 
 /// This node's record of drills. Cheap to clone.
 #[derive(Clone, Default)]
-pub(crate) struct Drills(Arc<Mutex<Known>>);
+pub(crate) struct DrillRegistry(Arc<Mutex<DrillRecords>>);
 
 #[derive(Default)]
-struct Known {
+struct DrillRecords {
     /// The sites whose drill was ended, with the time and the operator. Holds at most one entry per
     /// site.
     ended: BTreeMap<SiteId, (Instant, String)>,
@@ -51,7 +51,7 @@ struct Known {
     last: Option<DrillView>,
 }
 
-impl Drills {
+impl DrillRegistry {
     /// Records that `by` ended the drill of another site. That site finds out on its next poll.
     pub(crate) fn end(&self, site: SiteId, by: &str) {
         let by = match by {
@@ -68,17 +68,17 @@ impl Drills {
     /// A node that received the start request late may have started after the drill was ended. That
     /// still counts as the same drill.
     pub(crate) fn ended_by(&self, site: &str, ran: Duration) -> Option<String> {
-        let known = self.0.lock();
-        let mut ended = known.ended.iter();
+        let records = self.0.lock();
+        let mut ended = records.ended.iter();
         let (_, (at, by)) = ended.find(|(id, _)| id.as_str() == site)?;
-        (at.elapsed() < ran + LATE).then(|| by.clone())
+        (at.elapsed() < ran + MAX_START_DELAY).then(|| by.clone())
     }
 
     /// Returns the reason that a new drill of the site cannot start yet: a recent end request would
     /// end it immediately.
-    pub(crate) fn still_ends(&self, site: &str) -> Option<String> {
+    pub(crate) fn cooldown_reason(&self, site: &str) -> Option<String> {
         let by = self.ended_by(site, Duration::ZERO)?;
-        let seconds = LATE.as_secs();
+        let seconds = MAX_START_DELAY.as_secs();
         Some(format!(
             "{by} ended a drill of {site} less than {seconds} s ago"
         ))
@@ -89,81 +89,81 @@ impl Drills {
         self.0.lock().last.clone()
     }
 
-    pub(crate) fn went_through(&self, drill: DrillView) {
+    pub(crate) fn record_completed(&self, drill: DrillView) {
         self.0.lock().last = Some(drill);
     }
 }
 
 /// Monitors the rest of the cluster from a node that is isolated by a drill.
-pub(crate) struct Lookout {
+pub(crate) struct DrillWatchdog {
     /// The underlying network, which bypasses the isolation.
     pub(crate) network: Arc<dyn Network>,
-    pub(crate) identity: Identity,
-    pub(crate) control: StateWatch,
+    pub(crate) identity: NodeIdentity,
+    pub(crate) control: ControlStateWatch,
 }
 
-impl Lookout {
+impl DrillWatchdog {
     /// Waits until the drill must end early, because an operator ended it or a group lost its
     /// quorum, and returns the reason.
-    pub(crate) async fn called_back(&self, began: Instant) -> String {
+    pub(crate) async fn wait_for_early_end(&self, started: Instant) -> String {
         let mut stuck_since = None;
         loop {
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
             let parts = self.control.latest();
-            let answers = self.ask(&parts, began.elapsed()).await;
+            let answers = self.poll_peers(&parts, started.elapsed()).await;
             let mut ended = answers.values().map(|answer| &answer.ended_by);
             if let Some(by) = ended.find(|by| !by.is_empty()) {
                 return format!("ended by {by}");
             }
-            let Some(stuck) = self.stuck(&parts, &answers) else {
+            let Some(stuck) = self.group_without_quorum(&parts, &answers) else {
                 stuck_since = None;
                 continue;
             };
-            if stuck_since.get_or_insert_with(Instant::now).elapsed() >= STUCK_FOR {
+            if stuck_since.get_or_insert_with(Instant::now).elapsed() >= QUORUM_LOSS_GRACE {
                 let site = &self.identity.site;
                 return format!("{stuck} had no quorum without {site}");
             }
         }
     }
 
-    fn stuck(
+    fn group_without_quorum(
         &self,
-        parts: &ControlParts,
+        parts: &ControlState,
         answers: &BTreeMap<NodeId, WatchDrillResponse>,
     ) -> Option<String> {
         let site = SiteId::new(&self.identity.site).ok()?;
-        let hears = answers.iter().map(|(node, answer)| {
-            let hears: BTreeSet<NodeId> = answer.hears.iter().copied().map(NodeId).collect();
-            (*node, hears)
+        let reachable = answers.iter().map(|(node, answer)| {
+            let reachable: BTreeSet<NodeId> = answer.connected_nodes.iter().copied().map(NodeId).collect();
+            (*node, reachable)
         });
-        let stuck = stuck_without(parts, &site, &hears.collect())?;
+        let stuck = stalled_without(parts, &site, &reachable.collect())?;
         Some(match stuck {
-            Stuck::Control => CONTROL_NAME.to_owned(),
-            Stuck::Cell(name) => name.to_owned(),
+            StalledGroup::Control => CONTROL_NAME.to_owned(),
+            StalledGroup::Cell(name) => name.to_owned(),
         })
     }
 
     /// Polls the nodes at the other sites and returns the responses that arrive in time.
-    async fn ask(
+    async fn poll_peers(
         &self,
-        parts: &ControlParts,
+        parts: &ControlState,
         ran: Duration,
     ) -> BTreeMap<NodeId, WatchDrillResponse> {
-        let others = parts.living_nodes();
+        let others = parts.member_nodes();
         let others = others.filter(|(_, node)| node.site.as_str() != self.identity.site);
-        let asked = others.map(|(id, node)| {
-            let asking = self.ask_one(node.addresses.peer.clone(), ran);
-            async move { Some((id, timeout(ASK_WAIT, asking).await.ok()??)) }
+        let requests = others.map(|(id, node)| {
+            let pending = self.poll_peer(node.addresses.peer.clone(), ran);
+            async move { Some((id, timeout(POLL_TIMEOUT, pending).await.ok()??)) }
         });
-        join_all(asked).await.into_iter().flatten().collect()
+        join_all(requests).await.into_iter().flatten().collect()
     }
 
-    async fn ask_one(&self, address: String, ran: Duration) -> Option<WatchDrillResponse> {
+    async fn poll_peer(&self, address: String, ran: Duration) -> Option<WatchDrillResponse> {
         let channel = link::channel(Arc::clone(&self.network), address);
         let request = WatchDrillRequest {
             cluster_id: self.identity.cluster_id.clone(),
             site: self.identity.site.clone(),
-            ran_ms: millis(ran),
+            elapsed_ms: millis(ran),
         };
         let mut client = ForwardServiceClient::new(channel.await.ok()?);
         Some(client.watch_drill(request).await.ok()?.into_inner())
@@ -176,7 +176,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn end_request_covers_late_starters_but_not_later_drills() {
-        let drills = Drills::default();
+        let drills = DrillRegistry::default();
         let second = Duration::from_secs(1);
         assert_eq!(drills.ended_by("fra", second), None);
         drills.end(SiteId::new("fra").unwrap(), "mia");
@@ -185,10 +185,10 @@ mod tests {
         assert_eq!(drills.ended_by("sha", second * 5), None);
         let late = drills.ended_by("fra", second / 2);
         assert_eq!(late.as_deref(), Some("mia"), "the start request was still in flight");
-        let why = drills.still_ends("fra").expect("the next drill must wait");
+        let why = drills.cooldown_reason("fra").expect("the next drill must wait");
         assert_eq!(why, "mia ended a drill of fra less than 10 s ago");
-        tokio::time::advance(LATE).await;
-        assert_eq!(drills.still_ends("fra"), None);
+        tokio::time::advance(MAX_START_DELAY).await;
+        assert_eq!(drills.cooldown_reason("fra"), None);
         assert_eq!(drills.ended_by("fra", second / 2), None, "a later drill is not affected");
     }
 }

@@ -22,7 +22,7 @@ pub enum NodeError {
         "data directory {dir} is already initialized for node {node} of cluster {cluster}; start \
          that node with `antiphon serve`, or use an empty directory"
     )]
-    AlreadyInitialised {
+    AlreadyInitialized {
         /// The path of the data directory.
         dir: String,
         /// The name of the node that owns the directory.
@@ -45,7 +45,7 @@ pub enum NodeError {
          a data directory belongs to one node, so correct the setting or use a different \
          directory"
     )]
-    IdentityDiffers {
+    IdentityMismatch {
         /// The configuration key that differs.
         key: &'static str,
         /// The value in the configuration.
@@ -57,7 +57,7 @@ pub enum NodeError {
     },
     /// The routing configuration passed to `init` is invalid.
     #[error("invalid routing configuration: {}", .0.join("; "))]
-    FloorPlan(Vec<String>),
+    RoutingConfig(Vec<String>),
     /// A listen address could not be bound.
     #[error("{key} = {address} could not be bound: {}", why(.source))]
     Listen {
@@ -74,7 +74,7 @@ pub enum NodeError {
          ({message}); use an empty directory to join the seeds' cluster, or remove them from \
          cluster.join"
     )]
-    OtherCluster {
+    ClusterMismatch {
         /// The path of the data directory.
         dir: String,
         /// The error message from the seed node.
@@ -91,7 +91,7 @@ pub enum NodeError {
     /// No seed node accepted the join request before the timeout.
     #[error("could not join the cluster through {seeds} within {waited_s} s (last error: {last}); check \
      that these are the peer addresses of running nodes and that the cluster has a quorum")]
-    JoinUnanswered {
+    JoinTimedOut {
         /// The seed addresses, separated by commas.
         seeds: String,
         /// The time spent retrying, in seconds.
@@ -103,7 +103,7 @@ pub enum NodeError {
     #[error(
         "{group} previously ran on this node, but its log in {dir} is empty; refusing to start \
          because a node that lost its log could vote twice. {}",
-        store::OpenError::INSTEAD
+        store::OpenError::MANUAL_REPLACEMENT_HELP
     )]
     LogLost {
         /// The name of the Raft group.
@@ -118,7 +118,7 @@ pub enum NodeError {
          automatically again. Check the disk; if it is healthy, remove {folder} (the previously \
          corrupted data) and restart the node"
     )]
-    DamagedAgain {
+    RepeatedCorruption {
         /// A description of the current corruption.
         damage: String,
         /// The directory that holds the previously corrupted data.
@@ -126,7 +126,7 @@ pub enum NodeError {
     },
     /// The write-ahead log could not be opened.
     #[error(transparent)]
-    Log(#[from] store::OpenError),
+    Log(#[from] store::WalOpenError),
     /// The snapshot store could not be opened.
     #[error(transparent)]
     Snapshots(#[from] store::SnapshotError),
@@ -135,7 +135,7 @@ pub enum NodeError {
         "cannot read the CA certificates for {key} from {files}: {why}; set {key}_ca_file to a \
          PEM file containing the CA that signed the service's certificate"
     )]
-    Authorities {
+    CaRoots {
         /// The configuration key that sets the service's address.
         key: &'static str,
         /// The configured CA file, or all the system locations that were searched.
@@ -148,7 +148,7 @@ pub enum NodeError {
     Group(#[from] raft::StartError),
     /// A Raft group's membership could not be initialized.
     #[error("failed to initialize a Raft group: {0}")]
-    Members(#[from] raft::MemberError),
+    Members(#[from] raft::MembershipError),
     /// An I/O operation failed.
     #[error("I/O error: {0}")]
     Disk(#[from] io::Error),
@@ -186,12 +186,12 @@ mod tests {
 
     #[test]
     fn port_in_use_advice_is_not_duplicated() {
-        let said =
+        let os_message =
             "port 7400 of 127.0.0.1 is in use by another process; stop it or choose another port";
         let error = NodeError::Listen {
             key: "listen.api",
             address: SocketAddr::from(([127, 0, 0, 1], 7400)),
-            source: io::Error::new(io::ErrorKind::AddrInUse, said),
+            source: io::Error::new(io::ErrorKind::AddrInUse, os_message),
         };
         assert_eq!(
             error.to_string(),

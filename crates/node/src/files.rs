@@ -7,16 +7,16 @@ use std::io;
 use std::path::Path;
 
 use bytes::Bytes;
-use runtime::{Create, DiskLane, Env, Open};
+use runtime::{CreateMode, DiskQueue, Env, OpenFileOptions};
 
 /// Maximum size to read. Well above a 1 MiB routing configuration plus its envelope.
 const FILE_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// Returns the content of a file, or `None` if it does not exist.
 pub(crate) async fn read(env: &Env, path: &Path) -> io::Result<Option<Bytes>> {
-    let open = Open {
-        create: Create::Never,
-        lane: DiskLane::Bulk,
+    let open = OpenFileOptions {
+        create: CreateMode::Never,
+        queue: DiskQueue::Bulk,
     };
     match env.disk.open(path, open).await {
         Ok(file) => Ok(Some(file.read_at(0, FILE_BYTES_MAX).await?)),
@@ -27,17 +27,17 @@ pub(crate) async fn read(env: &Env, path: &Path) -> io::Result<Option<Bytes>> {
 
 /// Atomically and durably creates or replaces a file.
 pub(crate) async fn write(env: &Env, dir: &Path, name: &str, content: Bytes) -> io::Result<()> {
-    let draft = dir.join(format!("{name}.new"));
-    let open = Open {
-        create: Create::IfMissing,
-        lane: DiskLane::Bulk,
+    let temp_path = dir.join(format!("{name}.new"));
+    let open = OpenFileOptions {
+        create: CreateMode::IfMissing,
+        queue: DiskQueue::Bulk,
     };
-    let file = env.disk.open(&draft, open).await?;
+    let file = env.disk.open(&temp_path, open).await?;
     file.truncate(0).await?;
     file.write_at(0, content).await?;
     file.sync().await?;
     drop(file);
-    env.disk.rename(&draft, &dir.join(name)).await?;
+    env.disk.rename(&temp_path, &dir.join(name)).await?;
     env.disk.sync_dir(dir).await
 }
 

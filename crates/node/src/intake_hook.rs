@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use pb::hook::v1::{DecideRequest, DecideResponse};
 use ports::IntakeHook;
 use rpc::hook::v1::intake_service_client::IntakeServiceClient;
-use runtime::measure::{Counter, Kind, Series};
-use runtime::{Env, Seldom};
+use runtime::metrics::{Counter, MetricKind, MetricDesc};
+use runtime::{Env, Throttle};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tonic::transport::Channel;
@@ -20,25 +20,25 @@ use tonic::{Code, Request};
 
 use crate::config::IntakeConfig;
 use crate::error::NodeError;
-use crate::outside::{Outside, Way, reason_of};
+use crate::outbound::{ExternalService, ServiceConnector, root_cause_of};
 
 /// Maximum number of concurrent hook calls. Further conversations are routed by the routing
 /// configuration alone.
-const ASKED_MAX: usize = 256;
+const MAX_CONCURRENT_CALLS: usize = 256;
 /// Maximum response size. Well above a response with the longest possible queue name.
-const ANSWER_BYTES_MAX: usize = 4 * 1024;
+const MAX_RESPONSE_BYTES: usize = 4 * 1024;
 /// Timeout for connecting to the hook.
-const CONNECT_WAIT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of consecutive timeouts after which the client reconnects. A host that loses power does
 /// not close its connections.
-const LATE_MAX: u32 = 8;
+const MAX_CONSECUTIVE_TIMEOUTS: u32 = 8;
 /// Minimum interval between failure log messages.
-const TOLD_EVERY: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Counts intake hook calls by outcome.
-pub(crate) const ANSWERS: Series = Series {
+pub(crate) const INTAKE_HOOK_CALLS: MetricDesc = MetricDesc {
     name: "antiphon_intake_hook_total",
-    kind: Kind::Counter,
+    kind: MetricKind::Counter,
     help: "New conversations submitted to the intake hook (`intake.hook`), by outcome: answered, \
      timeout, failed, or busy (skipped because too many calls were in progress). Answers that \
      name a queue missing from the routing configuration are also counted as rejected.",
@@ -46,34 +46,34 @@ pub(crate) const ANSWERS: Series = Series {
 };
 
 /// The intake hook client shared by this node's cells.
-pub(crate) struct CalledHook {
-    way: Way,
-    line: Mutex<Line>,
-    within: Duration,
-    room: Semaphore,
-    counted: Counts,
-    told: Seldom,
+pub(crate) struct IntakeHookClient {
+    connector: ServiceConnector,
+    connection: Mutex<HookConnection>,
+    call_timeout: Duration,
+    permits: Semaphore,
+    counters: HookCounters,
+    log_throttle: Throttle,
 }
 
 /// A connection to the hook and its health.
-struct Line {
+struct HookConnection {
     client: IntakeServiceClient<Channel>,
     /// The number of consecutive calls that timed out.
-    late: u32,
+    consecutive_timeouts: u32,
 }
 
-impl Line {
-    fn on(way: &Way) -> Self {
-        let client = IntakeServiceClient::new(way.connection());
+impl HookConnection {
+    fn open(connector: &ServiceConnector) -> Self {
+        let client = IntakeServiceClient::new(connector.connection());
         Self {
-            client: client.max_decoding_message_size(ANSWER_BYTES_MAX),
-            late: 0,
+            client: client.max_decoding_message_size(MAX_RESPONSE_BYTES),
+            consecutive_timeouts: 0,
         }
     }
 }
 
 #[derive(Default)]
-struct Counts {
+struct HookCounters {
     answered: Counter,
     rejected: Counter,
     late: Counter,
@@ -81,7 +81,7 @@ struct Counts {
     busy: Counter,
 }
 
-impl CalledHook {
+impl IntakeHookClient {
     /// Creates a client for the configured hook, or returns `None` if there is none. The client
     /// connects on first use.
     ///
@@ -94,46 +94,46 @@ impl CalledHook {
         if config.hook.is_empty() {
             return Ok(None);
         }
-        let within = Duration::from_millis(config.hook_wait_ms);
-        let service = Outside {
+        let call_timeout = Duration::from_millis(config.hook_timeout_ms);
+        let service = ExternalService {
             key: "intake.hook",
             address: &config.hook,
             ca_file: &config.hook_ca_file,
-            connect_within: CONNECT_WAIT,
+            connect_timeout: CONNECT_TIMEOUT,
         };
-        let way = service.way(env).await?;
+        let connector = service.connector(env).await?;
         Ok(Some(Arc::new(Self {
-            line: Mutex::new(Line::on(&way)),
-            way,
-            within,
-            room: Semaphore::new(ASKED_MAX),
-            counted: Counts::default(),
-            told: Seldom::default(),
+            connection: Mutex::new(HookConnection::open(&connector)),
+            connector,
+            call_timeout,
+            permits: Semaphore::new(MAX_CONCURRENT_CALLS),
+            counters: HookCounters::default(),
+            log_throttle: Throttle::default(),
         })))
     }
 
     /// Returns the number of hook calls for each outcome.
     pub(crate) fn counts(&self) -> [(&'static str, u64); 5] {
-        let counted = &self.counted;
+        let counters = &self.counters;
         [
-            ("answered", counted.answered.get()),
-            ("rejected", counted.rejected.get()),
-            ("timeout", counted.late.get()),
-            ("failed", counted.failed.get()),
-            ("busy", counted.busy.get()),
+            ("answered", counters.answered.get()),
+            ("rejected", counters.rejected.get()),
+            ("timeout", counters.late.get()),
+            ("failed", counters.failed.get()),
+            ("busy", counters.busy.get()),
         ]
     }
 
-    fn was_late(&self) {
-        let mut line = self.line.lock();
-        line.late += 1;
-        if line.late >= LATE_MAX {
-            *line = Line::on(&self.way);
+    fn record_timeout(&self) {
+        let mut connection = self.connection.lock();
+        connection.consecutive_timeouts += 1;
+        if connection.consecutive_timeouts >= MAX_CONSECUTIVE_TIMEOUTS {
+            *connection = HookConnection::open(&self.connector);
         }
     }
 
-    fn tell(&self, reason: &str) {
-        if self.told.is_due(TOLD_EVERY) {
+    fn log_failure(&self, reason: &str) {
+        if self.log_throttle.is_due(LOG_INTERVAL) {
             tracing::warn!(
                 reason,
                 next = "check that the service in intake.hook is running and responsive; \
@@ -145,52 +145,51 @@ impl CalledHook {
 }
 
 #[async_trait::async_trait]
-impl IntakeHook for CalledHook {
-    async fn decide(&self, asked: DecideRequest) -> Option<DecideResponse> {
-        let Ok(_room) = self.room.try_acquire() else {
-            self.counted.busy.count();
-            self.tell("too many concurrent hook calls");
+impl IntakeHook for IntakeHookClient {
+    async fn decide(&self, decide_request: DecideRequest) -> Option<DecideResponse> {
+        let Ok(_permit) = self.permits.try_acquire() else {
+            self.counters.busy.increment();
+            self.log_failure("too many concurrent hook calls");
             return None;
         };
-        let mut request = Request::new(asked);
+        let mut request = Request::new(decide_request);
         // Send the deadline so that the hook can stop working on the request too.
-        request.set_timeout(self.within);
-        let mut client = self.line.lock().client.clone();
-        let failure = match timeout(self.within, client.decide(request)).await {
+        request.set_timeout(self.call_timeout);
+        let mut client = self.connection.lock().client.clone();
+        let failure = match timeout(self.call_timeout, client.decide(request)).await {
             Ok(Ok(answer)) => {
-                self.counted.answered.count();
-                self.line.lock().late = 0;
+                self.counters.answered.increment();
+                self.connection.lock().consecutive_timeouts = 0;
                 return Some(answer.into_inner());
             }
-            Ok(Err(status)) if !is_late(status.code()) => Some(reason_of(&status)),
+            Ok(Err(status)) if !is_timeout(status.code()) => Some(root_cause_of(&status)),
             _ => None,
         };
         match failure {
             Some(reason) => {
-                self.counted.failed.count();
-                self.tell(&reason);
+                self.counters.failed.increment();
+                self.log_failure(&reason);
             }
             None => {
-                self.counted.late.count();
-                self.was_late();
-                self.tell(&format!("no response within {:?}", self.within));
+                self.counters.late.increment();
+                self.record_timeout();
+                self.log_failure(&format!("no response within {:?}", self.call_timeout));
             }
         }
         None
     }
 
     fn reject(&self, why: &str) {
-        self.counted.rejected.count();
-        self.tell(why);
+        self.counters.rejected.increment();
+        self.log_failure(why);
     }
 }
 
 /// Returns true if the status code indicates a timeout. Both sides enforce the deadline, and either
 /// may notice first.
-fn is_late(code: Code) -> bool {
+fn is_timeout(code: Code) -> bool {
     matches!(code, Code::DeadlineExceeded | Code::Cancelled)
 }
 
 #[cfg(test)]
-#[path = "intake_hook_test.rs"]
 mod intake_hook_test;

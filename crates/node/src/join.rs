@@ -13,33 +13,33 @@ use pb::api::v1::{NodeView, Refusal};
 use pb::raft::v1::{JoinRequest, JoinResponse};
 use rpc::raft::v1::forward_service_client::ForwardServiceClient;
 use runtime::Env;
-use store::Identity;
+use store::NodeIdentity;
 use tokio::time::{Instant, timeout};
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
 
 use crate::config::Config;
-use crate::doors::link;
+use crate::forward::link;
 use crate::error::NodeError;
 use crate::files;
-use crate::found::Founding;
+use crate::bootstrap::BootstrapSpec;
 
 /// The file that stores the join request ID, so that a retry after a crash gets the same node ID.
 const REQUEST_FILE: &str = "join-request";
 /// How long to keep retrying, for example when the node is started before the rest of its cluster.
-const JOIN_WAIT: Duration = Duration::from_secs(60);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for one join attempt at one seed.
-const ATTEMPT_WAIT: Duration = Duration::from_secs(12);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(12);
 /// Timeout for checking a seed's cluster ID at startup. A running seed responds within this time.
-const SEED_WAIT: Duration = Duration::from_millis(400);
+const SEED_CHECK_TIMEOUT: Duration = Duration::from_millis(400);
 /// The reason code returned by a node that belongs to a different cluster.
 const WRONG_CLUSTER: &str = "WRONG_CLUSTER";
 /// Delay between rounds of attempts over all seeds.
-const ROUND_PAUSE: Duration = Duration::from_millis(250);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// The addresses at which clients and peers can reach this node.
 #[derive(Debug, Clone)]
-pub(crate) struct Advertised {
+pub(crate) struct AdvertisedAddresses {
     pub(crate) api: String,
     pub(crate) peer: String,
 }
@@ -54,11 +54,11 @@ pub(crate) async fn join(
     config: &Config,
     env: &Env,
     dir: &Path,
-    advertised: &Advertised,
-) -> Result<(Identity, Vec<NodeView>), NodeError> {
+    advertised: &AdvertisedAddresses,
+) -> Result<(NodeIdentity, Vec<NodeView>), NodeError> {
     // Remove any bootstrap file left by an `init` that was interrupted before it claimed the
     // directory.
-    Founding::done(env, dir).await?;
+    BootstrapSpec::remove(env, dir).await?;
     let request = JoinRequest {
         request_id: request_id(env, dir).await?,
         node: config.node_name(),
@@ -71,8 +71,8 @@ pub(crate) async fn join(
         version: crate::VERSION.to_owned(),
         machine_version: NEWEST_VERSION.0,
     };
-    let joined = ask(config, env, &request).await?;
-    let identity = Identity {
+    let joined = join_with_retries(config, env, &request).await?;
+    let identity = NodeIdentity {
         cluster_id: joined.cluster_id,
         node_id: joined.node_id,
         node_name: request.node,
@@ -88,23 +88,23 @@ pub(crate) async fn join(
 ///
 /// # Errors
 /// Fails if a seed belongs to a different cluster.
-pub(crate) async fn same_cluster(
+pub(crate) async fn check_same_cluster(
     config: &Config,
     env: &Env,
-    identity: &Identity,
+    identity: &NodeIdentity,
 ) -> Result<(), NodeError> {
-    let asked = config.cluster.join.iter().map(|seed| {
+    let pending_request = config.cluster.join.iter().map(|seed| {
         let request = JoinRequest {
             cluster_id: identity.cluster_id.clone(),
             ..JoinRequest::default()
         };
-        timeout(SEED_WAIT, ask_one(env, seed, request))
+        timeout(SEED_CHECK_TIMEOUT, send_join(env, seed, request))
     });
-    for answer in futures::future::join_all(asked).await {
+    for answer in futures::future::join_all(pending_request).await {
         if let Ok(Err(status)) = answer
             && reason(&status) == WRONG_CLUSTER
         {
-            return Err(NodeError::OtherCluster {
+            return Err(NodeError::ClusterMismatch {
                 dir: config.node.data_dir.clone(),
                 message: status.message().to_owned(),
             });
@@ -114,52 +114,52 @@ pub(crate) async fn same_cluster(
 }
 
 /// Returns the join request ID stored in a directory, if any.
-pub(crate) async fn asked(env: &Env, dir: &Path) -> io::Result<Option<String>> {
-    let kept = files::read(env, &dir.join(REQUEST_FILE)).await?;
-    Ok(kept.map(|kept| String::from_utf8_lossy(&kept).trim().to_owned()))
+pub(crate) async fn pending_request(env: &Env, dir: &Path) -> io::Result<Option<String>> {
+    let stored = files::read(env, &dir.join(REQUEST_FILE)).await?;
+    Ok(stored.map(|stored| String::from_utf8_lossy(&stored).trim().to_owned()))
 }
 
 /// Deletes the stored join request ID, so that the next join creates a new node.
-pub(crate) async fn forget(env: &Env, dir: &Path) -> io::Result<()> {
+pub(crate) async fn clear_pending_request(env: &Env, dir: &Path) -> io::Result<()> {
     files::remove(env, dir, REQUEST_FILE).await
 }
 
 async fn request_id(env: &Env, dir: &Path) -> Result<String, NodeError> {
-    if let Some(kept) = asked(env, dir).await? {
-        return Ok(kept);
+    if let Some(stored) = pending_request(env, dir).await? {
+        return Ok(stored);
     }
     let fresh = env.random.uuid();
     files::write(env, dir, REQUEST_FILE, fresh.clone().into()).await?;
     Ok(fresh)
 }
 
-async fn ask(config: &Config, env: &Env, request: &JoinRequest) -> Result<JoinResponse, NodeError> {
+async fn join_with_retries(config: &Config, env: &Env, request: &JoinRequest) -> Result<JoinResponse, NodeError> {
     let start = Instant::now();
     let mut last = String::new();
-    while start.elapsed() < JOIN_WAIT {
+    while start.elapsed() < JOIN_TIMEOUT {
         for seed in &config.cluster.join {
-            let said = match timeout(ATTEMPT_WAIT, ask_one(env, seed, request.clone())).await {
+            let failure = match timeout(ATTEMPT_TIMEOUT, send_join(env, seed, request.clone())).await {
                 Ok(Ok(joined)) => return Ok(joined),
-                Ok(Err(status)) if is_final(&status) => return Err(refused(&status)),
+                Ok(Err(status)) if is_permanent(&status) => return Err(refused(&status)),
                 Ok(Err(status)) => format!("{seed}: {}", status.message()),
                 Err(_) => format!("{seed}: timed out"),
             };
-            if said != last {
-                tracing::warn!(reason = said, "cannot join the cluster yet; retrying");
-                last = said;
+            if failure != last {
+                tracing::warn!(reason = failure, "cannot join the cluster yet; retrying");
+                last = failure;
             }
         }
-        tokio::time::sleep(env.random.jitter(ROUND_PAUSE, 0.5)).await;
+        tokio::time::sleep(env.random.jitter(RETRY_DELAY, 0.5)).await;
     }
     let seeds = config.cluster.join.join(", ");
-    Err(NodeError::JoinUnanswered {
+    Err(NodeError::JoinTimedOut {
         seeds,
-        waited_s: JOIN_WAIT.as_secs(),
+        waited_s: JOIN_TIMEOUT.as_secs(),
         last,
     })
 }
 
-async fn ask_one(env: &Env, seed: &str, request: JoinRequest) -> Result<JoinResponse, Status> {
+async fn send_join(env: &Env, seed: &str, request: JoinRequest) -> Result<JoinResponse, Status> {
     let channel = link::channel(env.network.clone(), seed.to_owned());
     let channel = channel
         .await
@@ -169,7 +169,7 @@ async fn ask_one(env: &Env, seed: &str, request: JoinRequest) -> Result<JoinResp
 }
 
 /// Returns true if the error is permanent, so that a retry would fail the same way.
-fn is_final(status: &Status) -> bool {
+fn is_permanent(status: &Status) -> bool {
     matches!(
         status.code(),
         Code::FailedPrecondition

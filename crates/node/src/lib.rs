@@ -13,36 +13,36 @@
 //! Consensus is in the `raft` crate, the state machines are in `acd` and `topology`, and the client
 //! API is in `api`.
 
-mod admin;
+mod http_admin;
 mod archive;
-mod assemble;
+mod builder;
 mod calendar;
 mod cells;
 mod cluster;
 pub mod config;
 mod control;
-mod doors;
+mod forward;
 mod drain;
 mod drill;
 mod error;
 mod files;
-mod follow;
-mod found;
-mod hands;
-mod homes;
-mod inside;
+mod control_watcher;
+mod bootstrap;
+mod admin;
+mod shard_map;
+mod introspect;
 mod intake_hook;
 mod join;
-mod leads;
+mod leader_balancer;
 mod listener;
-mod marks;
+mod group_markers;
 mod members;
 mod metrics;
-mod outage;
-mod outside;
-mod ready;
+mod isolation;
+mod outbound;
+mod readiness;
 mod recover;
-mod refuse;
+mod errors;
 mod replace;
 mod skip;
 mod spool;
@@ -61,19 +61,19 @@ mod start_test;
 
 pub use config::Config;
 pub use control::CONTROL_NAME;
-pub use domain::control::command::Profile;
+pub use domain::control::command::TimingProfile;
 pub use error::NodeError;
-pub use found::{InitOptions, init};
-pub use hands::Process;
-pub use inside::{Inside, Look};
-pub use metrics::manual as metrics_manual;
-pub use recover::{Left, RecoverError, Recovered, Remains, recover, remains};
-pub use spool::Shelf;
-pub use start::{Addresses, Node, production, run, run_in};
+pub use bootstrap::{InitOptions, init};
+pub use admin::ProcessHandles;
+pub use introspect::{NodeInspector, ReplicaObservation};
+pub use metrics::reference as metrics_manual;
+pub use recover::{SurvivingReplica, RecoverError, Recovered, RecoveryPlan, recover, plan_recovery};
+pub use spool::SpoolStore;
+pub use start::{ListenAddresses, Node, production, run, run_in_process};
 pub use status::timing_profiles;
 pub use verify::{
-    Breach, DataDirectory, DirectoryProof, GroupProof, JournalBreach, JournalProof,
-    JournalledGroup, Prover, Replayed, Tally, VerifyError, verify_directory,
+    RuleViolation, DataDirectory, DirectoryReport, VerifyReport, JournalViolation, JournalReport,
+    JournalGroupSummary, Verifier, ReplayResult, ReplayStats, VerifyError, verify_directory,
 };
 
 /// The release version that this node reports to its peers.

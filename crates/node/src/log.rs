@@ -7,7 +7,7 @@ mod json;
 pub(crate) mod level;
 mod ring;
 
-use runtime::trace::LOG_PLACE;
+use runtime::trace::LOG_CONTEXT_TARGET;
 use tracing::{Span, Subscriber};
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::fmt::format::JsonFields;
@@ -18,13 +18,13 @@ use self::json::JsonLines;
 
 use crate::config::{Config, LogFormat};
 
-pub use level::{Level, Levels};
-pub use ring::Ring;
+pub use level::{LogFilterStatus, LogFilter};
+pub use ring::LogRing;
 
 /// The filter for the in-memory buffer of recent lines, independent of the configured level.
 /// Libraries are limited to errors, because openraft alone would evict everything else within
 /// minutes.
-const KEPT: &str = "info,openraft=error,h2=error,hyper=error,tonic=error,tower=error,sled=error";
+const RECENT_LOG_FILTER: &str = "info,openraft=error,h2=error,hyper=error,tonic=error,tower=error,sled=error";
 
 /// The error returned when a log filter is invalid or cannot be applied.
 #[derive(Debug, thiserror::Error)]
@@ -39,33 +39,33 @@ pub struct LogError {
 impl LogError {
     /// Formats the error as a suffix for the name of the setting that held the filter.
     #[must_use]
-    pub fn told(&self) -> String {
+    pub fn message_suffix(&self) -> String {
         format!("= \"{}\" is invalid: {}", self.level, self.reason)
     }
 }
 
 /// Handles for changing the log filter and reading recent lines. Cheap to clone.
 #[derive(Clone)]
-pub struct Logs {
+pub struct LogHandles {
     /// Controls the log filter.
-    pub levels: Levels,
+    pub levels: LogFilter,
     /// The most recent lines at `info` level and above.
-    pub ring: Ring,
+    pub ring: LogRing,
 }
 
 /// The site and node names added to log lines. Both are empty if the process runs several nodes.
 #[derive(Debug, Clone, Default)]
-pub struct Place {
+pub struct LogContext {
     /// The site name.
     pub site: String,
     /// The node name.
     pub node: String,
 }
 
-impl Place {
+impl LogContext {
     /// Takes the site and node names from `config`.
     #[must_use]
-    pub fn of(config: &Config) -> Self {
+    pub fn from_config(config: &Config) -> Self {
         Self {
             site: config.site.name.clone(),
             node: config.node_name(),
@@ -77,7 +77,7 @@ impl Place {
     #[must_use]
     pub fn span(&self) -> Span {
         let Self { site, node } = self;
-        tracing::error_span!(target: LOG_PLACE, parent: None, "node", site, node)
+        tracing::error_span!(target: LOG_CONTEXT_TARGET, parent: None, "node", site, node)
     }
 }
 
@@ -88,15 +88,15 @@ impl Place {
 /// Fails if `log.level` is invalid.
 pub fn subscriber<W>(
     config: &Config,
-    place: Place,
+    context: LogContext,
     terminal: bool,
     out: W,
-) -> Result<(Box<dyn Subscriber + Send + Sync>, Logs), LogError>
+) -> Result<(Box<dyn Subscriber + Send + Sync>, LogHandles), LogError>
 where
     W: for<'w> MakeWriter<'w> + Send + Sync + 'static,
 {
-    let (filter, levels) = Levels::new(&config.log.level)?;
-    let ring = Ring::default();
+    let (filter, levels) = LogFilter::new(&config.log.level)?;
+    let ring = LogRing::default();
     let json = match config.log.format {
         LogFormat::Auto => !terminal,
         LogFormat::Text => false,
@@ -105,19 +105,19 @@ where
     let base = tracing_subscriber::fmt::layer().with_writer(out);
     let layer = if json {
         base.fmt_fields(JsonFields::new())
-            .event_format(JsonLines { place })
+            .event_format(JsonLines { context })
             .boxed()
     } else {
         base.with_ansi(terminal).with_target(false).boxed()
     };
-    let kept = tracing_subscriber::fmt::layer()
+    let recent = tracing_subscriber::fmt::layer()
         .with_writer(ring.clone())
         .with_ansi(false)
-        .with_filter(level::read(KEPT)?);
+        .with_filter(level::parse_filter(RECENT_LOG_FILTER)?);
     let subscriber = Registry::default()
         .with(layer.with_filter(filter))
-        .with(kept);
-    Ok((Box::new(subscriber), Logs { levels, ring }))
+        .with(recent);
+    Ok((Box::new(subscriber), LogHandles { levels, ring }))
 }
 
 #[cfg(test)]
@@ -130,9 +130,9 @@ mod tests {
     use super::*;
 
     #[derive(Clone, Default)]
-    struct Memory(Arc<Mutex<Vec<u8>>>);
+    struct MemoryWriter(Arc<Mutex<Vec<u8>>>);
 
-    impl io::Write for Memory {
+    impl io::Write for MemoryWriter {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.0.lock().extend_from_slice(bytes);
             Ok(bytes.len())
@@ -143,21 +143,21 @@ mod tests {
         }
     }
 
-    fn place(node: &str) -> Place {
-        Place {
+    fn context(node: &str) -> LogContext {
+        LogContext {
             site: "fra".to_owned(),
             node: node.to_owned(),
         }
     }
 
     /// Runs a closure and returns the lines that it logged, parsed as JSON.
-    fn logged(level: &str, place: Place, say: impl FnOnce()) -> Vec<serde_json::Value> {
-        let memory = Memory::default();
+    fn capture_lines(level: &str, context: LogContext, emit: impl FnOnce()) -> Vec<serde_json::Value> {
+        let memory = MemoryWriter::default();
         let out = memory.clone();
         let mut config = Config::default();
         config.log.level = level.to_owned();
-        let (subscriber, _) = subscriber(&config, place, false, move || out.clone()).unwrap();
-        tracing::subscriber::with_default(subscriber, say);
+        let (subscriber, _) = subscriber(&config, context, false, move || out.clone()).unwrap();
+        tracing::subscriber::with_default(subscriber, emit);
         let text = String::from_utf8(memory.0.lock().clone()).unwrap();
         let lines = text.lines().map(serde_json::from_str);
         lines.collect::<Result<_, _>>().unwrap()
@@ -165,7 +165,7 @@ mod tests {
 
     #[test]
     fn json_line_has_timestamp_message_and_context() {
-        let lines = logged("info", place("fra-n1"), || {
+        let lines = capture_lines("info", context("fra-n1"), || {
             tracing::info!(count = 3, what = "a \"b\"\n", "hello");
         });
         let [line] = &lines[..] else {
@@ -191,7 +191,7 @@ mod tests {
         let mut config = Config::default();
         config.log.level = "error".to_owned();
         let (subscriber, logs) =
-            subscriber(&config, place("fra-n1"), false, std::io::sink).unwrap();
+            subscriber(&config, context("fra-n1"), false, std::io::sink).unwrap();
         tracing::subscriber::with_default(subscriber, || {
             tracing::info!(target: "raft::group", "ours is kept");
             tracing::debug!(target: "raft::group", "below the info level");
@@ -210,9 +210,9 @@ mod tests {
 
     #[test]
     fn nodes_in_one_process_are_labeled_at_error_level() {
-        let lines = logged("error", Place::default(), || {
+        let lines = capture_lines("error", LogContext::default(), || {
             for node in ["fra-n1", "fra-n2"] {
-                place(node).span().in_scope(|| tracing::error!("broken"));
+                context(node).span().in_scope(|| tracing::error!("broken"));
             }
         });
         let nodes: Vec<_> = lines.iter().map(|line| &line["node"]).collect();
@@ -222,8 +222,8 @@ mod tests {
 
     #[test]
     fn traced_request_logs_its_trace_id() {
-        let trace = runtime::trace::Trace { id: 0xab, span: 7 };
-        let lines = logged("error", place("fra-n1"), || {
+        let trace = runtime::trace::TraceContext { id: 0xab, span: 7 };
+        let lines = capture_lines("error", context("fra-n1"), || {
             trace.log_span().in_scope(|| tracing::error!("broken"));
         });
         assert_eq!(lines[0]["trace_id"], format!("{:032x}", 0xab));
@@ -232,7 +232,7 @@ mod tests {
 
     #[test]
     fn group_field_becomes_cell_and_reserved_keys_are_prefixed() {
-        let lines = logged("raft=info,node=info", place("fra-n1"), || {
+        let lines = capture_lines("raft=info,node=info", context("fra-n1"), || {
             tracing::info!(group = "main", node = 7, level = "low", "one");
             tracing::info!(group = "control", "other");
         });
@@ -249,17 +249,17 @@ mod tests {
     fn invalid_level_is_rejected() {
         let mut config = Config::default();
         config.log.level = "loud=very=much".to_owned();
-        assert!(subscriber(&config, Place::default(), false, io::sink).is_err());
+        assert!(subscriber(&config, LogContext::default(), false, io::sink).is_err());
     }
 
     #[test]
     fn filter_affects_output_but_not_recent_log() {
-        let memory = Memory::default();
+        let memory = MemoryWriter::default();
         let out = memory.clone();
         let mut config = Config::default();
         config.log.level = "error".to_owned();
         let (subscriber, logs) =
-            subscriber(&config, Place::default(), false, move || out.clone()).unwrap();
+            subscriber(&config, LogContext::default(), false, move || out.clone()).unwrap();
         tracing::subscriber::with_default(subscriber, || {
             tracing::info!("first");
             logs.levels.configure("debug").unwrap();
@@ -273,9 +273,9 @@ mod tests {
             "{written}"
         );
         assert!(written.contains("second"), "{written}");
-        let (kept, dropped) = logs.ring.text();
+        let (recent, dropped) = logs.ring.text();
         assert_eq!(dropped, 0);
-        assert!(kept.contains("first") && kept.contains("third"), "{kept}");
-        assert!(!kept.contains("second"), "{kept}");
+        assert!(recent.contains("first") && recent.contains("third"), "{recent}");
+        assert!(!recent.contains("second"), "{recent}");
     }
 }

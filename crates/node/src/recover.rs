@@ -9,27 +9,27 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use domain::control::command::{ClusterId, Refound};
-use domain::control::state::Cell;
-use domain::control::{ControlCommand, ControlEntry, ControlParts};
+use domain::control::command::{ClusterId, ForceNewCluster};
+use domain::control::state::CellRecord;
+use domain::control::{ControlCommand, ControlEntry, ControlState};
 use domain::ids::{CellId, NodeId};
-use raft::{Member, refound};
+use raft::{Member, force_new_cluster};
 use runtime::Env;
-use store::{DataDir, DataDirError, GroupId, OpenError, Wal};
+use store::{DataDir, DataDirError, GroupId, WalOpenError, Wal};
 
 use crate::config::Config;
 use crate::control::{CONTROL_GROUP, CONTROL_NAME};
 use crate::members::member;
 use crate::start::wal_options;
-use crate::verify::{DirectoryProof, GroupProof, VerifyError, verify_directory};
+use crate::verify::{DirectoryReport, VerifyReport, VerifyError, verify_directory};
 
 /// A summary of one replica on the surviving node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Left {
+pub struct SurvivingReplica {
     /// The group name: `control` or the name of a cell.
     pub group: String,
     /// The index of the replica's last log entry.
-    pub last: u64,
+    pub last_index: u64,
     /// The timestamp of the last entry that has one, in Unix milliseconds. Writes acknowledged
     /// after this time are lost.
     pub until_wall_ms: u64,
@@ -39,14 +39,14 @@ pub struct Left {
 
 /// The data that a recovery from this node would keep and lose.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Remains {
+pub struct RecoveryPlan {
     /// The name of the surviving node.
     pub node: String,
     /// The replicas that are kept.
-    pub groups: Vec<Left>,
+    pub groups: Vec<SurvivingReplica>,
     /// The names of the cells that have no replica on this node. Their customers start new
     /// conversations in a surviving cell.
-    pub lost: Vec<String>,
+    pub lost_cells: Vec<String>,
 }
 
 /// The result of a recovery: a new single-node cluster.
@@ -55,7 +55,7 @@ pub struct Recovered {
     /// The new cluster ID.
     pub cluster_id: String,
     /// The surviving node and the data that was kept.
-    pub remains: Remains,
+    pub plan: RecoveryPlan,
 }
 
 /// The reason that a cluster cannot be recovered from this node.
@@ -66,7 +66,7 @@ pub enum RecoverError {
     Verify(#[from] VerifyError),
     /// A replica failed verification.
     #[error("{group} failed verification {breach}; try recovering from another node, which may have an intact copy")]
-    Broken {
+    VerificationFailed {
         /// The group name: `control` or the name of a cell.
         group: String,
         /// The violation and its location.
@@ -93,7 +93,7 @@ pub enum RecoverError {
     Directory(#[from] DataDirError),
     /// The write-ahead log could not be opened.
     #[error(transparent)]
-    Log(#[from] OpenError),
+    Log(#[from] WalOpenError),
     /// Writing to the log failed.
     #[error("failed to write to the log: {0}")]
     Io(#[from] std::io::Error),
@@ -104,10 +104,10 @@ pub enum RecoverError {
 ///
 /// # Errors
 /// See [`RecoverError`].
-pub async fn remains(config: &Config, env: &Env) -> Result<Remains, RecoverError> {
-    let proof = verify_directory(env.disk.clone(), &PathBuf::from(&config.node.data_dir)).await?;
+pub async fn plan_recovery(config: &Config, env: &Env) -> Result<RecoveryPlan, RecoverError> {
+    let report = verify_directory(env.disk.clone(), &PathBuf::from(&config.node.data_dir)).await?;
     let data = DataDir::open(env, &PathBuf::from(&config.node.data_dir)).await?;
-    Ok(Here::of(&proof, &data)?.remains())
+    Ok(VerifiedDirectory::new(&report, &data)?.to_plan())
 }
 
 /// Turns this node into a single-node cluster with a new cluster ID. The node must be stopped.
@@ -116,105 +116,105 @@ pub async fn remains(config: &Config, env: &Env) -> Result<Remains, RecoverError
 /// See [`RecoverError`]. Nothing is modified until the whole data directory has been verified.
 pub async fn recover(config: &Config, env: &Env) -> Result<Recovered, RecoverError> {
     let dir = PathBuf::from(&config.node.data_dir);
-    let proof = verify_directory(env.disk.clone(), &dir).await?;
+    let report = verify_directory(env.disk.clone(), &dir).await?;
     let mut data = DataDir::open(env, &dir).await?;
-    let here = Here::of(&proof, &data)?;
+    let verified = VerifiedDirectory::new(&report, &data)?;
     let (wal, _) = Wal::open(env, &data.log_dir(), wal_options(config)).await?;
-    let done = refounded(&here, (&mut data, &wal), env).await;
+    let done = force_new_cluster(&verified, (&mut data, &wal), env).await;
     wal.close().await;
     Ok(Recovered {
         cluster_id: done?,
-        remains: here.remains(),
+        plan: verified.to_plan(),
     })
 }
 
 /// Writes the new identity and the log entries that make this node the only member. Returns the new
 /// cluster ID.
-async fn refounded(
-    here: &Here<'_>,
+async fn force_new_cluster(
+    verified: &VerifiedDirectory<'_>,
     (data, wal): (&mut DataDir, &Wal),
     env: &Env,
 ) -> Result<String, RecoverError> {
-    here.check_log(wal)?;
-    let us = member(here.parts, here.node).ok_or(RecoverError::NoCluster)?;
+    verified.check_log(wal)?;
+    let local_member = member(verified.parts, verified.node).ok_or(RecoverError::NoCluster)?;
     // Change the cluster ID first, so that the old peers are refused. If recovery is interrupted
     // after this, the node has no quorum and can do no harm.
-    let identity = data.refound(&env.random.uuid()).await?;
-    let refound = Refound {
+    let identity = data.replace_cluster_id(&env.random.uuid()).await?;
+    let refound = ForceNewCluster {
         cluster: ClusterId::new(&identity.cluster_id).map_err(std::io::Error::other)?,
-        node: here.node,
-        kept: here.kept_cells(),
+        node: verified.node,
+        surviving_cells: verified.surviving_cells(),
     };
     let entry = ControlEntry {
-        at: here.parts.now,
+        at: verified.parts.now,
         wall_ms: env.clock.now_ms(),
         command: ControlCommand::Refound(refound),
     };
     let entry = wire::control::encode_entry(&entry);
-    write(wal, (here.node.0, us), entry).await?;
+    write_membership(wal, (verified.node.0, local_member), entry).await?;
     Ok(identity.cluster_id)
 }
 
 /// A data directory whose surviving replicas have passed verification.
-struct Here<'a> {
+struct VerifiedDirectory<'a> {
     name: String,
     node: NodeId,
-    parts: &'a ControlParts,
-    groups: &'a [GroupProof],
+    parts: &'a ControlState,
+    groups: &'a [VerifyReport],
     /// The cells in which this node has no voting replica.
     lost: BTreeSet<CellId>,
 }
 
-impl<'a> Here<'a> {
-    fn of(proof: &'a DirectoryProof, data: &DataDir) -> Result<Self, RecoverError> {
+impl<'a> VerifiedDirectory<'a> {
+    fn new(report: &'a DirectoryReport, data: &DataDir) -> Result<Self, RecoverError> {
         let identity = data.identity().ok_or(RecoverError::NoCluster)?;
         let node = NodeId(identity.node_id);
-        let control = proof.control.as_ref().ok_or(RecoverError::NoCluster)?;
-        let parts = control.parts();
+        let control = report.control.as_ref().ok_or(RecoverError::NoCluster)?;
+        let parts = control.state();
         if parts.cluster.is_none() {
             return Err(RecoverError::NoCluster);
         }
         // Data from a cell that this node had left or was still joining is incomplete and does not
         // count.
-        let has = |id: CellId, cell: &Cell| {
-            cell.has_vote(node) && proof.groups.iter().any(|found| found.group == id.0)
+        let has = |id: CellId, cell: &CellRecord| {
+            cell.is_voter(node) && report.groups.iter().any(|found| found.group == id.0)
         };
         let lost = parts.cells.iter().filter(|(id, cell)| !has(**id, cell));
         let lost: BTreeSet<CellId> = lost.map(|(id, _)| *id).collect();
         if lost.len() == parts.cells.len() {
             return Err(RecoverError::NoCell);
         }
-        let here = Self {
+        let verified = Self {
             name: identity.node_name.clone(),
             node,
             parts,
-            groups: &proof.groups,
+            groups: &report.groups,
             lost,
         };
-        let broken = here
-            .kept()
-            .find_map(|found| Some((found, found.breach.as_ref()?)));
+        let broken = verified
+            .surviving_groups()
+            .find_map(|found| Some((found, found.violation.as_ref()?)));
         match broken {
-            Some((found, breach)) => Err(RecoverError::Broken {
-                group: here.name_of(found),
+            Some((found, breach)) => Err(RecoverError::VerificationFailed {
+                group: verified.name_of(found),
                 breach: breach.to_string(),
             }),
-            None => Ok(here),
+            None => Ok(verified),
         }
     }
 
     /// Returns the groups that survive the recovery.
-    fn kept(&self) -> impl Iterator<Item = &'a GroupProof> {
-        let is_lost = |found: &&GroupProof| self.lost.contains(&CellId(found.group));
+    fn surviving_groups(&self) -> impl Iterator<Item = &'a VerifyReport> {
+        let is_lost = |found: &&VerifyReport| self.lost.contains(&CellId(found.group));
         self.groups.iter().filter(move |found| !is_lost(found))
     }
 
-    fn kept_cells(&self) -> BTreeSet<CellId> {
+    fn surviving_cells(&self) -> BTreeSet<CellId> {
         let all = self.parts.cells.keys().copied();
         all.filter(|cell| !self.lost.contains(cell)).collect()
     }
 
-    fn name_of(&self, found: &GroupProof) -> String {
+    fn name_of(&self, found: &VerifyReport) -> String {
         match found.group {
             CONTROL_GROUP => CONTROL_NAME.to_owned(),
             cell => self.parts.cell_name(CellId(cell)),
@@ -222,11 +222,11 @@ impl<'a> Here<'a> {
     }
 
     fn check_log(&self, wal: &Wal) -> Result<(), RecoverError> {
-        let is_ahead = |found: &&GroupProof| {
+        let is_ahead = |found: &&VerifyReport| {
             let log = wal.group(GroupId(found.group));
             log.last().map_or(0, |end| end.index) < found.last
         };
-        match self.kept().find(is_ahead) {
+        match self.surviving_groups().find(is_ahead) {
             Some(found) => Err(RecoverError::SnapshotAhead {
                 group: self.name_of(found),
             }),
@@ -234,17 +234,17 @@ impl<'a> Here<'a> {
         }
     }
 
-    fn remains(&self) -> Remains {
-        let left = |found: &GroupProof| Left {
+    fn to_plan(&self) -> RecoveryPlan {
+        let summarize = |found: &VerifyReport| SurvivingReplica {
             group: self.name_of(found),
-            last: found.last.saturating_add(found.uncommitted),
+            last_index: found.last.saturating_add(found.uncommitted),
             until_wall_ms: found.last_wall_ms,
             conversations: found.conversations,
         };
-        Remains {
+        RecoveryPlan {
             node: self.name.clone(),
-            groups: self.kept().map(left).collect(),
-            lost: self
+            groups: self.surviving_groups().map(summarize).collect(),
+            lost_cells: self
                 .lost
                 .iter()
                 .map(|cell| self.parts.cell_name(*cell))
@@ -253,13 +253,13 @@ impl<'a> Here<'a> {
     }
 }
 
-async fn write(wal: &Wal, us: (u64, Member), entry: Vec<u8>) -> std::io::Result<()> {
+async fn write_membership(wal: &Wal, local_member: (u64, Member), entry: Vec<u8>) -> std::io::Result<()> {
     for group in wal.groups() {
         let commands = match group {
             GroupId(CONTROL_GROUP) => vec![entry.clone().into()],
             _ => Vec::new(),
         };
-        refound(&wal.group(group), us.clone(), commands).await?;
+        force_new_cluster(&wal.group(group), local_member.clone(), commands).await?;
     }
     Ok(())
 }

@@ -12,25 +12,25 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use domain::control::ControlParts;
-use domain::control::state::Node;
+use domain::control::ControlState;
+use domain::control::state::NodeRecord;
 use domain::ids::{NodeId, RequestId};
 use pb::api::v1::{NodeView, Refusal, RemoveNodeRequest};
 use pb::raft::v1::{ForwardCall, forward_call};
-use ports::Door;
+use ports::LeaderClient;
 use runtime::Env;
 use serde::{Deserialize, Serialize};
-use store::{DataDir, GroupId, Identity, OpenError, SnapshotError};
+use store::{DataDir, GroupId, NodeIdentity, WalOpenError, SnapshotError};
 
 use crate::config::Config;
-use crate::control::reconcile::SYSTEM;
-use crate::control::{CONTROL_GROUP, StateWatch};
-use crate::doors::{Doors, millis};
+use crate::control::reconcile::SYSTEM_AUTHOR;
+use crate::control::{CONTROL_GROUP, ControlStateWatch};
+use crate::forward::{Forwarder, millis};
 use crate::error::NodeError;
 use crate::files;
-use crate::join::{self, Advertised};
-use crate::marks;
-use crate::start::Running;
+use crate::join::{self, AdvertisedAddresses};
+use crate::group_markers;
+use crate::start::RunningNode;
 
 /// The file that lists the peers' addresses, one per line, so that a node with a corrupt log can
 /// still find its cluster.
@@ -39,27 +39,27 @@ const PEERS_FILE: &str = "peers";
 /// cluster.
 const FORMER_FILE: &str = "former.toml";
 /// The name prefix of the directory that holds corrupt data. The former node ID follows it.
-const ASIDE: &str = "damaged-";
+const DAMAGED_DIR_PREFIX: &str = "damaged-";
 /// The subdirectories that are moved aside. The archive stays because its ranges are verified by
 /// hash, and the spool stays because its messages still have to be delivered.
-const FOLDERS: [&str; 3] = ["log", "snapshots", "journal"];
+const MOVED_FOLDERS: [&str; 3] = ["log", "snapshots", "journal"];
 /// The separator between the configured node name and the former node ID in a replacement's name.
-const WAS: &str = "-r";
+const REPLACEMENT_SEPARATOR: &str = "-r";
 /// Timeout for one node removal request.
-const ASK_WAIT: Duration = Duration::from_secs(5);
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay between node removal attempts.
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// The identity that this node had before it was replaced.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Former {
+struct FormerIdentity {
     id: u64,
     name: String,
     /// True once all of the former identity's data has been moved aside.
     is_aside: bool,
 }
 
-impl Former {
+impl FormerIdentity {
     async fn load(env: &Env, dir: &Path) -> io::Result<Option<Self>> {
         let Some(content) = files::read(env, &dir.join(FORMER_FILE)).await? else {
             return Ok(None);
@@ -78,18 +78,18 @@ impl Former {
 ///
 /// A missing log does not count, because its disk may only be unmounted. A read error does not
 /// count either, because it may be transient.
-pub(crate) fn is_damage(error: &NodeError) -> bool {
+pub(crate) fn is_corruption(error: &NodeError) -> bool {
     matches!(
         error,
-        NodeError::Log(OpenError::Damaged { .. })
+        NodeError::Log(WalOpenError::Damaged { .. })
             | NodeError::Snapshots(SnapshotError::Damaged { .. })
     )
 }
 
 /// Returns true if the stored node name is a replacement name derived from the configured name.
-pub(crate) fn came_back_as(configured: &str, kept: &str) -> bool {
-    let rest = kept.strip_prefix(configured);
-    let former = rest.and_then(|rest| rest.strip_prefix(WAS));
+pub(crate) fn is_replacement_name(configured: &str, stored: &str) -> bool {
+    let rest = stored.strip_prefix(configured);
+    let former = rest.and_then(|rest| rest.strip_prefix(REPLACEMENT_SEPARATOR));
     former.is_some_and(|id| id.parse::<u64>().is_ok())
 }
 
@@ -99,20 +99,20 @@ pub(crate) fn came_back_as(configured: &str, kept: &str) -> bool {
 /// # Errors
 /// Fails on a disk error, or if the cluster does not accept the node. In the latter case the node's
 /// data is left unchanged.
-pub(crate) async fn join_anew(
+pub(crate) async fn rejoin_with_new_id(
     (config, env): (&Config, &Env),
     data: &mut DataDir,
-    former: Identity,
-    advertised: &Advertised,
+    former: NodeIdentity,
+    advertised: &AdvertisedAddresses,
     damage: NodeError,
-) -> Result<(Identity, Vec<NodeView>), NodeError> {
+) -> Result<(NodeIdentity, Vec<NodeView>), NodeError> {
     let dir = data.path().to_owned();
-    let aside = aside(&dir, former.node_id);
-    check_first(env, &dir, &aside, &damage).await?;
-    let mut asked = config.clone();
-    asked.node.name = name_after(config, &former);
-    asked.cluster.join.extend(peers(env, &dir).await?);
-    if asked.cluster.join.is_empty() {
+    let aside = damaged_dir(&dir, former.node_id);
+    check_first_corruption(env, &dir, &aside, &damage).await?;
+    let mut join_attempt = config.clone();
+    join_attempt.node.name = replacement_name(config, &former);
+    join_attempt.cluster.join.extend(peers(env, &dir).await?);
+    if join_attempt.cluster.join.is_empty() {
         return Err(damage);
     }
     tracing::error!(
@@ -122,21 +122,21 @@ pub(crate) async fn join_anew(
     );
     // Store the old identity with the corrupt data, so that it can be inspected as a data
     // directory. The join request ID is stored there too, so that a retry gets the same node ID.
-    let mut kept = DataDir::open(env, &aside).await?;
+    let mut stored = DataDir::open(env, &aside).await?;
     // The log is moved there later, or never if the join fails. Write a marker so that a node
     // cannot be started on that directory and vote twice.
-    marks::leave(env, &aside, GroupId(CONTROL_GROUP)).await?;
-    kept.claim(former.clone()).await?;
-    let (identity, members) = join::join(&asked, env, &aside, advertised).await?;
-    let former = Former {
+    group_markers::write_marker(env, &aside, GroupId(CONTROL_GROUP)).await?;
+    stored.claim(former.clone()).await?;
+    let (identity, members) = join::join(&join_attempt, env, &aside, advertised).await?;
+    let former = FormerIdentity {
         id: former.node_id,
         name: former.node_name,
         is_aside: false,
     };
     former.write(env, &dir).await?;
     // The old ID is never used after this point.
-    data.succeed(identity.clone()).await?;
-    set_aside(env, data).await?;
+    data.replace_identity(identity.clone()).await?;
+    move_former_data_aside(env, data).await?;
     Ok((identity, members))
 }
 
@@ -145,22 +145,22 @@ pub(crate) async fn join_anew(
 ///
 /// # Errors
 /// Fails on a disk error.
-pub(crate) async fn set_aside(env: &Env, data: &DataDir) -> io::Result<()> {
+pub(crate) async fn move_former_data_aside(env: &Env, data: &DataDir) -> io::Result<()> {
     let dir = data.path();
-    let Some(former) = Former::load(env, dir).await? else {
+    let Some(former) = FormerIdentity::load(env, dir).await? else {
         return Ok(());
     };
     // If the join never completed, the node still has its old identity and nothing must be moved.
-    let is_other = data.identity().is_some_and(|us| us.node_id != former.id);
+    let is_other = data.identity().is_some_and(|local| local.node_id != former.id);
     if former.is_aside || !is_other {
         return Ok(());
     }
-    let aside = aside(dir, former.id);
-    for folder in FOLDERS {
+    let aside = damaged_dir(dir, former.id);
+    for folder in MOVED_FOLDERS {
         move_files(env, (&dir.join(folder), &aside.join(folder)), |_| true).await?;
     }
-    move_files(env, (dir, &aside), marks::is_mark).await?;
-    let former = Former {
+    move_files(env, (dir, &aside), group_markers::is_marker).await?;
+    let former = FormerIdentity {
         is_aside: true,
         ..former
     };
@@ -169,38 +169,38 @@ pub(crate) async fn set_aside(env: &Env, data: &DataDir) -> io::Result<()> {
 
 /// Spawns the tasks that save the peer addresses for a future replacement, and that finish or
 /// cancel a replacement in progress.
-pub(crate) fn follow(env: &Env, dir: PathBuf, node: &Running) {
-    let (us, control) = (node.identity.clone(), node.cluster.follow());
+pub(crate) fn spawn_tasks(env: &Env, dir: PathBuf, node: &RunningNode) {
+    let (local, control) = (node.identity.clone(), node.cluster.watch_control());
     let here = (env.clone(), dir);
-    let keeping = keep_peers(here.clone(), us.node_id, control.clone());
-    let calling = call_off(
+    let save_peers = save_peer_addresses(here.clone(), local.node_id, control.clone());
+    let remove_unused = remove_unused_replacement(
         here.clone(),
-        us.node_id,
+        local.node_id,
         control.clone(),
-        node.doors.clone(),
+        node.forwarder.clone(),
     );
-    let ending = take_out(here, us, control, node.doors.clone());
+    let remove_former = remove_former_identity(here, local, control, node.forwarder.clone());
     let stop = node.stop.token();
     let following = async move {
-        let all = futures::future::join3(keeping, calling, ending);
-        stop.unless(all).await;
+        let all = futures::future::join3(save_peers, remove_unused, remove_former);
+        stop.run_until_cancelled(all).await;
     };
     env.edge.spawn("replacement", following).detach();
 }
 
 /// Keeps the file of peer addresses in sync with the control state.
-async fn keep_peers((env, dir): (Env, PathBuf), us: u64, mut control: StateWatch) {
-    let mut kept = String::new();
+async fn save_peer_addresses((env, dir): (Env, PathBuf), local: u64, mut control: ControlStateWatch) {
+    let mut stored = String::new();
     loop {
         let peers = {
-            let parts = control.seen();
-            let others = parts.living_nodes().filter(|(id, _)| id.0 != us);
+            let parts = control.latest_and_mark_seen();
+            let others = parts.member_nodes().filter(|(id, _)| id.0 != local);
             let others = others.map(|(_, node)| node.addresses.peer.as_str());
             others.collect::<Vec<_>>().join("\n")
         };
-        if peers != kept {
+        if peers != stored {
             match files::write(&env, &dir, PEERS_FILE, peers.clone().into()).await {
-                Ok(()) => kept = peers,
+                Ok(()) => stored = peers,
                 Err(error) => {
                     tracing::warn!(%error, "failed to save the peer addresses");
                 }
@@ -214,33 +214,33 @@ async fn keep_peers((env, dir): (Env, PathBuf), us: u64, mut control: StateWatch
 
 /// Asks the cluster to remove this node's former identity and to transfer its votes to the current
 /// one.
-async fn take_out((env, dir): (Env, PathBuf), us: Identity, mut control: StateWatch, doors: Doors) {
-    let former = match Former::load(&env, &dir).await {
-        Ok(Some(former)) if former.id != us.node_id => former,
+async fn remove_former_identity((env, dir): (Env, PathBuf), local: NodeIdentity, mut control: ControlStateWatch, forwarder: Forwarder) {
+    let former = match FormerIdentity::load(&env, &dir).await {
+        Ok(Some(former)) if former.id != local.node_id => former,
         Ok(_) => return,
         Err(error) => {
             tracing::warn!(%error, "failed to read this node's former identity");
             return;
         }
     };
-    let look = |parts: &ControlParts| {
-        let stays = |id| parts.nodes.get(&NodeId(id)).is_some_and(Node::stays);
-        match (stays(us.node_id), stays(former.id)) {
-            (true, false) => Leaving::Gone,
-            (true, true) => Leaving::Ask {
+    let removal_state = |parts: &ControlState| {
+        let stays = |id| parts.nodes.get(&NodeId(id)).is_some_and(NodeRecord::is_active);
+        match (stays(local.node_id), stays(former.id)) {
+            (true, false) => RemovalState::Removed,
+            (true, true) => RemovalState::Request {
                 request_id: format!("damaged-{}", former.id),
                 node: former.name.clone(),
-                successor: us.node_name.clone(),
+                successor: local.node_name.clone(),
             },
-            (false, _) => Leaving::Wait,
+            (false, _) => RemovalState::Wait,
         }
     };
-    if !until_gone(&env, &mut control, &doors, look).await {
+    if !request_until_removed(&env, &mut control, &forwarder, removal_state).await {
         return;
     }
-    let folder = aside(&dir, former.id).display().to_string();
+    let folder = damaged_dir(&dir, former.id).display().to_string();
     tracing::warn!(
-        at_node = us.node_name,
+        at_node = local.node_name,
         former = former.name,
         folder,
         "this node has replaced its former identity; the directory with the corrupt data can be deleted"
@@ -254,42 +254,42 @@ async fn take_out((env, dir): (Env, PathBuf), us: Identity, mut control: StateWa
 ///
 /// This happens when the replacement's join succeeded but the response was lost, and this node's
 /// data has since become readable again.
-async fn call_off((env, dir): (Env, PathBuf), us: u64, mut control: StateWatch, doors: Doors) {
-    let aside = aside(&dir, us);
-    let asked = match join::asked(&env, &aside).await {
-        Ok(Some(asked)) => asked,
+async fn remove_unused_replacement((env, dir): (Env, PathBuf), local: u64, mut control: ControlStateWatch, forwarder: Forwarder) {
+    let aside = damaged_dir(&dir, local);
+    let join_attempt = match join::pending_request(&env, &aside).await {
+        Ok(Some(join_attempt)) => join_attempt,
         Ok(None) => return,
         Err(error) => {
             tracing::warn!(%error, "failed to check for an unfinished replacement of this node");
             return;
         }
     };
-    let look = |parts: &ControlParts| match made_by(parts, &asked) {
+    let removal_state = |parts: &ControlState| match node_created_by(parts, &join_attempt) {
         // Keep the request ID until the removal is complete, because until then the same request
         // would return the same node.
-        Some((_, node)) if node.removed_wall_ms.is_some() => Leaving::Gone,
-        Some((id, node)) if node.stays() => Leaving::Ask {
+        Some((_, node)) if node.removed_wall_ms.is_some() => RemovalState::Removed,
+        Some((id, node)) if node.is_active() => RemovalState::Request {
             request_id: format!("undamaged-{id}"),
             node: node.name.to_string(),
             successor: String::new(),
         },
-        _ => Leaving::Wait,
+        _ => RemovalState::Wait,
     };
-    if !until_gone(&env, &mut control, &doors, look).await {
+    if !request_until_removed(&env, &mut control, &forwarder, removal_state).await {
         return;
     }
-    if let Err(error) = join::forget(&env, &aside).await {
+    if let Err(error) = join::clear_pending_request(&env, &aside).await {
         tracing::warn!(%error, "failed to delete the join request of an unused replacement; will retry at the next start");
     }
 }
 
 /// The progress of a node's removal from the cluster.
-enum Leaving {
+enum RemovalState {
     /// The node has been removed.
-    Gone,
+    Removed,
     /// The removal must be requested. The node's votes go to `successor`, or to any eligible node
     /// if that is empty.
-    Ask {
+    Request {
         request_id: String,
         node: String,
         successor: String,
@@ -300,33 +300,33 @@ enum Leaving {
 
 /// Requests a node's removal until it is gone, logging a refusal only when its reason changes.
 /// Returns false if this node shuts down first.
-async fn until_gone(
+async fn request_until_removed(
     env: &Env,
-    control: &mut StateWatch,
-    doors: &Doors,
-    look: impl Fn(&ControlParts) -> Leaving,
+    control: &mut ControlStateWatch,
+    forwarder: &Forwarder,
+    removal_state: impl Fn(&ControlState) -> RemovalState,
 ) -> bool {
-    let mut told = String::new();
+    let mut last_logged = String::new();
     loop {
-        let leaving = look(&control.seen());
-        match leaving {
-            Leaving::Gone => return true,
-            Leaving::Ask {
+        let removal = removal_state(&control.latest_and_mark_seen());
+        match removal {
+            RemovalState::Removed => return true,
+            RemovalState::Request {
                 request_id,
                 node,
                 successor,
             } => {
-                let answer = ask(doors, request_id, (&node, &successor)).await;
+                let answer = request_removal(forwarder, request_id, (&node, &successor)).await;
                 if let Err(refusal) = answer
-                    && told != refusal.message
+                    && last_logged != refusal.message
                 {
                     let reason = &refusal.message;
                     tracing::warn!(node, reason, "cannot remove a node yet; retrying");
-                    told = refusal.message;
+                    last_logged = refusal.message;
                 }
-                tokio::time::sleep(env.random.jitter(PAUSE, 0.5)).await;
+                tokio::time::sleep(env.random.jitter(RETRY_DELAY, 0.5)).await;
             }
-            Leaving::Wait => {
+            RemovalState::Wait => {
                 if control.changed().await.is_err() {
                     return false;
                 }
@@ -336,15 +336,15 @@ async fn until_gone(
 }
 
 /// Finds the node that was created by the given join request.
-fn made_by<'a>(parts: &'a ControlParts, request: &str) -> Option<(&'a NodeId, &'a Node)> {
+fn node_created_by<'a>(parts: &'a ControlState, request: &str) -> Option<(&'a NodeId, &'a NodeRecord)> {
     let request = RequestId::new(request).ok()?;
-    let is_it = |node: &Node| node.request_id.as_ref() == Some(&request);
+    let is_it = |node: &NodeRecord| node.request_id.as_ref() == Some(&request);
     parts.nodes.iter().find(|(_, node)| is_it(node))
 }
 
 /// Sends one node removal request to the control group.
-async fn ask(
-    doors: &Doors,
+async fn request_removal(
+    forwarder: &Forwarder,
     request_id: String,
     (node, successor): (&str, &str),
 ) -> Result<(), Refusal> {
@@ -352,30 +352,30 @@ async fn ask(
         request_id,
         node: node.to_owned(),
         successor: successor.to_owned(),
-        staff: SYSTEM.to_owned(),
+        requested_by: SYSTEM_AUTHOR.to_owned(),
     };
     let call = ForwardCall {
         group: CONTROL_GROUP,
-        deadline_ms: millis(ASK_WAIT),
+        deadline_ms: millis(REMOVE_TIMEOUT),
         request: Some(forward_call::Request::RemoveNode(request)),
         ..ForwardCall::default()
     };
-    doors.call(call).await.map(drop)
+    forwarder.call(call).await.map(drop)
 }
 
 /// Fails if this disk already holds data from an earlier corruption. Repeated corruption needs an
 /// operator's attention.
-async fn check_first(
+async fn check_first_corruption(
     env: &Env,
     dir: &Path,
-    aside: &Path,
+    damaged_dir: &Path,
     damage: &NodeError,
 ) -> Result<(), NodeError> {
     let folders = env.disk.list_dirs(dir).await?.into_iter();
-    let earlier = folders.filter(|name| name.starts_with(ASIDE));
+    let earlier = folders.filter(|name| name.starts_with(DAMAGED_DIR_PREFIX));
     let mut earlier = earlier.map(|name| dir.join(name));
-    match earlier.find(|folder| folder != aside) {
-        Some(folder) => Err(NodeError::DamagedAgain {
+    match earlier.find(|folder| folder != damaged_dir) {
+        Some(folder) => Err(NodeError::RepeatedCorruption {
             damage: damage.to_string(),
             folder: folder.display().to_string(),
         }),
@@ -384,25 +384,25 @@ async fn check_first(
 }
 
 /// Returns the directory that holds the corrupt data of a former node ID.
-fn aside(dir: &Path, node: u64) -> PathBuf {
-    dir.join(format!("{ASIDE}{node}"))
+fn damaged_dir(dir: &Path, node: u64) -> PathBuf {
+    dir.join(format!("{DAMAGED_DIR_PREFIX}{node}"))
 }
 
 /// Returns the name for the replacement node. Node names must be unique, and the configuration
 /// still has the original name.
-fn name_after(config: &Config, former: &Identity) -> String {
+fn replacement_name(config: &Config, former: &NodeIdentity) -> String {
     let first = match config.node.name.as_str() {
         "" => former.node_name.as_str(),
         name => name,
     };
-    format!("{first}{WAS}{}", former.node_id)
+    format!("{first}{REPLACEMENT_SEPARATOR}{}", former.node_id)
 }
 
 async fn peers(env: &Env, dir: &Path) -> io::Result<Vec<String>> {
-    let kept = files::read(env, &dir.join(PEERS_FILE)).await?;
-    let kept = kept.unwrap_or_default();
-    let kept = String::from_utf8_lossy(&kept);
-    Ok(kept.lines().map(str::to_owned).collect())
+    let stored = files::read(env, &dir.join(PEERS_FILE)).await?;
+    let stored = stored.unwrap_or_default();
+    let stored = String::from_utf8_lossy(&stored);
+    Ok(stored.lines().map(str::to_owned).collect())
 }
 
 async fn move_files(
@@ -430,8 +430,8 @@ mod tests {
 
     use super::*;
 
-    fn identity(node_id: u64) -> Identity {
-        Identity {
+    fn identity(node_id: u64) -> NodeIdentity {
+        NodeIdentity {
             cluster_id: "c-1".to_owned(),
             node_id,
             node_name: "fra-n1".to_owned(),
@@ -454,33 +454,33 @@ mod tests {
         mark.await.unwrap();
         let old = files::write(&env, &log, SEGMENT, "old".into());
         old.await.unwrap();
-        let former = Former {
+        let former = FormerIdentity {
             id: 2,
             name: "fra-n1".to_owned(),
             is_aside: false,
         };
         former.write(&env, dir).await.unwrap();
         let mark = dir.join(MARK);
-        set_aside(&env, &data).await.unwrap();
+        move_former_data_aside(&env, &data).await.unwrap();
         let unanswered = files::read(&env, &mark).await.unwrap();
         assert!(unanswered.is_some(), "nothing moves until the node has a new identity");
 
-        data.succeed(identity(4)).await.unwrap();
-        set_aside(&env, &data).await.unwrap();
+        data.replace_identity(identity(4)).await.unwrap();
+        move_former_data_aside(&env, &data).await.unwrap();
         assert_eq!(files::read(&env, &mark).await.unwrap(), None);
-        let kept = dir.join("damaged-2/log").join(SEGMENT);
-        let kept = files::read(&env, &kept).await.unwrap();
-        assert_eq!(kept.as_deref(), Some(&b"old"[..]));
+        let stored = dir.join("damaged-2/log").join(SEGMENT);
+        let stored = files::read(&env, &stored).await.unwrap();
+        assert_eq!(stored.as_deref(), Some(&b"old"[..]));
 
         let new = files::write(&env, &log, SEGMENT, "new".into());
         new.await.unwrap();
-        set_aside(&env, &data).await.unwrap();
+        move_former_data_aside(&env, &data).await.unwrap();
         assert_eq!(env.disk.list(&log).await.unwrap(), [SEGMENT]);
     }
 
     #[test]
     fn replacement_name_is_the_configured_name_plus_the_former_id() {
-        let was = |kept| came_back_as("fra-n1", kept);
+        let was = |stored| is_replacement_name("fra-n1", stored);
         assert!(was("fra-n1-r2"));
         assert!(!was("fra-n1") && !was("fra-n12") && !was("fra-n1-rest"));
     }

@@ -7,62 +7,62 @@
 use std::time::Duration;
 
 use domain::cell::version::CHAIN_SINCE;
-use domain::control::state::Cell;
+use domain::control::state::CellRecord;
 use domain::ids::CellId;
 use pb::api::v1::{ErrorReason, GroupView, HaltView, Refusal, SkipEntryRequest, SkipEntryResponse};
-use pb::raft::v1::{NodeStatusResponse, SkipWordRequest, SkipWordResponse, forward_answer};
-use ports::{Cure, Group, ProposeError};
-use raft::SkipWord;
+use pb::raft::v1::{NodeStatusResponse, SkipMarkerRequest, SkipMarkerResponse, forward_reply};
+use ports::{HaltRemedy, Group, ProposeError};
+use raft::SkipMarker;
 use tokio::time::{Instant, sleep};
 
 use crate::cells::LocalCell;
-use crate::refuse;
-use crate::status::{Gatherer, OwnAccount};
+use crate::errors;
+use crate::status::{StatusAggregator, NodeStatusSource};
 
 /// How long to search for the cell's Raft leader. Covers several elections in the slowest timing
 /// profile.
-const LEADER_WITHIN: Duration = Duration::from_secs(6);
+const LEADER_SEARCH_TIMEOUT: Duration = Duration::from_secs(6);
 /// How long to wait for the replicas to resume. Slower replicas are listed in the response.
-const GO_ON_WITHIN: Duration = Duration::from_secs(3);
+const RESUME_TIMEOUT: Duration = Duration::from_secs(3);
 /// Polling interval while waiting for a leader or for the replicas to resume.
-const AGAIN: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Timeout for one request to one node.
-const ASK_WAIT: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Appends a skip marker to a cell's log. The local replica must be the leader.
-pub(crate) async fn write(
+pub(crate) async fn write_marker(
     cell: &LocalCell,
-    word: SkipWordRequest,
+    marker: SkipMarkerRequest,
     wall_ms: u64,
-) -> Result<SkipWordResponse, Refusal> {
-    let index = word.index;
-    if let Some(logged) = cell.group.passed_over(index) {
-        return Ok(SkipWordResponse { logged });
+) -> Result<SkipMarkerResponse, Refusal> {
+    let index = marker.index;
+    if let Some(marker_index) = cell.group.skip_marker_index(index) {
+        return Ok(SkipMarkerResponse { marker_index });
     }
     // Validate again: since the statuses were collected, a replica that applied the entry and
     // responded to its client may have become the leader.
     match cell.group.halted().borrow().as_deref() {
-        Some(halt) if halt.index == index && halt.cure == Cure::Skip => {}
-        None if *cell.group.applied().borrow() < index => return Err(refuse::not_leader(None)),
+        Some(halt) if halt.index == index && halt.remedy == HaltRemedy::Skip => {}
+        None if *cell.group.applied().borrow() < index => return Err(errors::not_leader(None)),
         _ => {
             return Err(refused(format!(
                 "cannot skip entry {index}: the leader's replica is not halted at that entry"
             )));
         }
     }
-    let said = SkipWord {
+    let reported = SkipMarker {
         index,
-        by: word.by,
-        reason: word.reason,
+        by: marker.by,
+        reason: marker.reason,
         wall_ms,
     };
-    match cell.group.skip(said).await {
-        Ok(logged) => Ok(SkipWordResponse { logged }),
-        Err(ProposeError::NotLeader { leader }) => Err(refuse::not_leader(leader)),
-        Err(ProposeError::Busy | ProposeError::NoRoom) => Err(refuse::not_leader(None)),
+    match cell.group.skip(reported).await {
+        Ok(marker_index) => Ok(SkipMarkerResponse { marker_index }),
+        Err(ProposeError::NotLeader { leader }) => Err(errors::not_leader(leader)),
+        Err(ProposeError::Busy | ProposeError::DiskFull) => Err(errors::not_leader(None)),
         Err(ProposeError::Stopped { reason }) => Err(refused(reason)),
         Err(ProposeError::TooLarge { .. } | ProposeError::OutcomeUnknown) => {
-            Err(refuse::outcome_unknown())
+            Err(errors::outcome_unknown())
         }
     }
 }
@@ -72,30 +72,30 @@ fn refused(message: impl Into<String>) -> Refusal {
 }
 
 /// One node's report on its own replica of the cell.
-struct Account<'a> {
+struct ReplicaReport<'a> {
     node: &'a str,
     view: &'a GroupView,
     halted: Option<&'a HaltView>,
 }
 
 /// Extracts the reports of the nodes that have a replica of the cell.
-fn accounts<'a>(cell: &str, all: &'a [NodeStatusResponse]) -> Vec<Account<'a>> {
-    let of = |said: &'a NodeStatusResponse| {
-        let node = said.node.as_ref()?.node.as_str();
-        let view = said.groups.iter().find(|view| view.group == cell)?;
+fn replica_reports<'a>(cell: &str, all: &'a [NodeStatusResponse]) -> Vec<ReplicaReport<'a>> {
+    let to_report = |reported: &'a NodeStatusResponse| {
+        let node = reported.node.as_ref()?.node.as_str();
+        let view = reported.groups.iter().find(|view| view.group == cell)?;
         let own = view.members.iter().find(|member| member.node == node)?;
-        Some(Account {
+        Some(ReplicaReport {
             node,
             view,
             halted: own.halted.as_ref(),
         })
     };
-    all.iter().filter_map(of).collect()
+    all.iter().filter_map(to_report).collect()
 }
 
 /// The outcome of validating a request to skip an entry.
 #[derive(Debug, PartialEq, Eq)]
-enum Judged {
+enum SkipDecision {
     /// The skip marker must be written.
     Write,
     /// The skip marker was already written, at this log index.
@@ -103,12 +103,12 @@ enum Judged {
 }
 
 /// Checks whether an entry may be skipped, and returns an explanation if it may not.
-fn judge(index: u64, voters: usize, said: &[Account<'_>]) -> Result<Judged, String> {
-    let words = said.iter().flat_map(|one| &one.view.passed_over);
-    if let Some(word) = words.into_iter().find(|word| word.index == index) {
-        return Ok(Judged::Written(word.logged));
+fn validate_skip(index: u64, voters: usize, reported: &[ReplicaReport<'_>]) -> Result<SkipDecision, String> {
+    let markers = reported.iter().flat_map(|one| &one.view.skipped_entries);
+    if let Some(marker) = markers.into_iter().find(|marker| marker.index == index) {
+        return Ok(SkipDecision::Written(marker.marker_index));
     }
-    let committed = said.iter().map(|one| one.view.committed).max();
+    let committed = reported.iter().map(|one| one.view.committed).max();
     let Some(committed) = committed else {
         return Err("no node with a replica of the cell responded".to_owned());
     };
@@ -118,9 +118,9 @@ fn judge(index: u64, voters: usize, said: &[Account<'_>]) -> Result<Judged, Stri
         ));
     }
     let mut stopped = 0;
-    for one in said {
+    for one in reported {
         match one.halted {
-            None if one.view.applied >= index => return Err(gets_past(index, one)),
+            None if one.view.applied >= index => return Err(already_applied_message(index, one)),
             None => {}
             Some(halt) if halt.index == index && halt.skippable => stopped += 1,
             Some(halt) if halt.index == index => {
@@ -140,7 +140,7 @@ fn judge(index: u64, voters: usize, said: &[Account<'_>]) -> Result<Judged, Stri
         }
     }
     if stopped * 2 > voters {
-        return Ok(Judged::Write);
+        return Ok(SkipDecision::Write);
     }
     Err(format!(
         "only {stopped} of {voters} replicas are known to be halted at entry {index}; skipping \
@@ -148,7 +148,7 @@ fn judge(index: u64, voters: usize, said: &[Account<'_>]) -> Result<Judged, Stri
     ))
 }
 
-fn gets_past(index: u64, one: &Account<'_>) -> String {
+fn already_applied_message(index: u64, one: &ReplicaReport<'_>) -> String {
     let covered = match one.view.snapshot >= index {
         true => " and its snapshot includes that entry",
         false => "",
@@ -162,49 +162,49 @@ fn gets_past(index: u64, one: &Account<'_>) -> String {
 
 /// Validates a skip request, writes the skip marker and waits for the replicas to resume.
 pub(crate) async fn skip(
-    gatherer: &Gatherer,
+    aggregator: &StatusAggregator,
     request: SkipEntryRequest,
 ) -> Result<SkipEntryResponse, Refusal> {
-    let (id, cell) = find(gatherer, &request.cell)?;
-    check_programs(gatherer, &cell)?;
-    let all = gatherer.accounts().await;
-    let said = accounts(&request.cell, &all);
-    let judged = judge(request.index, cell.voters().count(), &said).map_err(refused)?;
-    let logged = match judged {
-        Judged::Written(logged) => logged,
-        Judged::Write => {
-            let word = SkipWordRequest {
+    let (id, cell) = find_cell(aggregator, &request.cell)?;
+    check_versions(aggregator, &cell)?;
+    let all = aggregator.node_statuses().await;
+    let reported = replica_reports(&request.cell, &all);
+    let decision = validate_skip(request.index, cell.voters().count(), &reported).map_err(refused)?;
+    let marker_index = match decision {
+        SkipDecision::Written(marker_index) => marker_index,
+        SkipDecision::Write => {
+            let marker = SkipMarkerRequest {
                 index: request.index,
-                by: request.staff,
+                by: request.requested_by,
                 reason: request.reason,
             };
-            write_at_leader(gatherer, (id, &request.cell), word).await?
+            write_at_leader(aggregator, (id, &request.cell), marker).await?
         }
     };
-    let (going_on, behind) = wait(gatherer, &request.cell, &cell, logged).await;
+    let (resumed, pending_nodes) = wait_for_resume(aggregator, &request.cell, &cell, marker_index).await;
     Ok(SkipEntryResponse {
-        logged,
-        going_on,
-        behind,
+        marker_index,
+        resumed_nodes: resumed,
+        pending_nodes,
     })
 }
 
-fn find(gatherer: &Gatherer, name: &str) -> Result<(CellId, Cell), Refusal> {
-    let control = gatherer.account.control.latest();
+fn find_cell(aggregator: &StatusAggregator, name: &str) -> Result<(CellId, CellRecord), Refusal> {
+    let control = aggregator.node_status.control.latest();
     let mut cells = control.cells.iter();
     let found = cells.find(|(_, cell)| cell.name == name);
     found
         .map(|(id, cell)| (*id, cell.clone()))
-        .ok_or_else(|| refuse::field_invalid("cell", format!("{name} does not exist")))
+        .ok_or_else(|| errors::field_invalid("cell", format!("{name} does not exist")))
 }
 
 /// Checks that every voter runs a release that supports skip markers. An older release cannot
 /// decode one and would halt permanently.
-fn check_programs(gatherer: &Gatherer, cell: &Cell) -> Result<(), Refusal> {
-    let control = gatherer.account.control.latest();
+fn check_versions(aggregator: &StatusAggregator, cell: &CellRecord) -> Result<(), Refusal> {
+    let control = aggregator.node_status.control.latest();
     let old = cell.voters().find_map(|member| {
         let node = control.nodes.get(&member)?;
-        (node.machine < CHAIN_SINCE).then(|| node.name.to_string())
+        (node.machine_version < CHAIN_SINCE).then(|| node.name.to_string())
     });
     match old {
         None => Ok(()),
@@ -217,73 +217,73 @@ fn check_programs(gatherer: &Gatherer, cell: &Cell) -> Result<(), Refusal> {
 /// Finds the cell's Raft leader, which exists even when all replicas are halted, and has it write
 /// the skip marker.
 async fn write_at_leader(
-    gatherer: &Gatherer,
+    aggregator: &StatusAggregator,
     (id, name): (CellId, &str),
-    word: SkipWordRequest,
+    marker: SkipMarkerRequest,
 ) -> Result<u64, Refusal> {
-    let until = Instant::now() + LEADER_WITHIN;
+    let until = Instant::now() + LEADER_SEARCH_TIMEOUT;
     loop {
-        let answer = match leader(gatherer, name).await {
-            Some(node) => write_at(gatherer, node, id, word.clone()).await,
-            None => Err(refuse::not_leader(None)),
+        let answer = match leader(aggregator, name).await {
+            Some(node) => write_at(aggregator, node, id, marker.clone()).await,
+            None => Err(errors::not_leader(None)),
         };
         match answer {
             Err(refusal)
-                if refusal.reason() == ErrorReason::NotLeader && Instant::now() + AGAIN < until => {
+                if refusal.reason() == ErrorReason::NotLeader && Instant::now() + POLL_INTERVAL < until => {
             }
             answer => return answer,
         }
-        sleep(AGAIN).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Returns the leader reported by the replica with the highest term.
-async fn leader(gatherer: &Gatherer, name: &str) -> Option<u64> {
-    let all = gatherer.accounts().await;
-    let said = accounts(name, &all);
-    let named = said.iter().filter(|one| !one.view.leader.is_empty());
+async fn leader(aggregator: &StatusAggregator, name: &str) -> Option<u64> {
+    let all = aggregator.node_statuses().await;
+    let reported = replica_reports(name, &all);
+    let named = reported.iter().filter(|one| !one.view.leader.is_empty());
     let newest = named.max_by_key(|one| one.view.term)?;
-    let control = gatherer.account.control.latest();
-    let mut nodes = control.living_nodes();
+    let control = aggregator.node_status.control.latest();
+    let mut nodes = control.member_nodes();
     let found = nodes.find(|(_, node)| node.name.as_str() == newest.view.leader);
     found.map(|(id, _)| id.0)
 }
 
 async fn write_at(
-    gatherer: &Gatherer,
+    aggregator: &StatusAggregator,
     node: u64,
     cell: CellId,
-    word: SkipWordRequest,
+    marker: SkipMarkerRequest,
 ) -> Result<u64, Refusal> {
-    if node == gatherer.account.node {
-        let written = gatherer.account.skip(cell.0, word).await?;
-        return Ok(written.logged);
+    if node == aggregator.node_status.node {
+        let written = aggregator.node_status.skip(cell.0, marker).await?;
+        return Ok(written.marker_index);
     }
-    let doors = &gatherer.account.doors;
-    match doors.skip_word(node, cell.0, word, ASK_WAIT).await? {
-        forward_answer::Response::SkipWord(written) => Ok(written.logged),
-        _ => Err(refuse::internal("unexpected response to a skip marker request")),
+    let forwarder = &aggregator.node_status.forwarder;
+    match forwarder.append_skip_marker(node, cell.0, marker, REQUEST_TIMEOUT).await? {
+        forward_reply::Response::SkipMarker(written) => Ok(written.marker_index),
+        _ => Err(errors::internal("unexpected response to a skip marker request")),
     }
 }
 
 /// Waits for the replicas to apply the skip marker. Returns the names of the nodes that have
 /// resumed and of those that have not.
-async fn wait(
-    gatherer: &Gatherer,
+async fn wait_for_resume(
+    aggregator: &StatusAggregator,
     name: &str,
-    cell: &Cell,
+    cell: &CellRecord,
     logged: u64,
 ) -> (Vec<String>, Vec<String>) {
-    let until = Instant::now() + GO_ON_WITHIN;
+    let until = Instant::now() + RESUME_TIMEOUT;
     loop {
-        let all = gatherer.accounts().await;
-        let on = accounts(name, &all);
+        let all = aggregator.node_statuses().await;
+        let on = replica_reports(name, &all);
         let on = on
             .iter()
             .filter(|one| one.halted.is_none() && one.view.applied >= logged);
-        let going_on: Vec<String> = on.map(|one| one.node.to_owned()).collect();
-        if going_on.len() == cell.voters().count() || Instant::now() >= until {
-            let control = gatherer.account.control.latest();
+        let resumed: Vec<String> = on.map(|one| one.node.to_owned()).collect();
+        if resumed.len() == cell.voters().count() || Instant::now() >= until {
+            let control = aggregator.node_status.control.latest();
             let names = cell.voters().map(|member| {
                 let node = control.nodes.get(&member);
                 node.map_or_else(
@@ -291,16 +291,16 @@ async fn wait(
                     |node| node.name.to_string(),
                 )
             });
-            let behind = names.filter(|name| !going_on.contains(name)).collect();
-            return (going_on, behind);
+            let behind = names.filter(|name| !resumed.contains(name)).collect();
+            return (resumed, behind);
         }
-        sleep(AGAIN).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use pb::api::v1::{MemberView, PassedOver};
+    use pb::api::v1::{MemberView, SkippedEntry};
 
     use super::*;
 
@@ -322,75 +322,75 @@ mod tests {
         }
     }
 
-    fn judged(index: u64, views: &[GroupView]) -> Result<Judged, String> {
-        let of = |view| Account {
+    fn decision(index: u64, views: &[GroupView]) -> Result<SkipDecision, String> {
+        let to_report = |view| ReplicaReport {
             node: "sha-n1",
             view,
             halted: view.members[0].halted.as_ref(),
         };
-        let said: Vec<_> = views.iter().map(of).collect();
-        judge(index, 3, &said)
+        let reported: Vec<_> = views.iter().map(to_report).collect();
+        validate_skip(index, 3, &reported)
     }
 
     #[test]
     fn entry_is_skippable_when_a_majority_halted_and_none_applied_it() {
         let at_40 = || replica(39, Some((40, true)));
-        assert_eq!(judged(40, &[at_40(), at_40(), at_40()]), Ok(Judged::Write));
+        assert_eq!(decision(40, &[at_40(), at_40(), at_40()]), Ok(SkipDecision::Write));
         assert_eq!(
-            judged(40, &[at_40(), at_40()]),
-            Ok(Judged::Write),
+            decision(40, &[at_40(), at_40()]),
+            Ok(SkipDecision::Write),
             "one replica is unreachable"
         );
         assert_eq!(
-            judged(40, &[at_40(), at_40(), replica(20, None)]),
-            Ok(Judged::Write),
+            decision(40, &[at_40(), at_40(), replica(20, None)]),
+            Ok(SkipDecision::Write),
             "one replica is lagging"
         );
         let differs = replica(30, Some((31, false)));
-        assert_eq!(judged(40, &[at_40(), at_40(), differs]), Ok(Judged::Write));
+        assert_eq!(decision(40, &[at_40(), at_40(), differs]), Ok(SkipDecision::Write));
     }
 
     #[test]
     fn repeated_skip_returns_the_original_marker_only_for_that_entry() {
-        let mut went_on = replica(100, None);
-        went_on.passed_over.push(PassedOver {
+        let mut resumed = replica(100, None);
+        resumed.skipped_entries.push(SkippedEntry {
             index: 40,
-            logged: 57,
+            marker_index: 57,
         });
-        let views = [went_on, replica(100, None)];
-        assert_eq!(judged(40, &views), Ok(Judged::Written(57)));
-        assert!(judged(41, &views).is_err());
+        let views = [resumed, replica(100, None)];
+        assert_eq!(decision(40, &views), Ok(SkipDecision::Written(57)));
+        assert!(decision(41, &views).is_err());
     }
 
     #[test]
     fn mistaken_skip_requests_are_refused() {
         let at_40 = || replica(39, Some((40, true)));
-        let says = |judged: Result<Judged, String>, text: &str| {
-            let said = judged.expect_err("the request is refused");
-            assert!(said.contains(text), "{said}");
+        let assert_refused = |judged: Result<SkipDecision, String>, text: &str| {
+            let reported = judged.expect_err("the request is refused");
+            assert!(reported.contains(text), "{reported}");
         };
-        let well = || replica(100, None);
-        says(
-            judged(40, &[well(), well(), well()]),
+        let healthy = || replica(100, None);
+        assert_refused(
+            decision(40, &[healthy(), healthy(), healthy()]),
             "has applied entry 40",
         );
-        says(judged(101, &[at_40(), at_40()]), "committed up to 100");
-        says(
-            judged(41, &[at_40(), at_40()]),
+        assert_refused(decision(101, &[at_40(), at_40()]), "committed up to 100");
+        assert_refused(
+            decision(41, &[at_40(), at_40()]),
             "halted at entry 40, not at 41",
         );
-        says(
-            judged(40, &[at_40(), at_40(), well()]),
+        assert_refused(
+            decision(40, &[at_40(), at_40(), healthy()]),
             "replace the halted replicas instead",
         );
-        says(judged(40, &[at_40()]), "1 of 3 replicas");
-        says(judged(40, &[]), "no node");
+        assert_refused(decision(40, &[at_40()]), "1 of 3 replicas");
+        assert_refused(decision(40, &[]), "no node");
         let newer = replica(39, Some((40, false)));
-        says(judged(40, &[newer]), "cannot fix");
-        let mut snapped = well();
+        assert_refused(decision(40, &[newer]), "cannot fix");
+        let mut snapped = healthy();
         snapped.snapshot = 60;
-        says(
-            judged(40, &[at_40(), at_40(), snapped]),
+        assert_refused(
+            decision(40, &[at_40(), at_40(), snapped]),
             "its snapshot includes",
         );
     }

@@ -10,33 +10,33 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{Health, Streams};
+use api::{Health, StreamRegistry};
 use pb::api::v1::NodeView;
 use ports::Group;
 use raft::{GroupHandle, GroupOptions, Host};
 use runtime::real::{Production, Threads};
-use runtime::{Env, Listener, StopSource};
+use runtime::{Env, Listener, CancellationSource};
 use store::archive::{Archive, ArchiveOptions, SledIndexes};
-use store::{DataDir, Identity, JournalOptions, SnapshotStore, Wal, WalOptions};
+use store::{DataDir, NodeIdentity, JournalOptions, SnapshotStore, Wal, WalOptions};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::assemble::{Given, assemble};
-use crate::cells::Cells;
+use crate::builder::{NodeDeps, build_node};
+use crate::cells::CellManager;
 use crate::cluster::ClusterView;
-use crate::config::{Config, ConfigFault, Layered, Live, RaftConfig, Reloaded};
-use crate::control::{ControlMachine, StateWatch};
-use crate::doors::Doors;
+use crate::config::{Config, ConfigError, LayeredConfig, LiveConfig, RaftConfig, ReloadResult};
+use crate::control::{ControlMachine, ControlStateWatch};
+use crate::forward::Forwarder;
 use crate::error::NodeError;
-use crate::found::check_identity;
-use crate::hands::{Hands, Process};
-use crate::intake_hook::CalledHook;
-use crate::join::{self, Advertised};
+use crate::bootstrap::check_identity;
+use crate::admin::{LocalNodeAdmin, ProcessHandles};
+use crate::intake_hook::IntakeHookClient;
+use crate::join::{self, AdvertisedAddresses};
 use crate::listener::Server;
-use crate::outage::Outage;
-use crate::ready::Said;
+use crate::isolation::NetworkIsolation;
+use crate::readiness::ReadinessState;
 use crate::replace;
-use crate::spool::{Shelf, Spool};
+use crate::spool::{SpoolStore, Spool};
 use crate::telemetry::Telemetry;
 
 /// Log segments smaller than this many MiB indicate a test or `dev` cluster, which also gets
@@ -46,45 +46,45 @@ const SMALL_SEGMENT_MIB: u32 = 8;
 /// Free disk space that the audit journal must leave, in log segments. With 64 MiB segments this is
 /// 4 GiB: enough for the next snapshot of a million conversations plus the data archived between
 /// two sweeps.
-const JOURNAL_LEAVES_SEGMENTS: u64 = 64;
+const JOURNAL_RESERVED_SEGMENTS: u64 = 64;
 
 /// A handle to a running node. Dropping the handle does not stop the node.
 #[derive(Clone)]
 pub struct Node {
-    running: Arc<Running>,
+    running: Arc<RunningNode>,
 }
 
 /// The components of a running node that are needed to inspect it and shut it down.
-pub(crate) struct Running {
-    pub(crate) identity: Identity,
-    pub(crate) addresses: Addresses,
+pub(crate) struct RunningNode {
+    pub(crate) identity: NodeIdentity,
+    pub(crate) addresses: ListenAddresses,
     pub(crate) cluster: Arc<ClusterView>,
-    pub(crate) said: Said,
+    pub(crate) readiness_state: ReadinessState,
     pub(crate) failure: watch::Sender<Option<Arc<NodeError>>>,
     pub(crate) health: Health,
     pub(crate) api: Server,
     pub(crate) peer: Server,
     /// The admin HTTP server. It runs until shutdown completes, so that shutdown can be monitored.
     pub(crate) admin: Option<Server>,
-    pub(crate) streams: Streams,
+    pub(crate) streams: StreamRegistry,
     pub(crate) control: GroupHandle<ControlMachine>,
-    pub(crate) cells: Cells,
+    pub(crate) cells: CellManager,
     pub(crate) host: Host,
     pub(crate) wal: Wal,
-    pub(crate) stop: StopSource,
-    pub(crate) doors: Doors,
+    pub(crate) stop: CancellationSource,
+    pub(crate) forwarder: Forwarder,
     #[cfg(test)]
     pub(crate) telemetry: Telemetry,
-    pub(crate) hands: Hands,
+    pub(crate) node_admin: LocalNodeAdmin,
     pub(crate) spool: Spool,
-    pub(crate) live: Live,
+    pub(crate) live: LiveConfig,
     /// Holds the data directory lock until shutdown completes.
     pub(crate) data: parking_lot::Mutex<Option<DataDir>>,
 }
 
 /// The addresses on which a node listens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Addresses {
+pub struct ListenAddresses {
     /// The address of the client API.
     pub api: SocketAddr,
     /// The address for traffic between nodes.
@@ -96,13 +96,13 @@ pub struct Addresses {
 impl Node {
     /// Returns the bound addresses, including any ports assigned by the operating system.
     #[must_use]
-    pub fn addresses(&self) -> Addresses {
+    pub fn addresses(&self) -> ListenAddresses {
         self.running.addresses
     }
 
     /// Returns the node's identity: its cluster, ID, name and site.
     #[must_use]
-    pub fn identity(&self) -> &Identity {
+    pub fn identity(&self) -> &NodeIdentity {
         &self.running.identity
     }
 
@@ -110,12 +110,12 @@ impl Node {
     /// leaders are elected, and becomes false when the node drains.
     #[must_use]
     pub fn ready(&self) -> watch::Receiver<bool> {
-        self.running.said.is_ready.subscribe()
+        self.running.readiness_state.is_ready.subscribe()
     }
 
     /// Returns a watch on the local control state.
-    pub(crate) fn control(&self) -> StateWatch {
-        self.running.cluster.follow()
+    pub(crate) fn control(&self) -> ControlStateWatch {
+        self.running.cluster.watch_control()
     }
 
     /// Returns true if this node believes that it leads at least one cell.
@@ -130,13 +130,13 @@ impl Node {
     /// Returns an inspector for this node's replicas, for harnesses that run several nodes in one
     /// process and check invariants.
     #[must_use]
-    pub fn inside(&self) -> crate::inside::Inside {
-        crate::inside::Inside::new(self.running.clone())
+    pub fn inspector(&self) -> crate::introspect::NodeInspector {
+        crate::introspect::NodeInspector::new(self.running.clone())
     }
 
     /// Returns the manager of this node's cell replicas.
     #[cfg(test)]
-    pub(crate) fn cells(&self) -> &crate::cells::Cells {
+    pub(crate) fn cells(&self) -> &crate::cells::CellManager {
         &self.running.cells
     }
 
@@ -159,14 +159,14 @@ impl Node {
     /// # Errors
     /// Returns all validation errors if the configuration is invalid. In that case nothing is
     /// changed.
-    pub fn reload(&self, by: &str) -> Result<Reloaded, Vec<ConfigFault>> {
-        self.running.hands.reload(by)
+    pub fn reload(&self, by: &str) -> Result<ReloadResult, Vec<ConfigError>> {
+        self.running.node_admin.reload(by)
     }
 
     /// Shuts the node down gracefully. Returns within `drain.deadline_ms` plus one second. Later
     /// calls return immediately.
     pub async fn shutdown(&self) {
-        let deadline_ms = self.running.live.follow().borrow().drain.deadline_ms;
+        let deadline_ms = self.running.live.subscribe().borrow().drain.deadline_ms;
         let deadline = Duration::from_millis(deadline_ms);
         self.running.drain(deadline).await;
     }
@@ -183,7 +183,7 @@ impl Node {
 
     /// Stops the node immediately without notifying clients or peers, to simulate a crash in tests.
     pub async fn kill(&self) {
-        self.running.api.cut();
+        self.running.api.abort();
         self.running.close().await;
     }
 }
@@ -198,24 +198,24 @@ pub fn production(threads: Threads) -> std::io::Result<Production> {
 }
 
 /// Listeners that are bound but not yet serving.
-pub(crate) struct Bound {
+pub(crate) struct BoundListeners {
     pub(crate) api: Box<dyn Listener>,
     pub(crate) peer: Box<dyn Listener>,
     pub(crate) admin: Option<Box<dyn Listener>>,
-    pub(crate) addresses: Addresses,
-    pub(crate) advertised: Advertised,
+    pub(crate) addresses: ListenAddresses,
+    pub(crate) advertised: AdvertisedAddresses,
 }
 
 /// The opened contents of the data directory.
-pub(crate) struct Kept {
+pub(crate) struct NodeStorage {
     pub(crate) dir: PathBuf,
     pub(crate) data: DataDir,
-    pub(crate) identity: Identity,
+    pub(crate) identity: NodeIdentity,
     pub(crate) seeds: Vec<NodeView>,
     pub(crate) wal: Wal,
     pub(crate) snapshots: SnapshotStore,
     pub(crate) archive: Archive,
-    pub(crate) shelf: Arc<Shelf>,
+    pub(crate) spool_store: Arc<SpoolStore>,
     pub(crate) archive_options: ArchiveOptions,
     pub(crate) group_options: GroupOptions,
 }
@@ -226,7 +226,7 @@ pub(crate) struct Kept {
 /// # Errors
 /// See [`NodeError`]. No tasks are left running after an error.
 pub async fn run(config: Config, env: Env) -> Result<Node, NodeError> {
-    run_in(Layered::of_program(config), env, Process::default()).await
+    run_in_process(LayeredConfig::from_program(config), env, ProcessHandles::default()).await
 }
 
 /// Starts a node like [`run`], and also lets operators change the log filter and reload the
@@ -234,17 +234,17 @@ pub async fn run(config: Config, env: Env) -> Result<Node, NodeError> {
 ///
 /// # Errors
 /// See [`NodeError`]. No tasks are left running after an error.
-pub async fn run_in(layered: Layered, env: Env, process: Process) -> Result<Node, NodeError> {
+pub async fn run_in_process(layered: LayeredConfig, env: Env, process: ProcessHandles) -> Result<Node, NodeError> {
     let archive = archive_options(&layered.config);
-    run_with(layered, env, process, archive).await
+    run_with_archive_options(layered, env, process, archive).await
 }
 
 /// Starts a node with explicit archive limits. The configuration can express them only in days and
 /// whole GiB.
-pub(crate) async fn run_with(
-    layered: Layered,
+pub(crate) async fn run_with_archive_options(
+    layered: LayeredConfig,
     env: Env,
-    process: Process,
+    process: ProcessHandles,
     archive: ArchiveOptions,
 ) -> Result<Node, NodeError> {
     let config = layered.config.clone();
@@ -252,20 +252,20 @@ pub(crate) async fn run_with(
     if !problems.is_empty() {
         return Err(NodeError::Config(problems));
     }
-    let stop = StopSource::new();
-    let outage = Outage::of(&env);
-    let env = outage.over(env);
-    let given = Given {
-        hook: CalledHook::new(&config.intake, &env).await?,
-        live: Live::new(layered, process.settings),
+    let stop = CancellationSource::new();
+    let isolation = NetworkIsolation::new(&env);
+    let env = isolation.wrap_env(env);
+    let deps = NodeDeps {
+        hook: IntakeHookClient::new(&config.intake, &env).await?,
+        live: LiveConfig::new(layered, process.settings),
         logs: process.logs,
         started: Instant::now(),
-        outage,
+        isolation,
     };
     let (telemetry, env) = Telemetry::start(&config, env, stop.token()).await?;
-    let started = start((&config, &env), archive, telemetry, given, stop.clone()).await;
+    let started = start((&config, &env), archive, telemetry, deps, stop.clone()).await;
     if started.is_err() {
-        stop.stop();
+        stop.cancel();
     }
     started
 }
@@ -274,18 +274,18 @@ async fn start(
     (config, env): (&Config, &Env),
     archive: ArchiveOptions,
     telemetry: Telemetry,
-    given: Given,
-    stop: StopSource,
+    deps: NodeDeps,
+    stop: CancellationSource,
 ) -> Result<Node, NodeError> {
-    let bound = bind(config, env).await?;
-    let kept = open(config, env, &bound.advertised, archive).await?;
-    let dir = kept.dir.clone();
-    let running = assemble((config, env), (bound, kept), telemetry, given, stop).await?;
-    replace::follow(env, dir, &running);
+    let listeners = bind(config, env).await?;
+    let storage = open(config, env, &listeners.advertised, archive).await?;
+    let dir = storage.dir.clone();
+    let running = build_node((config, env), (listeners, storage), telemetry, deps, stop).await?;
+    replace::spawn_tasks(env, dir, &running);
     Ok(Node { running })
 }
 
-async fn bind(config: &Config, env: &Env) -> Result<Bound, NodeError> {
+async fn bind(config: &Config, env: &Env) -> Result<BoundListeners, NodeError> {
     let listen = |key, address| async move {
         let listened = env.network.listen(address).await;
         let listener = listened.map_err(|source| NodeError::Listen {
@@ -304,16 +304,16 @@ async fn bind(config: &Config, env: &Env) -> Result<Bound, NodeError> {
         Ok(None) | Err(_) => None,
     };
     let (admin, admin_address) = admin.unzip();
-    let or_own = |set: &str, own: SocketAddr| {
+    let or_bound = |set: &str, own: SocketAddr| {
         if set.is_empty() {
             own.to_string()
         } else {
             set.to_owned()
         }
     };
-    let advertised = Advertised {
-        api: or_own(&config.listen.advertise_api, api_address),
-        peer: or_own(&config.listen.advertise_peer, peer_address),
+    let advertised = AdvertisedAddresses {
+        api: or_bound(&config.listen.advertise_api, api_address),
+        peer: or_bound(&config.listen.advertise_peer, peer_address),
     };
     let listened = [
         ("listen.api", Some(api_address)),
@@ -328,10 +328,10 @@ async fn bind(config: &Config, env: &Env) -> Result<Bound, NodeError> {
              has full access");
         }
     }
-    Ok(Bound {
+    Ok(BoundListeners {
         api,
         peer,
-        addresses: Addresses {
+        addresses: ListenAddresses {
             api: api_address,
             peer: peer_address,
             admin: admin_address,
@@ -344,15 +344,15 @@ async fn bind(config: &Config, env: &Env) -> Result<Bound, NodeError> {
 async fn open(
     config: &Config,
     env: &Env,
-    advertised: &Advertised,
+    advertised: &AdvertisedAddresses,
     archive_options: ArchiveOptions,
-) -> Result<Kept, NodeError> {
+) -> Result<NodeStorage, NodeError> {
     let dir = PathBuf::from(&config.node.data_dir);
     let mut data = DataDir::open(env, &dir).await?;
     let mut seeds = Vec::new();
     let mut identity = match data.identity().cloned() {
         Some(identity) => {
-            join::same_cluster(config, env, &identity).await?;
+            join::check_same_cluster(config, env, &identity).await?;
             identity
         }
         None if config.cluster.join.is_empty() => {
@@ -368,19 +368,19 @@ async fn open(
         }
     };
     check_identity(config, &identity)?;
-    replace::set_aside(env, &data).await?;
-    let (wal, snapshots) = match stored(config, env, &data).await {
-        Err(damage) if config.node.replace_damaged && replace::is_damage(&damage) => {
-            let whose = (config, env);
-            let joined = replace::join_anew(whose, &mut data, identity, advertised, damage).await?;
+    replace::move_former_data_aside(env, &data).await?;
+    let (wal, snapshots) = match open_log_and_snapshots(config, env, &data).await {
+        Err(damage) if config.node.replace_damaged && replace::is_corruption(&damage) => {
+            let context = (config, env);
+            let joined = replace::rejoin_with_new_id(context, &mut data, identity, advertised, damage).await?;
             (identity, seeds) = joined;
-            stored(config, env, &data).await?
+            open_log_and_snapshots(config, env, &data).await?
         }
         opened => opened?,
     };
     let archive = crate::archive::open(env, &dir, archive_options).await?;
-    let shelf = Arc::new(Shelf::open(env, &dir).await?);
-    Ok(Kept {
+    let spool_store = Arc::new(SpoolStore::open(env, &dir).await?);
+    Ok(NodeStorage {
         dir,
         data,
         identity,
@@ -388,7 +388,7 @@ async fn open(
         wal,
         snapshots,
         archive,
-        shelf,
+        spool_store,
         archive_options,
         group_options: group_options(&config.raft),
     })
@@ -396,14 +396,14 @@ async fn open(
 
 /// Opens the write-ahead log and the snapshot store. If `node.replace_damaged` is set, also
 /// verifies every snapshot before any replica starts.
-async fn stored(
+async fn open_log_and_snapshots(
     config: &Config,
     env: &Env,
     data: &DataDir,
 ) -> Result<(Wal, SnapshotStore), NodeError> {
     let snapshots = SnapshotStore::open(env, &data.snapshot_dir()).await?;
     if config.node.replace_damaged {
-        snapshots.check().await?;
+        snapshots.verify_all().await?;
     }
     let (wal, notices) = Wal::open(env, &data.log_dir(), wal_options(config)).await?;
     // A truncated torn write is normal after a crash. It is logged but needs no operator action.
@@ -420,7 +420,7 @@ async fn stored(
 fn group_options(config: &RaftConfig) -> GroupOptions {
     GroupOptions {
         snapshot_log_bytes: u64::from(config.snapshot_threshold_mib) << 20,
-        keep_entries: u64::from(config.trailing_entries),
+        trailing_entries: u64::from(config.trailing_entries),
         ..GroupOptions::default()
     }
 }
@@ -428,7 +428,7 @@ fn group_options(config: &RaftConfig) -> GroupOptions {
 /// Returns the archive's retention limits from the configuration.
 pub(crate) fn archive_options(config: &Config) -> ArchiveOptions {
     ArchiveOptions {
-        archive_days: config.storage.archive_days,
+        archive_days: config.storage.archive_retention_days,
         archive_max_bytes: u64::from(config.storage.archive_max_gib) << 30,
         ..ArchiveOptions::default()
     }
@@ -445,9 +445,9 @@ pub(crate) fn wal_options(config: &Config) -> WalOptions {
     WalOptions {
         segment_bytes,
         journal: Some(JournalOptions {
-            days: config.storage.journal_days,
+            days: config.storage.journal_retention_days,
             max_bytes: u64::from(config.storage.journal_max_gib) << 30,
-            free_bytes_min: JOURNAL_LEAVES_SEGMENTS * segment_bytes,
+            free_bytes_min: JOURNAL_RESERVED_SEGMENTS * segment_bytes,
         }),
         ..base
     }

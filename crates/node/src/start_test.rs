@@ -12,11 +12,11 @@ use tokio::time::timeout;
 
 use crate::config::Config;
 use crate::dev::{DevOptions, dev};
-use crate::doors::link;
+use crate::forward::link;
 use crate::error::NodeError;
 use crate::files;
-use crate::found::{Founding, InitOptions, init};
-use crate::marks::{self, Ground};
+use crate::bootstrap::{BootstrapSpec, InitOptions, init};
+use crate::group_markers::{self, GroupStartContext};
 use crate::start::{Node, run};
 
 fn config(site: &str) -> Config {
@@ -30,14 +30,14 @@ fn config(site: &str) -> Config {
     config
 }
 
-async fn refused(config: Config, env: &Env) -> NodeError {
+async fn startup_error(config: Config, env: &Env) -> NodeError {
     match run(config, env.clone()).await {
         Ok(_) => panic!("expected startup to fail"),
         Err(error) => error,
     }
 }
 
-async fn founded(env: &Env) -> Node {
+async fn bootstrapped(env: &Env) -> Node {
     init(&config("sha"), env, InitOptions::default())
         .await
         .unwrap();
@@ -62,7 +62,7 @@ async fn data_directory_can_be_initialized_only_once() {
         .await
         .unwrap_err();
     assert!(
-        matches!(again, NodeError::AlreadyInitialised { .. }),
+        matches!(again, NodeError::AlreadyInitialized { .. }),
         "{again}"
     );
 }
@@ -71,12 +71,12 @@ async fn data_directory_can_be_initialized_only_once() {
 async fn invalid_initial_routing_config_leaves_the_directory_uninitialized() {
     let env = memory::env(1);
     let options = InitOptions {
-        floor: Some("[nonsense]\nx = 1\n".to_owned()),
+        routing_config: Some("[nonsense]\nx = 1\n".to_owned()),
         ..InitOptions::default()
     };
     let error = init(&config("sha"), &env, options).await.unwrap_err();
-    assert!(matches!(error, NodeError::FloorPlan(_)), "{error}");
-    let error = refused(config("sha"), &env).await;
+    assert!(matches!(error, NodeError::RoutingConfig(_)), "{error}");
+    let error = startup_error(config("sha"), &env).await;
     assert!(matches!(error, NodeError::NoCluster { .. }), "{error}");
 }
 
@@ -88,14 +88,14 @@ async fn site_or_profile_mismatch_is_refused() {
         .unwrap();
     let mut other = config("fra");
     other.node.data_dir = "/sha".to_owned();
-    let error = refused(other, &env).await.to_string();
+    let error = startup_error(other, &env).await.to_string();
     assert!(
         error.starts_with("site.name is \"fra\" in the configuration but \"sha\""),
         "{error}"
     );
     let mut other = config("sha");
     other.cluster.profile = "global".to_owned();
-    let error = refused(other, &env).await.to_string();
+    let error = startup_error(other, &env).await.to_string();
     assert!(
         error.starts_with("cluster.profile is \"global\""),
         "{error}"
@@ -105,12 +105,12 @@ async fn site_or_profile_mismatch_is_refused() {
 #[tokio::test(start_paused = true)]
 async fn directory_in_use_and_port_in_use_are_reported() {
     let env = memory::env(1);
-    let node = founded(&env).await;
-    let error = refused(config("sha"), &env).await.to_string();
+    let node = bootstrapped(&env).await;
+    let error = startup_error(config("sha"), &env).await.to_string();
     assert!(error.contains("in use by another process"), "{error}");
     let mut taken = config("fra");
     taken.listen.api = node.addresses().api;
-    let error = refused(taken, &env).await.to_string();
+    let error = startup_error(taken, &env).await.to_string();
     assert!(error.starts_with("listen.api = 127.0.0.1:"), "{error}");
     assert!(error.contains("stop it or choose another port"), "{error}");
     node.kill().await;
@@ -119,13 +119,13 @@ async fn directory_in_use_and_port_in_use_are_reported() {
 #[tokio::test(start_paused = true)]
 async fn node_with_a_lost_log_refuses_to_start() {
     let env = memory::env(1);
-    let node = founded(&env).await;
+    let node = bootstrapped(&env).await;
     node.kill().await;
     let log = Path::new("/sha/log");
     for name in env.disk.list(log).await.unwrap() {
         env.disk.remove(&log.join(name)).await.unwrap();
     }
-    let error = refused(config("sha"), &env).await.to_string();
+    let error = startup_error(config("sha"), &env).await.to_string();
     assert!(
         error.starts_with("the control group previously ran on this node, but its log in /sha is empty"),
         "{error}"
@@ -149,18 +149,18 @@ async fn node_restarts_after_a_crash_between_marker_and_first_entry() {
     };
     let host = raft::Host::new(env.clone(), identity, raft::Directory::new());
     for group in [0, 1] {
-        let ground = Ground {
+        let context = GroupStartContext {
             env: &env,
             dir,
             wal: &wal,
             host: &host,
         };
-        marks::begin(ground, GroupId(group), ("it", false))
+        group_markers::prepare_group(context, GroupId(group), ("it", false))
             .await
             .unwrap();
     }
     wal.close().await;
-    let advertised = crate::join::Advertised {
+    let advertised = crate::join::AdvertisedAddresses {
         api: "127.0.0.1:1".to_owned(),
         peer: "127.0.0.1:2".to_owned(),
     };
@@ -181,26 +181,26 @@ async fn node_restarts_after_a_crash_between_marker_and_first_entry() {
 #[tokio::test(start_paused = true)]
 async fn joined_node_ignores_a_leftover_bootstrap_file() {
     let env = memory::env(1);
-    let node = founded(&env).await;
-    let left = files::read(&env, Path::new("/sha/founding.toml")).await;
-    let left = left.unwrap().expect("the bootstrap file exists at first");
+    let node = bootstrapped(&env).await;
+    let leftover = files::read(&env, Path::new("/sha/founding.toml")).await;
+    let leftover = leftover.unwrap().expect("the bootstrap file exists at first");
     let mut joining = config("fra");
     joining.cluster.join = vec![node.addresses().peer.to_string()];
     let dir = Path::new("/fra");
     env.disk.create_dir_all(dir).await.unwrap();
-    files::write(&env, dir, "founding.toml", left.clone())
+    files::write(&env, dir, "founding.toml", leftover.clone())
         .await
         .unwrap();
     let joined = run(joining, env.clone()).await.unwrap();
     assert_eq!(joined.identity().cluster_id, node.identity().cluster_id);
-    let kept = files::read(&env, &dir.join("founding.toml")).await.unwrap();
-    assert_eq!(kept, None, "joining removes the bootstrap file");
-    files::write(&env, dir, "founding.toml", left)
+    let remaining = files::read(&env, &dir.join("founding.toml")).await.unwrap();
+    assert_eq!(remaining, None, "joining removes the bootstrap file");
+    files::write(&env, dir, "founding.toml", leftover)
         .await
         .unwrap();
-    let honoured = |id| Founding::load(&env, dir, id);
-    assert_eq!(honoured(2).await.unwrap(), None);
-    assert!(honoured(1).await.unwrap().is_some());
+    let load = |id| BootstrapSpec::load(&env, dir, id);
+    assert_eq!(load(2).await.unwrap(), None);
+    assert!(load(1).await.unwrap().is_some());
     joined.kill().await;
     node.kill().await;
 }
@@ -208,26 +208,26 @@ async fn joined_node_ignores_a_leftover_bootstrap_file() {
 #[tokio::test(start_paused = true)]
 async fn join_is_refused_for_a_duplicate_name_or_different_profile() {
     let env = memory::env(1);
-    let node = founded(&env).await;
+    let node = bootstrapped(&env).await;
     let seed = node.addresses().peer.to_string();
     let mut same_name = config("fra");
     same_name.node.name = "sha-n1".to_owned();
     same_name.cluster.join = vec![seed.clone()];
-    let error = refused(same_name, &env).await.to_string();
+    let error = startup_error(same_name, &env).await.to_string();
     assert!(error.contains("NODE_NAME_TAKEN"), "{error}");
     let mut profile = config("iad");
     profile.cluster.profile = "global".to_owned();
     profile.cluster.join = vec![seed];
-    let error = refused(profile, &env).await.to_string();
-    assert!(error.contains("PROFILE_DIFFERS"), "{error}");
+    let error = startup_error(profile, &env).await.to_string();
+    assert!(error.contains("PROFILE_MISMATCH"), "{error}");
     node.kill().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn repeated_join_returns_the_same_node_id() {
     let env = memory::env(1);
-    let node = founded(&env).await;
-    let advertised = crate::join::Advertised {
+    let node = bootstrapped(&env).await;
+    let advertised = crate::join::AdvertisedAddresses {
         api: "127.0.0.1:1".to_owned(),
         peer: "127.0.0.1:2".to_owned(),
     };
@@ -270,7 +270,7 @@ async fn restarted_nodes_keep_their_cluster_identity() {
             .unwrap()
             .into_inner();
         assert_eq!(
-            (status.nodes.len(), status.groups.len(), status.plan_version),
+            (status.nodes.len(), status.groups.len(), status.routing_config_version),
             (3, 2, 1)
         );
         clusters.push(status.cluster_id);

@@ -5,60 +5,60 @@
 
 use std::time::Duration;
 
-use conversation::{Seen, Voters};
+use conversation::{ReplicaHashes, VoterClient};
 use domain::cell::checkpoint::Digest;
 use domain::ids::{CellId, LogIndex};
-use pb::raft::v1::cell_mark_response::Seen as Said;
-use pb::raft::v1::{CellBehind, CellForgotten, CellMark, CellMarkResponse};
+use pb::raft::v1::replica_hashes_response::Outcome as Said;
+use pb::raft::v1::{ReplicaBehind, ReplicaHashesExpired, ReplicaHashes, ReplicaHashesResponse};
 
-use crate::doors::Doors;
+use crate::forward::Forwarder;
 
 /// Timeout for one request to one node.
-const ASK_WAIT: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Queries the replicas of one cell on other nodes.
 pub(crate) struct PeerVoters {
-    doors: Doors,
+    forwarder: Forwarder,
     cell: CellId,
 }
 
 impl PeerVoters {
-    pub(crate) fn new(doors: Doors, cell: CellId) -> Self {
-        Self { doors, cell }
+    pub(crate) fn new(forwarder: Forwarder, cell: CellId) -> Self {
+        Self { forwarder, cell }
     }
 }
 
 #[async_trait::async_trait]
-impl Voters for PeerVoters {
-    async fn seen(&self, node: u64, index: LogIndex) -> Seen {
-        let asked = self.doors.cell_mark(node, self.cell.0, index.0, ASK_WAIT);
-        asked.await.map_or(Seen::Unknown, heard)
+impl VoterClient for PeerVoters {
+    async fn hashes_at(&self, node: u64, index: LogIndex) -> ReplicaHashes {
+        let request = self.forwarder.cell_hashes(node, self.cell.0, index.0, REQUEST_TIMEOUT);
+        request.await.map_or(ReplicaHashes::Unknown, from_response)
     }
 }
 
 /// Encodes the local replica's checkpoint hashes as a response to a peer.
-pub(crate) fn answer(seen: Seen) -> CellMarkResponse {
-    let said = match seen {
-        Seen::Mark { log, machine } => Said::Mark(CellMark {
+pub(crate) fn to_response(seen: ReplicaHashes) -> ReplicaHashesResponse {
+    let encoded = match seen {
+        ReplicaHashes::Available { log, machine } => Said::Hashes(ReplicaHashes {
             log_chain: log.0.to_vec().into(),
             machine_chain: machine.0.to_vec().into(),
         }),
-        Seen::Behind => Said::Behind(CellBehind {}),
-        Seen::Unknown => Said::Forgotten(CellForgotten {}),
+        ReplicaHashes::Behind => Said::Behind(ReplicaBehind {}),
+        ReplicaHashes::Unknown => Said::Expired(ReplicaHashesExpired {}),
     };
-    CellMarkResponse { seen: Some(said) }
+    ReplicaHashesResponse { outcome: Some(encoded) }
 }
 
-fn heard(response: CellMarkResponse) -> Seen {
-    match response.seen {
-        Some(Said::Mark(mark)) => both(&mark).unwrap_or(Seen::Unknown),
-        Some(Said::Behind(_)) => Seen::Behind,
-        Some(Said::Forgotten(_)) | None => Seen::Unknown,
+fn from_response(response: ReplicaHashesResponse) -> ReplicaHashes {
+    match response.outcome {
+        Some(Said::Hashes(mark)) => decode_hashes(&mark).unwrap_or(ReplicaHashes::Unknown),
+        Some(Said::Behind(_)) => ReplicaHashes::Behind,
+        Some(Said::Expired(_)) | None => ReplicaHashes::Unknown,
     }
 }
 
-fn both(mark: &CellMark) -> Option<Seen> {
-    Some(Seen::Mark {
+fn decode_hashes(mark: &ReplicaHashes) -> Option<ReplicaHashes> {
+    Some(ReplicaHashes::Available {
         log: Digest(mark.log_chain.as_ref().try_into().ok()?),
         machine: Digest(mark.machine_chain.as_ref().try_into().ok()?),
     })

@@ -7,14 +7,14 @@
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-pub use pb::api::v1::{GetReportResponse, ReportBy, ReportRow};
+pub use pb::api::v1::{GetReportResponse, ReportDimension, ReportRow};
 
 /// Maximum number of records in one page.
 pub const ARCHIVE_PAGE_MAX: usize = 256;
 
 /// Selects which archived conversations to search for. Results are always newest first.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ArchiveBy {
+pub enum ArchiveFilter {
     /// Conversations of one customer, identified by the key that the archive writer assigned.
     Customer(Bytes),
     /// Conversations in which this agent participated.
@@ -27,7 +27,7 @@ pub enum ArchiveBy {
 ///
 /// Pages are newest first, so results that follow a cursor compare lower than it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ArchivePlace {
+pub struct ArchiveCursor {
     /// When the conversation was closed, in Unix milliseconds.
     pub closed_ms: u64,
     /// The log index of the entry that opened the conversation.
@@ -38,13 +38,13 @@ pub struct ArchivePlace {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ArchiveQuery {
     /// Which conversations to match.
-    pub by: ArchiveBy,
+    pub by: ArchiveFilter,
     /// The earliest close time to match (inclusive), in Unix milliseconds.
     pub from_ms: u64,
     /// The latest close time to match (exclusive), in Unix milliseconds.
     pub to_ms: u64,
     /// The cursor returned with the previous page, or `None` for the first page.
-    pub after: Option<ArchivePlace>,
+    pub after: Option<ArchiveCursor>,
     /// The maximum number of records to return, capped at [`ARCHIVE_PAGE_MAX`].
     pub size: usize,
 }
@@ -61,14 +61,14 @@ pub struct ArchivePage {
     /// that opened them.
     pub lost: Vec<u64>,
     /// The cursor for the next page, or `None` if this is the last page.
-    pub next: Option<ArchivePlace>,
+    pub next: Option<ArchiveCursor>,
 }
 
 /// The grouping and date range of a historical report.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReportQuery {
     /// The dimension to group by.
-    pub by: ReportBy,
+    pub by: ReportDimension,
     /// If set, reports this one name with a row per day. Otherwise reports every name, summed over
     /// all days.
     pub name: Option<String>,

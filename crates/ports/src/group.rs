@@ -40,7 +40,7 @@ pub enum ProposeError {
     Busy,
     /// Full disks prevent a quorum from storing earlier entries. This entry was not appended.
     #[error("the disks are full")]
-    NoRoom,
+    DiskFull,
     /// The entry exceeds the size limit. It was not appended, and a retry will also fail.
     #[error("the entry size of {bytes} bytes exceeds the limit of {limit} bytes")]
     TooLarge {
@@ -82,7 +82,7 @@ pub enum ReadError {
 
 /// An error transferring leadership.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum HandOverError {
+pub enum TransferLeadershipError {
     /// This node is not the group's leader.
     #[error("this node is not the group's leader")]
     NotLeader {
@@ -91,7 +91,7 @@ pub enum HandOverError {
     },
     /// No voter is able to take over leadership.
     #[error("no other voter has responded recently")]
-    NoHeir,
+    NoTarget,
     /// The replica has stopped.
     #[error("the replica has stopped: {reason}")]
     Stopped {
@@ -181,5 +181,5 @@ pub trait Group<R>: Send + Sync + 'static {
     ///
     /// # Errors
     /// See [`TransferLeadershipError`].
-    async fn transfer_leadership(&self) -> Result<(), HandOverError>;
+    async fn transfer_leadership(&self) -> Result<(), TransferLeadershipError>;
 }

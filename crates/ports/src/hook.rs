@@ -10,8 +10,8 @@ use pb::hook::v1::{DecideRequest, DecideResponse};
 pub trait IntakeHook: Send + Sync + 'static {
     /// Requests a routing decision. Returns `None` if the hook does not respond before the
     /// deadline.
-    async fn decide(&self, asked: DecideRequest) -> Option<DecideResponse>;
+    async fn decide(&self, request: DecideRequest) -> Option<DecideResponse>;
 
     /// Records that a response from the hook was unusable, and the reason.
-    fn reject(&self, why: &str);
+    fn reject(&self, reason: &str);
 }

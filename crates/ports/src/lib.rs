@@ -9,22 +9,22 @@
 //! - `ClusterInfo`, `ClusterAdmin` and `NodeAdmin` expose topology and administration.
 
 mod archive;
-mod door;
+mod forward;
 mod group;
 mod hook;
-mod machine;
+mod state_machine;
 
 pub use archive::{
-    ARCHIVE_PAGE_MAX, Archive, ArchiveBy, ArchiveError, ArchivePage, ArchivePlace, ArchiveQuery,
-    GetReportResponse, NoArchive, ReportBy, ReportQuery, ReportRow,
+    ARCHIVE_PAGE_MAX, Archive, ArchiveFilter, ArchiveError, ArchivePage, ArchiveCursor, ArchiveQuery,
+    GetReportResponse, NoArchive, ReportDimension, ReportQuery, ReportRow,
 };
-pub use door::{
-    CallAnswer, ClientSide, Cluster, Door, Downs, Hands, Opened, Operator, StreamDown, StreamUp,
-    TracedUp, Ups,
+pub use forward::{
+    CallResult, ClientStream, ClusterInfo, LeaderClient, ResponseStream, NodeAdmin, OpenedStream, ClusterAdmin, StreamResponse, StreamRequest,
+    TracedRequest, RequestStream,
 };
 pub use group::{
-    Committed, FollowerStatus, Group, GroupStatus, HandOverError, Leadership, ProposeError,
+    Committed, FollowerStatus, Group, GroupStatus, TransferLeadershipError, Leadership, ProposeError,
     ReadError,
 };
 pub use hook::IntakeHook;
-pub use machine::{Cure, Frozen, Halt, LogChain, Machine, MustStop, Position, RestoreError};
+pub use state_machine::{HaltRemedy, SnapshotView, Halt, LogChain, StateMachine, HaltRequest, LogPosition, RestoreError};

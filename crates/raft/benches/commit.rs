@@ -15,32 +15,32 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use hdrhistogram::Histogram;
-use ports::{Frozen, Group, Machine, Position, RestoreError};
+use ports::{SnapshotView, Group, StateMachine, LogPosition, RestoreError};
 use raft::{Directory, GroupHandle, GroupOptions, GroupSpec, Host, Identity, Member, Profile};
 use runtime::memory::MemoryIndexes;
 use runtime::real::{Production, Threads};
-use runtime::{BoxConn, Env, Listener, Purpose};
+use runtime::{BoxConn, Env, Listener, ConnPurpose};
 use store::{GroupId, SnapshotStore, Wal, WalOptions};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 use tonic::transport::server::Connected;
 
 /// How long each concurrency level runs.
-const RUN: Duration = Duration::from_secs(8);
+const RUN_DURATION: Duration = Duration::from_secs(8);
 
 struct Counter(u64);
 
-impl Machine for Counter {
+impl StateMachine for Counter {
     type Reply = u64;
 
-    fn apply(&mut self, _at: Position, _payload: &[u8]) -> u64 {
+    fn apply(&mut self, _at: LogPosition, _payload: &[u8]) -> u64 {
         self.0 += 1;
         self.0
     }
 
     fn flush(&mut self) {}
 
-    fn freeze(&mut self) -> Box<dyn Frozen> {
+    fn freeze(&mut self) -> Box<dyn SnapshotView> {
         Box::new(Empty)
     }
 
@@ -55,7 +55,7 @@ impl Machine for Counter {
 
 struct Empty;
 
-impl Frozen for Empty {
+impl SnapshotView for Empty {
     fn next_chunk(&mut self) -> Option<Vec<u8>> {
         None
     }
@@ -96,16 +96,16 @@ impl AsyncWrite for Accepted {
     }
 }
 
-async fn greeted(listener: &mut dyn Listener) -> io::Result<Accepted> {
+async fn accept_peer(listener: &mut dyn Listener) -> io::Result<Accepted> {
     let (mut conn, _) = listener.accept().await?;
-    let purpose = Purpose::of(&mut conn).await.map_err(io::Error::other)?;
-    assert_eq!(purpose, Purpose::Consensus);
+    let purpose = ConnPurpose::read_from(&mut conn).await.map_err(io::Error::other)?;
+    assert_eq!(purpose, ConnPurpose::Consensus);
     Ok(Accepted(conn))
 }
 
 fn connections(listener: Box<dyn Listener>) -> impl Stream<Item = io::Result<Accepted>> {
     futures::stream::unfold(listener, |mut listener| async move {
-        let accepted = greeted(&mut *listener).await;
+        let accepted = accept_peer(&mut *listener).await;
         Some((accepted, listener))
     })
 }
@@ -128,7 +128,7 @@ async fn node(
     let host = Host::new(env.clone(), identity, directory);
     let service = host.service();
     let serving = async move {
-        let mut server = raft::tune(tonic::transport::Server::builder());
+        let mut server = raft::configure_server(tonic::transport::Server::builder());
         let served = server
             .add_service(service)
             .serve_with_incoming(connections(listener));
@@ -157,7 +157,7 @@ mod anyhow_free {
     reason = "the load runs on the caller's runtime"
 )]
 async fn load(group: &GroupHandle<Counter>, term: u64, in_flight: usize) {
-    let until = Instant::now() + RUN;
+    let until = Instant::now() + RUN_DURATION;
     let began = Instant::now();
     let workers = (0..in_flight).map(|_| {
         let group = group.clone();
@@ -220,7 +220,7 @@ fn main() -> anyhow_free::Result<()> {
     let group = groups[&1].clone();
     nodes[0].block_on(async {
         let mut leadership = group.leadership();
-        let term = leadership.wait_for(|said| said.is_self).await?.term;
+        let term = leadership.wait_for(|state| state.is_self).await?.term;
         for in_flight in [1, 64, 256] {
             load(&group, term, in_flight).await;
         }

@@ -23,14 +23,14 @@ pub struct Directory {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Members {
     /// The IDs of the nodes that have not been removed.
-    pub living: BTreeSet<u64>,
+    pub active: BTreeSet<u64>,
     /// The highest node ID known to have been allocated.
-    pub newest: u64,
+    pub highest_id: u64,
 }
 
 /// A peer's membership status, as known to this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum MembershipStatus {
     /// The peer is a member, or the membership is not known yet.
     Member,
     /// The peer's ID is higher than any in the local member list. It may have a newer list, so its
@@ -38,17 +38,17 @@ pub(crate) enum Standing {
     /// joined could never catch up.
     Newer,
     /// The peer was removed or was never a member.
-    Gone,
+    Removed,
 }
 
 impl Members {
-    fn standing(&self, node: u64) -> Standing {
-        if self.living.contains(&node) {
-            Standing::Member
-        } else if node > self.newest {
-            Standing::Newer
+    fn membership_status(&self, node: u64) -> MembershipStatus {
+        if self.active.contains(&node) {
+            MembershipStatus::Member
+        } else if node > self.highest_id {
+            MembershipStatus::Newer
         } else {
-            Standing::Gone
+            MembershipStatus::Removed
         }
     }
 }
@@ -79,18 +79,18 @@ impl Directory {
     /// Sets the cluster membership. Until the first call, every node of the cluster is accepted.
     pub fn set_members(&self, members: Members) {
         self.members.send_if_modified(|known| {
-            let news = known.as_ref() != Some(&members);
+            let changed = known.as_ref() != Some(&members);
             *known = Some(members);
-            news
+            changed
         });
     }
 
     /// Returns the membership status of `node`.
-    pub(crate) fn standing(&self, node: u64) -> Standing {
+    pub(crate) fn membership_status(&self, node: u64) -> MembershipStatus {
         let members = self.members.borrow();
         members
             .as_ref()
-            .map_or(Standing::Member, |members| members.standing(node))
+            .map_or(MembershipStatus::Member, |members| members.membership_status(node))
     }
 
     /// Subscribes to membership changes.
@@ -99,11 +99,11 @@ impl Directory {
     }
 
     /// Waits until `node` is known to have been removed.
-    pub(crate) async fn gone(&self, node: u64) {
+    pub(crate) async fn wait_until_removed(&self, node: u64) {
         let mut members = self.watch_members();
         let gone = |members: &Option<Members>| {
             let known = members.as_ref();
-            known.is_some_and(|members| members.standing(node) == Standing::Gone)
+            known.is_some_and(|members| members.membership_status(node) == MembershipStatus::Removed)
         };
         if members.wait_for(gone).await.is_err() {
             std::future::pending::<()>().await;
@@ -118,17 +118,17 @@ mod tests {
     #[test]
     fn unlisted_node_is_newer_or_removed_depending_on_its_id() {
         let directory = Directory::new();
-        assert_eq!(directory.standing(4), Standing::Member, "no list yet");
-        let list = |living: &[u64], newest| Members {
-            living: living.iter().copied().collect(),
-            newest,
+        assert_eq!(directory.membership_status(4), MembershipStatus::Member, "no list yet");
+        let list = |active: &[u64], highest_id| Members {
+            active: active.iter().copied().collect(),
+            highest_id,
         };
         directory.set_members(list(&[1, 2, 3], 3));
-        assert_eq!(directory.standing(3), Standing::Member);
-        assert_eq!(directory.standing(4), Standing::Newer);
+        assert_eq!(directory.membership_status(3), MembershipStatus::Member);
+        assert_eq!(directory.membership_status(4), MembershipStatus::Newer);
         directory.set_members(list(&[1, 2, 4], 4));
-        assert_eq!(directory.standing(3), Standing::Gone);
-        assert_eq!(directory.standing(4), Standing::Member);
-        assert_eq!(directory.standing(0), Standing::Gone);
+        assert_eq!(directory.membership_status(3), MembershipStatus::Removed);
+        assert_eq!(directory.membership_status(4), MembershipStatus::Member);
+        assert_eq!(directory.membership_status(0), MembershipStatus::Removed);
     }
 }

@@ -20,7 +20,7 @@ pub enum StartError {
 
 /// An error changing a group's membership.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum MemberError {
+pub enum MembershipError {
     /// The group has already been initialized.
     #[error("the group is already initialized")]
     AlreadyInitialized,

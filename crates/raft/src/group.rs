@@ -8,10 +8,10 @@
 //! recovery are in `maintenance`.
 
 mod handle;
-mod heirs;
+mod transfer_targets;
 mod read;
-mod standing;
-mod word;
+mod progress;
+mod skip_marker;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,14 +20,14 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use mutants::{Mutant, planted};
+use mutants::{Mutant, mutant_enabled};
 use openraft::errors::{
     ChangeMembershipError, ClientWriteError, Fatal, InitializeError, LinearizableReadError,
     RaftError,
 };
 use openraft::{ChangeMembers, Instant as _, RaftMetrics, ReadPolicy};
 use ports::{
-    Committed, FollowerStatus, Group, GroupStatus, Halt, HandOverError, Leadership, Machine,
+    Committed, FollowerStatus, Group, GroupStatus, Halt, TransferLeadershipError, Leadership, StateMachine,
     ProposeError, ReadError,
 };
 use runtime::AbortOnDrop;
@@ -35,21 +35,21 @@ use store::{GroupId, GroupLog, SnapshotStore, Wal};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
-use crate::error::{MemberError, StartError};
+use crate::error::{MembershipError, StartError};
 use crate::host::Host;
 use crate::log::Log;
-use crate::replica::{Replica, Shared, SnapshotPlace, header_of};
-use crate::serve::{RaftOf, Served};
+use crate::replica::{Replica, ReplicaShared, ReplicaContext, snapshot_header};
+use crate::serve::{RaftInstance, GroupRpcHandler};
 use crate::skip;
-use crate::succession;
-use crate::transport::Peers;
-use crate::types::{Command, LeaderId, Member, Ticket, Types};
-use crate::untyped::{AnyMachine, AnyReply, Untyped};
-use crate::upkeep::{self, Upkeep};
+use crate::election_priority;
+use crate::transport::PeerClientFactory;
+use crate::types::{Command, LeaderId, Member, ProposalResponder, Types};
+use crate::erased::{AnyMachine, AnyReply, ErasedMachine};
+use crate::maintenance::{self, GroupMaintenance};
 
 pub use handle::GroupHandle;
-pub use standing::Standing;
-pub use word::SkipWord;
+pub use progress::ReplicaProgress;
+pub use skip_marker::SkipMarker;
 
 /// Maximum command size: 1 MiB of payload plus its envelope.
 pub(crate) const COMMAND_BYTES_MAX: usize = 1024 * 1024 + 64 * 1024;
@@ -65,7 +65,7 @@ pub struct GroupOptions {
     pub snapshot_log_bytes: u64,
     /// Number of entries retained after compaction, so that slightly lagging followers do not need
     /// a snapshot. Defaults to 10,000.
-    pub keep_entries: u64,
+    pub trailing_entries: u64,
     /// Number of segments of the node's shared log that this group may pin before it must take a
     /// snapshot. Defaults to 16, which is 1 GiB.
     pub segments_max: u64,
@@ -76,7 +76,7 @@ impl Default for GroupOptions {
         Self {
             proposals_max: 4_096,
             snapshot_log_bytes: 256 * 1024 * 1024,
-            keep_entries: 10_000,
+            trailing_entries: 10_000,
             segments_max: 16,
         }
     }
@@ -102,12 +102,12 @@ pub struct RunningGroup {
     host: Host,
     group: GroupId,
     node: u64,
-    raft: RaftOf,
-    shared: Arc<Shared>,
+    raft: RaftInstance,
+    shared: Arc<ReplicaShared>,
     log: GroupLog,
     proposals: Arc<Semaphore>,
     leadership: watch::Receiver<Leadership>,
-    upkeep: Upkeep,
+    maintenance: GroupMaintenance,
     _tasks: [AbortOnDrop<()>; 3],
 }
 
@@ -119,12 +119,12 @@ impl Host {
     ///
     /// # Errors
     /// Fails if the log or the snapshot cannot be read.
-    pub async fn start_group<M: Machine>(
+    pub async fn start_group<M: StateMachine>(
         &self,
         spec: GroupSpec,
         machine: M,
     ) -> Result<GroupHandle<M>, StartError> {
-        let machine = Box::new(Untyped(machine));
+        let machine = Box::new(ErasedMachine(machine));
         let running = self.start_untyped(spec, machine).await?;
         Ok(GroupHandle::new(running))
     }
@@ -154,12 +154,12 @@ async fn start(
     machine: AnyMachine,
 ) -> Result<Arc<RunningGroup>, String> {
     let identity = Arc::clone(&host.transport.identity);
-    let shared = Shared::new();
+    let shared = ReplicaShared::new();
     let log = spec.wal.group(spec.group);
-    let place = SnapshotPlace {
+    let place = ReplicaContext {
         group: spec.group,
         name: spec.name,
-        at: host.transport.env.raft.place().clone(),
+        span: host.transport.env.raft.span().clone(),
         store: spec.snapshots,
         log: log.clone(),
         compute: host.transport.env.compute.clone(),
@@ -167,22 +167,22 @@ async fn start(
     check_purged(&place).await?;
     let config = identity
         .profile
-        .config(&identity.cluster_id, spec.options.keep_entries);
+        .config(&identity.cluster_id, spec.options.trailing_entries);
     let config = Arc::new(config.validate().map_err(|error| error.to_string())?);
-    let peers = Peers::new(host.transport.clone(), spec.group.0).over(log.clone(), &shared);
-    *shared.passed.lock() = skip::committed(&log)
+    let peers = PeerClientFactory::new(host.transport.clone(), spec.group.0).with_log(log.clone(), &shared);
+    *shared.skipped.lock() = skip::committed_skips(&log)
         .await
         .map_err(|error| error.to_string())?;
     let replica = Replica::new(machine, place.clone(), Arc::clone(&shared));
     let log = Log::new(log, Arc::clone(&shared));
-    let starting = RaftOf::new(identity.node_id, config, peers, log, replica);
-    let starting = host.moments.keep(Arc::clone(&shared.rest), starting);
+    let starting = RaftInstance::new(identity.node_id, config, peers, log, replica);
+    let starting = host.tick_schedule.scope(Arc::clone(&shared.tick_pause), starting);
     let raft = starting.await.map_err(|error| error.to_string())?;
     // This cannot fail, because a replica is started only once.
-    let _ = shared.raft.set(raft.metrics());
-    host.transport.serve(
+    let _ = shared.raft_metrics.set(raft.metrics());
+    host.transport.register_group(
         spec.group.0,
-        Served::new(
+        GroupRpcHandler::new(
             raft.clone(),
             place.clone(),
             Arc::clone(&shared),
@@ -190,23 +190,23 @@ async fn start(
         ),
     );
     let group_log = place.log.clone();
-    let upkeep = Upkeep::new(&host, &raft, &shared, place, spec.wal, &spec.options);
-    let (says, leadership) = watch::channel(Leadership::default());
-    let following = upkeep::follow(raft.clone(), Arc::clone(&shared), identity.node_id, says);
-    let succeeding = succession::stand(raft.clone(), Arc::clone(&shared), host.transport.clone());
-    let lane = host.transport.env.raft.clone();
+    let maintenance = GroupMaintenance::new(&host, &raft, &shared, place, spec.wal, &spec.options);
+    let (leadership_tx, leadership) = watch::channel(Leadership::default());
+    let leadership_task = maintenance::publish_leadership(raft.clone(), Arc::clone(&shared), identity.node_id, leadership_tx);
+    let election_task = election_priority::run(raft.clone(), Arc::clone(&shared), host.transport.clone());
+    let executor = host.transport.env.raft.clone();
     Ok(Arc::new(RunningGroup {
         group: spec.group,
         node: identity.node_id,
         proposals: Arc::new(Semaphore::new(spec.options.proposals_max)),
         leadership,
         _tasks: [
-            lane.spawn("raft-leadership", following).abort_on_drop(),
-            lane.spawn("raft-succession", succeeding).abort_on_drop(),
-            lane.spawn("raft-upkeep", upkeep.clone().run())
+            executor.spawn("raft-leadership", leadership_task).abort_on_drop(),
+            executor.spawn("raft-succession", election_task).abort_on_drop(),
+            executor.spawn("raft-upkeep", maintenance.clone().run())
                 .abort_on_drop(),
         ],
-        upkeep,
+        maintenance,
         raft,
         shared,
         log: group_log,
@@ -216,18 +216,18 @@ async fn start(
 
 /// Verifies that a snapshot covers the purged part of the log. Without one, openraft would start
 /// from an empty state machine.
-async fn check_purged(place: &SnapshotPlace) -> Result<(), String> {
+async fn check_purged(place: &ReplicaContext) -> Result<(), String> {
     let Some(purged) = place.log.purged() else {
         return Ok(());
     };
     let current = place.store.current(place.group).await;
     let current = current.map_err(|error| error.to_string())?;
-    let header = current.as_ref().map(header_of).transpose();
+    let header = current.as_ref().map(snapshot_header).transpose();
     let header = header.map_err(|error| error.to_string())?;
-    let held = header
+    let snapshot_index = header
         .and_then(|header| header.last_log_id)
         .map(|id| id.index);
-    if held < Some(purged.index) {
+    if snapshot_index < Some(purged.index) {
         return Err(format!(
             "the log was purged up to index {} but no snapshot covers that index; replace this node",
             purged.index
@@ -251,18 +251,18 @@ impl RunningGroup {
     /// # Errors
     /// Returns [`MembershipError::AlreadyInitialized`] if this node already has a log for the
     /// group.
-    pub async fn initialize(&self, members: BTreeMap<u64, Member>) -> Result<(), MemberError> {
+    pub async fn initialize(&self, members: BTreeMap<u64, Member>) -> Result<(), MembershipError> {
         match self.raft.initialize(members).await {
             Ok(()) => Ok(()),
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {
-                Err(MemberError::AlreadyInitialized)
+                Err(MembershipError::AlreadyInitialized)
             }
             Err(RaftError::APIError(InitializeError::NotInMembers(error))) => {
-                Err(MemberError::Refused {
+                Err(MembershipError::Refused {
                     reason: error.to_string(),
                 })
             }
-            Err(RaftError::Fatal(error)) => Err(MemberError::Stopped {
+            Err(RaftError::Fatal(error)) => Err(MembershipError::Stopped {
                 reason: error.to_string(),
             }),
         }
@@ -277,9 +277,9 @@ impl RunningGroup {
     ///
     /// # Errors
     /// See [`MembershipError`].
-    pub async fn add_learner(&self, node: u64, member: Member) -> Result<(), MemberError> {
+    pub async fn add_learner(&self, node: u64, member: Member) -> Result<(), MembershipError> {
         let added = self.raft.add_learner(node, member, true).await;
-        added.map(drop).map_err(|error| member_error(&error))
+        added.map(drop).map_err(|error| membership_error(&error))
     }
 
     /// Replaces the voter set with `voters`, which must already be members. Former voters become
@@ -287,25 +287,25 @@ impl RunningGroup {
     ///
     /// # Errors
     /// See [`MembershipError`].
-    pub async fn set_voters(&self, voters: BTreeSet<u64>) -> Result<(), MemberError> {
+    pub async fn set_voters(&self, voters: BTreeSet<u64>) -> Result<(), MembershipError> {
         let changed = self.raft.change_membership(voters, true).await;
-        changed.map(drop).map_err(|error| member_error(&error))
+        changed.map(drop).map_err(|error| membership_error(&error))
     }
 
     /// Removes learners from the group.
     ///
     /// # Errors
     /// See [`MembershipError`].
-    pub async fn remove_learners(&self, nodes: BTreeSet<u64>) -> Result<(), MemberError> {
+    pub async fn remove_learners(&self, nodes: BTreeSet<u64>) -> Result<(), MembershipError> {
         let removal = ChangeMembers::RemoveNodes(nodes);
         let changed = self.raft.change_membership(removal, false).await;
-        changed.map(drop).map_err(|error| member_error(&error))
+        changed.map(drop).map_err(|error| membership_error(&error))
     }
 
     /// Returns all voters and learners, keyed by node ID.
     #[must_use]
     pub fn members(&self) -> BTreeMap<u64, Member> {
-        let metrics = self.metrics();
+        let metrics = self.raft_metrics();
         metrics
             .membership_config
             .nodes()
@@ -318,7 +318,7 @@ impl RunningGroup {
     ///
     /// # Errors
     /// Fails if recovery takes longer than `within`, for example because the group has no leader.
-    pub async fn recovered(&self, within: Duration) -> Result<(), ReadError> {
+    pub async fn wait_for_recovery(&self, within: Duration) -> Result<(), ReadError> {
         match self.raft.wait_for_recovery(Some(within)).await {
             Ok(_) => Ok(()),
             Err(openraft::metrics::WaitError::Timeout(..)) => Err(ReadError::QuorumLost),
@@ -331,7 +331,7 @@ impl RunningGroup {
     /// Returns the highest index known to be committed.
     #[must_use]
     pub fn committed(&self) -> u64 {
-        self.standing().committed
+        self.progress().committed
     }
 
     /// Subscribes to the replica's halt status. A replica halts when its state machine panics. It
@@ -343,13 +343,13 @@ impl RunningGroup {
 
     /// Returns the disk's error message while the replica's reads are failing, otherwise `None`.
     #[must_use]
-    pub fn unread(&self) -> Option<Arc<str>> {
-        self.shared.unread()
+    pub fn disk_read_error(&self) -> Option<Arc<str>> {
+        self.shared.disk_read_error()
     }
 
     /// Returns the replica's metrics.
     #[must_use]
-    pub fn counted(&self) -> &crate::metrics::Metrics {
+    pub fn replica_metrics(&self) -> &crate::metrics::Metrics {
         &self.shared.metrics
     }
 
@@ -359,22 +359,22 @@ impl RunningGroup {
     /// has one. A leader that loses its quorum does not step down, so this distinguishes it from a
     /// leader that can serve requests.
     #[must_use]
-    pub fn in_touch(&self, within: Duration) -> bool {
-        let heard = *self.shared.in_touch.lock();
+    pub fn has_quorum_contact(&self, within: Duration) -> bool {
+        let last_contact = *self.shared.last_quorum_contact.lock();
         // A newly elected leader was just a follower, so its last contact with the old leader still
         // counts.
-        self.with_metrics(is_alone)
+        self.with_metrics(is_sole_voter)
             || self.shared.was_acked_within(within)
-            || heard.is_some_and(|at| at.elapsed() <= within)
+            || last_contact.is_some_and(|at| at.elapsed() <= within)
     }
 
     /// Returns true if the replica learned the commit index during the last `within` and has
     /// applied all entries up to it. It then reflects every write acknowledged before that period.
     #[must_use]
-    pub fn is_current(&self, within: Duration) -> bool {
+    pub fn is_up_to_date(&self, within: Duration) -> bool {
         let committed =
-            self.with_metrics(|said| said.cluster_committed.as_ref().map_or(0, |id| id.index));
-        self.in_touch(within) && *self.shared.applied.borrow() >= committed
+            self.with_metrics(|metrics| metrics.cluster_committed.as_ref().map_or(0, |id| id.index));
+        self.has_quorum_contact(within) && *self.shared.applied.borrow() >= committed
     }
 
     /// Starts a leadership transfer to the voter `to`.
@@ -382,19 +382,19 @@ impl RunningGroup {
     /// # Errors
     /// Returns `NoTarget` if the voter has not responded within an election timeout, because a
     /// transfer to an unresponsive voter would force an election.
-    pub async fn hand_to(&self, to: u64) -> Result<(), HandOverError> {
-        let metrics = self.metrics();
+    pub async fn transfer_leadership_to(&self, to: u64) -> Result<(), TransferLeadershipError> {
+        let metrics = self.raft_metrics();
         if metrics.current_leader != Some(self.node) {
-            return Err(HandOverError::NotLeader {
+            return Err(TransferLeadershipError::NotLeader {
                 leader: metrics.current_leader,
             });
         }
         let lease = self.host.transport.identity.profile.election_max();
-        if !upkeep::can_lead(&metrics, &self.shared, to, lease) {
-            return Err(HandOverError::NoHeir);
+        if !maintenance::can_lead(&metrics, &self.shared, to, lease) {
+            return Err(TransferLeadershipError::NoTarget);
         }
-        let asked = self.raft.trigger().transfer_leader(to).await;
-        asked.map_err(|error| HandOverError::Stopped {
+        let result = self.raft.trigger().transfer_leader(to).await;
+        result.map_err(|error| TransferLeadershipError::Stopped {
             reason: error.to_string(),
         })
     }
@@ -404,39 +404,39 @@ impl RunningGroup {
     /// # Errors
     /// Fails if the snapshot cannot be written to disk.
     pub async fn snapshot(&self) -> std::io::Result<()> {
-        self.upkeep.snapshot().await
+        self.maintenance.snapshot().await
     }
 
     /// Stops the replica. It no longer responds to peers or appends entries.
     pub async fn shutdown(&self) {
-        self.host.transport.forget(self.group.0);
-        self.shared.end();
+        self.host.transport.unregister_group(self.group.0);
+        self.shared.begin_shutdown();
         // A join error only means that openraft's core task had already exited.
         let _ = self.raft.shutdown().await;
     }
 
-    fn metrics(&self) -> RaftMetrics<Types> {
+    fn raft_metrics(&self) -> RaftMetrics<Types> {
         self.with_metrics(RaftMetrics::clone)
     }
 
-    fn stopped(&self) -> Option<String> {
+    fn halt_reason(&self) -> Option<String> {
         self.shared.halted().map(|halt| halt.reason.to_string())
     }
 }
 
-fn member_error(error: &RaftError<Types, ClientWriteError<Types>>) -> MemberError {
+fn membership_error(error: &RaftError<Types, ClientWriteError<Types>>) -> MembershipError {
     match error {
-        RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => MemberError::NotLeader {
+        RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => MembershipError::NotLeader {
             leader: forward.leader_id,
         },
-        RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) => MemberError::OutcomeUnknown,
+        RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) => MembershipError::OutcomeUnknown,
         RaftError::APIError(ClientWriteError::ChangeMembershipError(
             ChangeMembershipError::InProgress(_),
-        )) => MemberError::InProgress,
-        RaftError::APIError(error) => MemberError::Refused {
+        )) => MembershipError::InProgress,
+        RaftError::APIError(error) => MembershipError::Refused {
             reason: error.to_string(),
         },
-        RaftError::Fatal(error) => MemberError::Stopped {
+        RaftError::Fatal(error) => MembershipError::Stopped {
             reason: error.to_string(),
         },
     }
@@ -455,7 +455,7 @@ impl Group<AnyReply> for RunningGroup {
         term: u64,
         payload: Bytes,
     ) -> Result<Committed<AnyReply>, ProposeError> {
-        if let Some(reason) = self.stopped() {
+        if let Some(reason) = self.halt_reason() {
             return Err(ProposeError::Stopped { reason });
         }
         if payload.len() > COMMAND_BYTES_MAX {
@@ -464,31 +464,31 @@ impl Group<AnyReply> for RunningGroup {
                 limit: COMMAND_BYTES_MAX as u64,
             });
         }
-        if self.upkeep.waits_for_room() {
-            return Err(ProposeError::NoRoom);
+        if self.maintenance.is_blocked_by_full_disk() {
+            return Err(ProposeError::DiskFull);
         }
         let place = Arc::clone(&self.proposals).try_acquire_owned();
         let place = place.map_err(|_| ProposeError::Busy)?;
-        let (ticket, arrives) = Ticket::new(place);
+        let (responder, receiver) = ProposalResponder::new(place);
         let leader = LeaderId {
             term,
             node_id: self.node,
         };
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let write = self.raft.write(Command::Machine(payload));
-        let write = match planted(Mutant::ProposeWithoutLeader) {
-            true => write.responder(ticket),
-            false => write.responder(ticket).with_leader(leader),
+        let write = match mutant_enabled(Mutant::ProposeWithoutLeader) {
+            true => write.responder(responder),
+            false => write.responder(responder).with_leader(leader),
         };
         if let Err(error) = write.await {
             return Err(ProposeError::Stopped {
                 reason: error.to_string(),
             });
         }
-        match arrives.await {
+        match receiver.await {
             Ok(Ok(written)) => match written.data {
                 Some(reply) => {
-                    self.shared.metrics.append.count(begun.elapsed());
+                    self.shared.metrics.append.observe(started_at.elapsed());
                     Ok(Committed {
                         index: written.log_id.index,
                         reply,
@@ -499,7 +499,7 @@ impl Group<AnyReply> for RunningGroup {
             Ok(Err(ClientWriteError::ForwardToLeader(forward))) => Err(ProposeError::NotLeader {
                 leader: forward.leader_id,
             }),
-            Ok(Err(_)) | Err(_) if planted(Mutant::RefuseAppended) => {
+            Ok(Err(_)) | Err(_) if mutant_enabled(Mutant::RefuseAppended) => {
                 let (bytes, limit) = (0, 0);
                 Err(ProposeError::TooLarge { bytes, limit })
             }
@@ -508,12 +508,12 @@ impl Group<AnyReply> for RunningGroup {
     }
 
     async fn linearize(&self) -> Result<u64, ReadError> {
-        if planted(Mutant::ReadWithoutQuorum) {
+        if mutant_enabled(Mutant::ReadWithoutQuorum) {
             return Ok(*self.shared.applied.borrow());
         }
         let raft = &self.raft;
-        let ask = || raft.get_read_linearizer(ReadPolicy::ReadIndex);
-        let confirmed = read::confirmed(&self.shared.answered_here, ask).await;
+        let confirm = || raft.get_read_linearizer(ReadPolicy::ReadIndex);
+        let confirmed = read::confirm_leadership(&self.shared.synthesized_acks, confirm).await;
         let linearizer = confirmed.map_err(|error| match error {
             RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)) => {
                 ReadError::NotLeader {
@@ -527,7 +527,7 @@ impl Group<AnyReply> for RunningGroup {
             .await_ready(raft)
             .await
             .map_err(|error| read_stopped(&error))?;
-        match self.stopped() {
+        match self.halt_reason() {
             Some(reason) => Err(ReadError::Stopped { reason }),
             None => Ok(*self.shared.applied.borrow()),
         }
@@ -546,11 +546,11 @@ impl Group<AnyReply> for RunningGroup {
     }
 
     fn status(&self) -> GroupStatus {
-        let metrics = self.metrics();
+        let metrics = self.raft_metrics();
         let membership = metrics.membership_config.membership();
         let sets = membership.get_joint_config().iter();
         let lease = self.host.transport.identity.profile.election_max();
-        let quorum_ok = standing::is_confirmed(&metrics, lease);
+        let quorum_ok = progress::is_quorum_confirmed(&metrics, lease);
         GroupStatus {
             term: metrics.current_term,
             leader: metrics.current_leader,
@@ -569,16 +569,16 @@ impl Group<AnyReply> for RunningGroup {
 
     fn has_quorum(&self) -> bool {
         let lease = self.host.transport.identity.profile.election_max();
-        self.with_metrics(|metrics| standing::is_confirmed(metrics, lease))
+        self.with_metrics(|metrics| progress::is_quorum_confirmed(metrics, lease))
     }
 
-    async fn transfer_leadership(&self) -> Result<(), HandOverError> {
-        let metrics = self.metrics();
+    async fn transfer_leadership(&self) -> Result<(), TransferLeadershipError> {
+        let metrics = self.raft_metrics();
         let lease = self.host.transport.identity.profile.election_max();
-        match upkeep::next_leader(&metrics, &self.shared, lease) {
-            Some(next) => self.hand_to(next).await,
-            None if metrics.current_leader == Some(self.node) => Err(HandOverError::NoHeir),
-            None => Err(HandOverError::NotLeader {
+        match maintenance::best_transfer_target(&metrics, &self.shared, lease) {
+            Some(next) => self.transfer_leadership_to(next).await,
+            None if metrics.current_leader == Some(self.node) => Err(TransferLeadershipError::NoTarget),
+            None => Err(TransferLeadershipError::NotLeader {
                 leader: metrics.current_leader,
             }),
         }
@@ -586,12 +586,12 @@ impl Group<AnyReply> for RunningGroup {
 }
 
 /// Returns true if this replica is the leader and the only voter, so it needs no acknowledgments.
-fn is_alone(metrics: &RaftMetrics<Types>) -> bool {
+fn is_sole_voter(metrics: &RaftMetrics<Types>) -> bool {
     let voters = || metrics.membership_config.membership().voter_ids();
     metrics.state.is_leader() && voters().all(|voter| voter == metrics.id)
 }
 
-fn followers(metrics: &RaftMetrics<Types>, shared: &Shared, us: u64) -> Vec<FollowerStatus> {
+fn followers(metrics: &RaftMetrics<Types>, shared: &ReplicaShared, local_id: u64) -> Vec<FollowerStatus> {
     let Some(replication) = &metrics.replication else {
         return Vec::new();
     };
@@ -600,11 +600,11 @@ fn followers(metrics: &RaftMetrics<Types>, shared: &Shared, us: u64) -> Vec<Foll
         let at = acks
             .and_then(|acks| acks.get(node))
             .and_then(Option::as_ref)?;
-        u64::try_from(shared.silent_for(*node, at.elapsed()).as_millis()).ok()
+        u64::try_from(shared.unavailable_for(*node, at.elapsed()).as_millis()).ok()
     };
     replication
         .iter()
-        .filter(|(node, _)| **node != us)
+        .filter(|(node, _)| **node != local_id)
         .map(|(node, matched)| FollowerStatus {
             node: *node,
             matched: matched.as_ref().map_or(0, |id| id.index),

@@ -6,14 +6,14 @@
 use std::sync::Arc;
 
 use rpc::raft::v1::raft_service_server::RaftServiceServer;
-use runtime::{Env, StopSource};
+use runtime::{Env, CancellationSource};
 use store::{GroupId, Wal};
 use tokio::sync::Semaphore;
 
 use crate::directory::Directory;
 use crate::error::StartError;
-use crate::log::write_first_vote;
-use crate::ticks::Moments;
+use crate::log::write_initial_vote;
+use crate::ticks::TickSchedule;
 use crate::transport::{Identity, Inbox, RECEIVE_BYTES_MAX, Transport};
 
 /// Hosts the Raft groups of one node. Cheap to clone.
@@ -21,10 +21,10 @@ use crate::transport::{Identity, Inbox, RECEIVE_BYTES_MAX, Transport};
 pub struct Host {
     pub(crate) transport: Transport,
     /// A single permit that a group holds while it serializes a snapshot.
-    pub(crate) encoding: Arc<Semaphore>,
+    pub(crate) snapshot_permit: Arc<Semaphore>,
     /// The tick schedule shared by this node's replicas.
-    pub(crate) moments: Moments,
-    stop: Arc<StopSource>,
+    pub(crate) tick_schedule: TickSchedule,
+    stop: Arc<CancellationSource>,
 }
 
 impl Host {
@@ -32,13 +32,13 @@ impl Host {
     /// time.
     #[must_use]
     pub fn new(env: Env, identity: Identity, directory: Directory) -> Self {
-        let stop = Arc::new(StopSource::new());
-        let moments = Moments::draw(&env.random);
+        let stop = Arc::new(CancellationSource::new());
+        let tick_schedule = TickSchedule::with_random_phase(&env.random);
         let transport = Transport::new(env, identity, directory, stop.token());
         Self {
             transport,
-            encoding: Arc::new(Semaphore::new(1)),
-            moments,
+            snapshot_permit: Arc::new(Semaphore::new(1)),
+            tick_schedule,
             stop,
         }
     }
@@ -60,12 +60,12 @@ impl Host {
     ///
     /// # Errors
     /// Fails if the vote cannot be written.
-    pub async fn found_log(&self, wal: &Wal, group: GroupId) -> Result<(), StartError> {
+    pub async fn initialize_log(&self, wal: &Wal, group: GroupId) -> Result<(), StartError> {
         let log = wal.group(group);
         if log.vote().is_some() || log.last().is_some() {
             return Ok(());
         }
-        let written = write_first_vote(&log, self.transport.identity.node_id).await;
+        let written = write_initial_vote(&log, self.transport.identity.node_id).await;
         written.map_err(|error| StartError::Storage {
             group,
             reason: error.to_string(),
@@ -74,6 +74,6 @@ impl Host {
 
     /// Closes all connections to and from peers. Shut down each group before calling this.
     pub fn stop(&self) {
-        self.stop.stop();
+        self.stop.cancel();
     }
 }

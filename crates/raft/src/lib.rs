@@ -21,12 +21,12 @@ pub mod metrics;
 mod profile;
 #[cfg(test)]
 mod quorum_test;
-mod refound;
+mod force_new_cluster;
 mod replica;
 mod serve;
 mod skip;
 mod stall;
-mod succession;
+mod election_priority;
 #[cfg(test)]
 mod suite_test;
 #[cfg(test)]
@@ -34,18 +34,18 @@ mod testing;
 mod ticks;
 mod transport;
 mod types;
-mod unread;
-mod untyped;
-mod upkeep;
+mod read_retry;
+mod erased;
+mod maintenance;
 pub mod wire;
 
 pub use directory::{Directory, Members};
-pub use error::{MemberError, StartError};
-pub use group::{GroupHandle, GroupOptions, GroupSpec, RunningGroup, SkipWord, Standing};
+pub use error::{MembershipError, StartError};
+pub use group::{GroupHandle, GroupOptions, GroupSpec, RunningGroup, SkipMarker, ReplicaProgress};
 pub use host::Host;
 pub use profile::Profile;
-pub use refound::refound;
+pub use force_new_cluster::force_new_cluster;
 pub use transport::{
-    Identity, Inbox, KEEPALIVE_EVERY, KEEPALIVE_TIMEOUT, RECEIVE_BYTES_MAX, http2_over, tune,
+    Identity, Inbox, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, RECEIVE_BYTES_MAX, http2_over, configure_server,
 };
-pub use types::{Member, command_of};
+pub use types::{Member, decode_command};

@@ -11,17 +11,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::Stream;
-use mutants::{Mutant, planted};
+use mutants::{Mutant, mutant_enabled};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::{LogState, OptionalSend};
 use pb::raft::v1 as pb;
 use prost::Message;
-use store::{EntryId, GroupLog, Record, WalError};
+use store::{EntryId, GroupLog, LogRecord, WalError};
 
-use crate::replica::Shared;
+use crate::replica::ReplicaShared;
 use crate::types::{Body, Entry, LogId, Types, Vote};
-use crate::unread::{For, is_of_disk};
+use crate::read_retry::{ReadConsumer, is_disk_error};
 use crate::wire;
 
 /// Maximum bytes of entries in one append to a follower. Must be below the 4 MiB receive limit.
@@ -32,7 +32,7 @@ pub(crate) const READ_BYTES_MAX: usize = 1024 * 1024;
 /// The log of one group. Clones read and write the same log.
 pub(crate) struct Log {
     group: GroupLog,
-    shared: Arc<Shared>,
+    shared: Arc<ReplicaShared>,
 }
 
 impl Clone for Log {
@@ -42,20 +42,20 @@ impl Clone for Log {
 }
 
 impl Log {
-    pub(crate) fn new(group: GroupLog, shared: Arc<Shared>) -> Self {
+    pub(crate) fn new(group: GroupLog, shared: Arc<ReplicaShared>) -> Self {
         Self { group, shared }
     }
 
     /// Returns the first index in the log and the index after the last.
-    fn held(&self) -> (u64, u64) {
+    fn index_range(&self) -> (u64, u64) {
         let first = self.group.purged().map_or(0, |id| id.index + 1);
         let end = self.group.last().map_or(first, |id| id.index + 1);
         (first, end.max(first))
     }
 
     /// Clamps `range` to the indexes in the log.
-    fn clip(&self, range: &impl RangeBounds<u64>) -> (u64, u64) {
-        let (first, end) = self.held();
+    fn clamp_range(&self, range: &impl RangeBounds<u64>) -> (u64, u64) {
+        let (first, end) = self.index_range();
         let from = match range.start_bound() {
             Bound::Included(at) => *at,
             Bound::Excluded(at) => at + 1,
@@ -71,7 +71,7 @@ impl Log {
 
     /// Reads a prefix of `from..to` totaling at most `bytes_max` bytes, but always at least one
     /// entry.
-    async fn read_some(&self, from: u64, to: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
+    async fn read_batch(&self, from: u64, to: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
         let read = self.group.read(from..to, bytes_max).await;
         let records = read.map_err(io::Error::other)?;
         let first = records.first().map(|record| record.index);
@@ -80,20 +80,20 @@ impl Log {
         if first != Some(from) && !begins_later {
             return Err(io::Error::other(format!("log entry {from} is missing")));
         }
-        records.into_iter().map(entry_of).collect()
+        records.into_iter().map(record_to_entry).collect()
     }
 
     /// Reads a batch of entries for the local state machine, retrying while disk reads fail.
-    async fn read_for_machine(&self, from: u64, to: u64) -> io::Result<Vec<Entry>> {
-        let mut read = self.read_some(from, to, READ_BYTES_MAX).await;
+    async fn read_for_apply(&self, from: u64, to: u64) -> io::Result<Vec<Entry>> {
+        let mut read = self.read_batch(from, to, READ_BYTES_MAX).await;
         while let Err(error) = read {
-            if !is_of_disk(&error) {
+            if !is_disk_error(&error) {
                 return Err(error);
             }
-            self.shared.wait_for_disk(For::Machine, error).await?;
-            read = self.read_some(from, to, READ_BYTES_MAX).await;
+            self.shared.wait_for_disk(ReadConsumer::StateMachine, error).await?;
+            read = self.read_batch(from, to, READ_BYTES_MAX).await;
             if read.is_ok() {
-                self.shared.goes_on();
+                self.shared.clear_apply_read_failure();
             }
         }
         read
@@ -103,12 +103,12 @@ impl Log {
 /// Returns the ID of the last entry that the log records as committed.
 pub(crate) fn committed(group: &GroupLog) -> io::Result<Option<LogId>> {
     let mark = group.committed().map(pb::LogId::decode).transpose();
-    let mark = mark.map_err(|error| undecodable("commit index", &error))?;
-    Ok(mark.map(wire::log_id_from))
+    let mark = mark.map_err(|error| decode_error("commit index", &error))?;
+    Ok(mark.map(wire::log_id_from_proto))
 }
 
 /// Persists the term 0 vote that openraft assumes when no vote is stored.
-pub(crate) async fn write_first_vote(group: &GroupLog, node: u64) -> Result<(), WalError> {
+pub(crate) async fn write_initial_vote(group: &GroupLog, node: u64) -> Result<(), WalError> {
     let vote = pb::Vote {
         term: 0,
         node,
@@ -118,12 +118,12 @@ pub(crate) async fn write_first_vote(group: &GroupLog, node: u64) -> Result<(), 
 }
 
 /// Returns the index after the last of `entries`, which must not be empty.
-fn after(entries: &[Entry]) -> u64 {
+fn next_index(entries: &[Entry]) -> u64 {
     entries.last().map_or(0, |entry| entry.log_id.index + 1)
 }
 
-fn record_of(entry: Entry) -> Record {
-    Record {
+fn entry_to_record(entry: Entry) -> LogRecord {
+    LogRecord {
         term: entry.log_id.leader_id.term,
         leader_node: entry.log_id.leader_id.node_id,
         index: entry.log_id.index,
@@ -131,7 +131,7 @@ fn record_of(entry: Entry) -> Record {
     }
 }
 
-fn entry_of(record: Record) -> io::Result<Entry> {
+fn record_to_entry(record: LogRecord) -> io::Result<Entry> {
     let body = Body::from_encoded(record.payload).map_err(|error| {
         io::Error::new(
             io::ErrorKind::InvalidData,
@@ -144,11 +144,11 @@ fn entry_of(record: Record) -> io::Result<Entry> {
     ))
 }
 
-pub(crate) fn id_of(id: EntryId) -> LogId {
+pub(crate) fn to_log_id(id: EntryId) -> LogId {
     wire::log_id(id.term, id.leader_node, id.index)
 }
 
-fn undecodable(what: &str, error: &prost::DecodeError) -> io::Error {
+fn decode_error(what: &str, error: &prost::DecodeError) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
         format!("failed to decode the stored {what}: {error}"),
@@ -160,12 +160,12 @@ impl RaftLogReader<Types> for Log {
     where
         B: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        let (mut from, to) = self.clip(&range);
+        let (mut from, to) = self.clamp_range(&range);
         let mut entries = Vec::new();
         while from < to {
-            let some = self.read_for_machine(from, to).await?;
-            from = after(&some);
-            entries.extend(some);
+            let batch = self.read_for_apply(from, to).await?;
+            from = next_index(&batch);
+            entries.extend(batch);
         }
         Ok(entries)
     }
@@ -174,18 +174,18 @@ impl RaftLogReader<Types> for Log {
         let Some(bytes) = self.group.vote() else {
             return Ok(None);
         };
-        let vote = pb::Vote::decode(bytes).map_err(|error| undecodable("vote", &error))?;
-        Ok(Some(wire::vote_from(vote)))
+        let vote = pb::Vote::decode(bytes).map_err(|error| decode_error("vote", &error))?;
+        Ok(Some(wire::vote_from_proto(vote)))
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        let (from, to) = self.clip(&(start..end));
+        let (from, to) = self.clamp_range(&(start..end));
         if from >= to {
             return Ok(Vec::new());
         }
-        match self.read_some(from, to, APPEND_BYTES_MAX).await {
-            Err(error) if is_of_disk(&error) => {
-                self.shared.wait_for_disk(For::Follower, error).await?;
+        match self.read_batch(from, to, APPEND_BYTES_MAX).await {
+            Err(error) if is_disk_error(&error) => {
+                self.shared.wait_for_disk(ReadConsumer::Follower, error).await?;
                 // When no entries are returned, openraft sends nothing and retries the read.
                 Ok(Vec::new())
             }
@@ -200,26 +200,26 @@ impl RaftLogReader<Types> for Log {
     where
         B: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        let (from, to) = self.clip(&range);
-        let reading = Reading {
+        let (from, to) = self.clamp_range(&range);
+        let reading = EntryReader {
             log: self.clone(),
             next: from,
             to,
             read: Vec::new().into_iter(),
         };
-        futures::stream::try_unfold(reading, Reading::advance)
+        futures::stream::try_unfold(reading, EntryReader::advance)
     }
 }
 
 /// Streams a long range of entries to the state machine, reading one batch at a time.
-struct Reading {
+struct EntryReader {
     log: Log,
     next: u64,
     to: u64,
     read: std::vec::IntoIter<Entry>,
 }
 
-impl Reading {
+impl EntryReader {
     async fn advance(mut self) -> io::Result<Option<(Entry, Self)>> {
         if let Some(entry) = self.read.next() {
             return Ok(Some((entry, self)));
@@ -227,9 +227,9 @@ impl Reading {
         if self.next >= self.to {
             return Ok(None);
         }
-        let some = self.log.read_for_machine(self.next, self.to).await?;
-        self.next = after(&some);
-        self.read = some.into_iter();
+        let batch = self.log.read_for_apply(self.next, self.to).await?;
+        self.next = next_index(&batch);
+        self.read = batch.into_iter();
         Ok(self.read.next().map(|entry| (entry, self)))
     }
 }
@@ -238,8 +238,8 @@ impl RaftLogStorage<Types> for Log {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
-        let purged = self.group.purged().map(id_of);
-        let last = self.group.last().map(id_of).or(purged);
+        let purged = self.group.purged().map(to_log_id);
+        let last = self.group.last().map(to_log_id).or(purged);
         Ok(LogState {
             last_purged_log_id: purged,
             last_log_id: last,
@@ -251,17 +251,17 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        if planted(Mutant::VoteNotKept) {
+        if mutant_enabled(Mutant::VoteNotKept) {
             return Ok(());
         }
-        let bytes = Bytes::from(wire::vote_to(vote).encode_to_vec());
+        let bytes = Bytes::from(wire::vote_to_proto(vote).encode_to_vec());
         self.group.save_vote(bytes).await.map_err(io::Error::other)
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         if let Some(id) = committed {
             self.group
-                .save_committed(Bytes::from(wire::log_id_to(&id).encode_to_vec()));
+                .save_committed(Bytes::from(wire::log_id_to_proto(&id).encode_to_vec()));
         }
         Ok(())
     }
@@ -275,7 +275,7 @@ impl RaftLogStorage<Types> for Log {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let records: Vec<Record> = entries.into_iter().map(record_of).collect();
+        let records: Vec<LogRecord> = entries.into_iter().map(entry_to_record).collect();
         let appended = self.group.append(records, move |result| {
             callback.io_completed(result.map_err(io::Error::other));
         });
@@ -294,7 +294,7 @@ impl RaftLogStorage<Types> for Log {
         let id = EntryId {
             term: leader.term,
             leader_node: leader.node_id,
-            index: upto.index + u64::from(planted(Mutant::PurgeOneTooMany)),
+            index: upto.index + u64::from(mutant_enabled(Mutant::PurgeOneTooMany)),
         };
         let installed = *self.shared.installed.lock();
         let chain = installed

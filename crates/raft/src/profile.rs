@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use mutants::{Mutant, planted};
+use mutants::{Mutant, mutant_enabled};
 use openraft::{Config, SnapshotPolicy};
 
 /// A set of Raft timeouts, chosen when the cluster is created.
@@ -29,7 +29,7 @@ struct Timing {
     election_min: u64,
     election_max: u64,
     /// The time allotted to one candidate to win an election: two round trips and two disk syncs.
-    turn: u64,
+    election_slot: u64,
 }
 
 /// Maximum number of entries in one append. At 300 bytes each, this is about half of the byte
@@ -40,7 +40,7 @@ const APPEND_ENTRIES_MAX: u64 = 4_096;
 /// When the queue is full, openraft's core task blocks and the replica stops voting. A state
 /// machine whose disk reads fail consumes no commits, so the queue is large. At about 100 bytes per
 /// commit it uses 25 MiB, and 100 commits per second fill it in 45 minutes.
-const COMMITS_WAITING_MAX: u64 = 1 << 18;
+const QUEUED_COMMITS_MAX: u64 = 1 << 18;
 /// A new learner counts as caught up once it is fewer than this many entries behind.
 const LEARNER_LAG_MAX: u64 = 1_024;
 
@@ -70,21 +70,21 @@ impl Profile {
                 heartbeat: 100,
                 election_min: 150,
                 election_max: 300,
-                turn: 80,
+                election_slot: 80,
             },
             Self::Regional => Timing {
                 round_trip: 60,
                 heartbeat: 150,
                 election_min: 450,
                 election_max: 650,
-                turn: 200,
+                election_slot: 200,
             },
             Self::Global => Timing {
                 round_trip: 250,
                 heartbeat: 400,
                 election_min: 1_200,
                 election_max: 1_600,
-                turn: 600,
+                election_slot: 600,
             },
         }
     }
@@ -117,9 +117,9 @@ impl Profile {
     /// Returns how long after the last contact with the leader the voter with this `rank` starts an
     /// election. The delay covers the leader lease on all nodes plus the election slots of
     /// higher-priority voters.
-    pub(crate) fn turn(self, place: usize) -> Duration {
-        let turn = Duration::from_millis(self.timing().turn);
-        let before = u32::try_from(place).unwrap_or(u32::MAX);
+    pub(crate) fn campaign_delay(self, rank: usize) -> Duration {
+        let turn = Duration::from_millis(self.timing().election_slot);
+        let before = u32::try_from(rank).unwrap_or(u32::MAX);
         self.election_max() + turn / 4 + turn.saturating_mul(before)
     }
 
@@ -128,8 +128,8 @@ impl Profile {
     ///
     /// The margin beyond the lease is half that of the highest-priority voter, so the lease has
     /// already expired on a voter that receives its pre-vote.
-    pub(crate) fn lease_over(self) -> Duration {
-        self.election_max() + Duration::from_millis(self.timing().turn) / 8
+    pub(crate) fn lease_expiry(self) -> Duration {
+        self.election_max() + Duration::from_millis(self.timing().election_slot) / 8
     }
 
     /// Returns how long an append may remain unacknowledged before its session fails: two heartbeat
@@ -146,12 +146,12 @@ impl Profile {
 
     /// Returns the minimum interval between connection attempts for appends: half a heartbeat
     /// interval.
-    pub(crate) fn dial_pause(self) -> Duration {
+    pub(crate) fn dial_backoff(self) -> Duration {
         self.heartbeat() / 2
     }
 
     /// Builds the openraft configuration for this profile.
-    pub(crate) fn config(self, cluster: &str, keep_entries: u64) -> Config {
+    pub(crate) fn config(self, cluster: &str, trailing_entries: u64) -> Config {
         let timing = self.timing();
         Config {
             cluster_name: cluster.to_owned(),
@@ -160,12 +160,12 @@ impl Profile {
             election_timeout_max: timing.election_max,
             enable_pre_vote: Some(true),
             quorum_loss_probe_interval: Some(2 * timing.election_max),
-            enable_leader_restore: Some(planted(Mutant::LeadsOnAfterRestart)),
+            enable_leader_restore: Some(mutant_enabled(Mutant::LeadsOnAfterRestart)),
             snapshot_policy: SnapshotPolicy::Never,
-            max_in_snapshot_log_to_keep: keep_entries,
+            max_in_snapshot_log_to_keep: trailing_entries,
             max_payload_entries: APPEND_ENTRIES_MAX,
             replication_lag_threshold: LEARNER_LAG_MAX,
-            state_machine_channel_size: Some(COMMITS_WAITING_MAX),
+            state_machine_channel_size: Some(QUEUED_COMMITS_MAX),
             ..Config::default()
         }
     }
@@ -181,10 +181,10 @@ mod tests {
             assert!(profile.config("c", 0).validate().is_ok());
             assert_eq!(Profile::from_name(profile.name()), Some(profile));
             let timing = profile.timing();
-            assert!(2 * timing.round_trip < timing.turn);
+            assert!(2 * timing.round_trip < timing.election_slot);
             let earliest = Duration::from_millis(timing.election_max + timing.election_min);
             assert!(
-                profile.turn(1) < earliest,
+                profile.campaign_delay(1) < earliest,
                 "two voters should campaign before the earliest election timeout"
             );
         }

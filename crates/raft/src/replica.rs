@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
-use mutants::{Mutant, planted};
+use mutants::{Mutant, mutant_enabled};
 use openraft::async_runtime::WatchReceiver;
 use openraft::async_runtime::watch::Watch;
 use openraft::storage::{
@@ -31,38 +31,38 @@ use openraft::storage::{
 use openraft::{AsyncRuntime, Instant as _, OptionalSend, RaftMetrics};
 use parking_lot::Mutex;
 use pb::raft::v1 as pb;
-use ports::{Cure, Frozen, Halt, LogChain, MustStop, Position};
+use ports::{HaltRemedy, SnapshotView, Halt, LogChain, HaltRequest, LogPosition};
 use prost::Message;
 use runtime::Compute;
-use store::{Chain, GroupId, GroupLog, SnapshotStore, SnapshotWriter};
+use store::{ChainHash, GroupId, GroupLog, SnapshotStore, SnapshotWriter};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::metrics::Metrics;
-use crate::ticks::{Rest, Ticking};
+use crate::ticks::{TickPause, AlignedTickRuntime};
 use crate::types::{Entry, LeaderId, LogId, SnapshotMeta, StoredMembership, Types};
-use crate::unread::{For, Unread};
-use crate::untyped::{AnyMachine, AnyReply};
+use crate::read_retry::{ReadConsumer, ReadFailure};
+use crate::erased::{AnyMachine, AnyReply};
 use crate::wire;
 
 /// A watch receiver for openraft's metrics of one replica.
-pub(crate) type MetricsOf =
-    <<Ticking as AsyncRuntime>::Watch as Watch>::Receiver<RaftMetrics<Types>>;
+pub(crate) type RaftMetricsReceiver =
+    <<AlignedTickRuntime as AsyncRuntime>::Watch as Watch>::Receiver<RaftMetrics<Types>>;
 
 /// Maximum number of entries between flushes, so that a long batch publishes its output promptly.
 const FLUSH_ENTRIES_MAX: usize = 1_024;
 
 /// Exposes a group's log hash chain to its state machine.
-struct Chained(GroupLog);
+struct GroupLogChain(GroupLog);
 
-impl LogChain for Chained {
+impl LogChain for GroupLogChain {
     fn chain(&self, index: u64) -> Option<[u8; 16]> {
         self.0.chain(index).map(|chain| chain.0)
     }
 }
 
 /// State shared between a replica and the other tasks of its group.
-pub(crate) struct Shared {
+pub(crate) struct ReplicaShared {
     /// The highest index that the state machine has applied.
     pub(crate) applied: watch::Sender<u64>,
     /// The leader that wrote the last applied entry, which shows that it has committed in its term.
@@ -70,90 +70,90 @@ pub(crate) struct Shared {
     /// Why the replica is halted, if it is.
     pub(crate) halted: watch::Sender<Option<Arc<Halt>>>,
     /// Bytes of entries applied since the last snapshot.
-    pub(crate) unsnapped_bytes: AtomicU64,
+    pub(crate) bytes_since_snapshot: AtomicU64,
     /// The size of the last snapshot in bytes.
     pub(crate) snapshot_bytes: AtomicU64,
     /// The last index and hash chain value of the most recently installed snapshot, used by the
     /// purge that follows.
-    pub(crate) installed: Mutex<Option<(u64, Chain)>>,
+    pub(crate) installed: Mutex<Option<(u64, ChainHash)>>,
     /// A snapshot that has been written but not yet handed to openraft.
-    pub(crate) written: Mutex<Option<Written>>,
+    pub(crate) pending_snapshot: Mutex<Option<WrittenSnapshot>>,
     /// When this replica last accepted a heartbeat or append from a leader.
-    pub(crate) heard: Mutex<Option<Instant>>,
+    pub(crate) last_leader_contact: Mutex<Option<Instant>>,
     /// When this replica last received a heartbeat from a leader that had a quorum.
-    pub(crate) in_touch: Mutex<Option<Instant>>,
+    pub(crate) last_quorum_contact: Mutex<Option<Instant>>,
     /// Suppresses ticks while the replica is an idle follower.
-    pub(crate) rest: Arc<Rest>,
+    pub(crate) tick_pause: Arc<TickPause>,
     /// The last candidate whose pre-vote this replica rejected because its log was behind.
-    pub(crate) outdone: watch::Sender<Option<u64>>,
+    pub(crate) rejected_candidate: watch::Sender<Option<u64>>,
     /// The followers whose disks are delaying this leader's appends, and when each stall began.
-    pub(crate) held_up: Mutex<BTreeMap<u64, Instant>>,
+    pub(crate) stalled_followers: Mutex<BTreeMap<u64, Instant>>,
     /// openraft's metrics for this replica, set once it has started.
-    pub(crate) raft: OnceLock<MetricsOf>,
+    pub(crate) raft_metrics: OnceLock<RaftMetricsReceiver>,
     /// The number of appends acknowledged locally for a voter that already had the entries.
     /// openraft treats these as real responses from the voter.
-    pub(crate) answered_here: Arc<AtomicU64>,
+    pub(crate) synthesized_acks: Arc<AtomicU64>,
     /// Whether, at the last check, full disks were blocking commits or would have blocked them.
-    pub(crate) waits_for_room: AtomicBool,
+    pub(crate) blocked_by_full_disk: AtomicBool,
     /// The most recent failed disk read for each kind of reader.
-    pub(crate) unread: Mutex<BTreeMap<For, Unread>>,
+    pub(crate) read_failures: Mutex<BTreeMap<ReadConsumer, ReadFailure>>,
     /// Whether the replica is shutting down.
-    pub(crate) is_over: AtomicBool,
+    pub(crate) is_shutting_down: AtomicBool,
     /// Maps the index of each skipped entry to the index of its skip marker.
-    pub(crate) passed: Mutex<BTreeMap<u64, u64>>,
+    pub(crate) skipped: Mutex<BTreeMap<u64, u64>>,
     /// The replica's metrics.
     pub(crate) metrics: Metrics,
 }
 
-impl Shared {
+impl ReplicaShared {
     pub(crate) fn new() -> Arc<Self> {
         Arc::new(Self {
             applied: watch::Sender::new(0),
             applied_leader: watch::Sender::new(None),
             halted: watch::Sender::new(None),
-            unsnapped_bytes: AtomicU64::new(0),
+            bytes_since_snapshot: AtomicU64::new(0),
             snapshot_bytes: AtomicU64::new(0),
             installed: Mutex::new(None),
-            written: Mutex::new(None),
-            heard: Mutex::new(None),
-            in_touch: Mutex::new(None),
-            rest: Arc::default(),
-            outdone: watch::Sender::new(None),
-            held_up: Mutex::default(),
-            raft: OnceLock::new(),
-            answered_here: Arc::default(),
-            waits_for_room: AtomicBool::new(false),
-            unread: Mutex::default(),
-            is_over: AtomicBool::new(false),
-            passed: Mutex::new(BTreeMap::new()),
+            pending_snapshot: Mutex::new(None),
+            last_leader_contact: Mutex::new(None),
+            last_quorum_contact: Mutex::new(None),
+            tick_pause: Arc::default(),
+            rejected_candidate: watch::Sender::new(None),
+            stalled_followers: Mutex::default(),
+            raft_metrics: OnceLock::new(),
+            synthesized_acks: Arc::default(),
+            blocked_by_full_disk: AtomicBool::new(false),
+            read_failures: Mutex::default(),
+            is_shutting_down: AtomicBool::new(false),
+            skipped: Mutex::new(BTreeMap::new()),
             metrics: Metrics::default(),
         })
     }
 
     /// Records whether a follower's disk is delaying appends.
-    pub(crate) fn note_disk(&self, node: u64, is_held_up: bool) {
-        let mut held_up = self.held_up.lock();
-        if is_held_up {
-            held_up.entry(node).or_insert_with(Instant::now);
+    pub(crate) fn record_disk_stall(&self, node: u64, is_stalled: bool) {
+        let mut stalled_followers = self.stalled_followers.lock();
+        if is_stalled {
+            stalled_followers.entry(node).or_insert_with(Instant::now);
         } else {
-            held_up.remove(&node);
+            stalled_followers.remove(&node);
         }
     }
 
     /// Returns how long a follower has been unable to contribute to a quorum, because it is
     /// unresponsive or its disk is stalled. A follower with a stalled disk cannot persist a vote
     /// either.
-    pub(crate) fn silent_for(&self, node: u64, unheard: Duration) -> Duration {
-        let held_up = self.held_up.lock();
-        held_up
+    pub(crate) fn unavailable_for(&self, node: u64, since_last_ack: Duration) -> Duration {
+        let stalled_followers = self.stalled_followers.lock();
+        stalled_followers
             .get(&node)
-            .map_or(unheard, |since| since.elapsed().max(unheard))
+            .map_or(since_last_ack, |since| since.elapsed().max(since_last_ack))
     }
 
     /// Returns true if a quorum acknowledged this leader during the last `within`. Always false on
     /// a follower.
     pub(crate) fn was_acked_within(&self, within: Duration) -> bool {
-        let raft = self.raft.get();
+        let raft = self.raft_metrics.get();
         let acked = raft.and_then(|raft| raft.borrow_watched().last_quorum_acked);
         acked.is_some_and(|at| at.elapsed() <= within)
     }
@@ -166,40 +166,40 @@ impl Shared {
 
 /// A reply to send after the next flush: the responder, whether the entry was a command, and the
 /// state machine's reply.
-type Answer = (Option<ApplyResponder<Types>>, bool, Option<AnyReply>);
+type PendingReply = (Option<ApplyResponder<Types>>, bool, Option<AnyReply>);
 
 /// The storage, compute pool and logging context that a replica uses.
 #[derive(Clone)]
-pub(crate) struct SnapshotPlace {
+pub(crate) struct ReplicaContext {
     pub(crate) group: GroupId,
     /// The group's human-readable name.
     pub(crate) name: Arc<str>,
     /// The node's tracing span. Needed because openraft spawns its tasks without using the
     /// executor.
-    pub(crate) at: tracing::Span,
+    pub(crate) span: tracing::Span,
     pub(crate) store: SnapshotStore,
     pub(crate) log: GroupLog,
     pub(crate) compute: Compute,
 }
 
 /// A point-in-time view of the state machine, with its snapshot metadata.
-pub(crate) struct FrozenState {
-    pub(crate) state: Box<dyn Frozen>,
+pub(crate) struct CapturedState {
+    pub(crate) state: Box<dyn SnapshotView>,
     pub(crate) meta: SnapshotMeta,
     /// The log's hash chain value at the view's last index, or `None` if the local log has not yet
     /// written that committed entry.
-    pub(crate) chain: Option<Chain>,
+    pub(crate) chain: Option<ChainHash>,
 }
 
 /// A snapshot that has been written to the store, with its metadata.
-pub(crate) struct Written {
+pub(crate) struct WrittenSnapshot {
     pub(crate) file: store::Snapshot,
     pub(crate) meta: SnapshotMeta,
 }
 
-impl SnapshotPlace {
+impl ReplicaContext {
     /// Makes `file` the store's current snapshot, copying it unless it already is.
-    async fn keep(&self, file: store::Snapshot) -> io::Result<store::Snapshot> {
+    async fn make_current(&self, file: store::Snapshot) -> io::Result<store::Snapshot> {
         let current = self
             .store
             .current(self.group)
@@ -218,8 +218,8 @@ impl SnapshotPlace {
     }
 
     /// Serializes `frozen` on the compute pool and makes it the group's current snapshot.
-    pub(crate) async fn write(&self, frozen: FrozenState) -> io::Result<Written> {
-        let mut header = wire::meta_to(&frozen.meta);
+    pub(crate) async fn write_snapshot(&self, frozen: CapturedState) -> io::Result<WrittenSnapshot> {
+        let mut header = wire::meta_to_proto(&frozen.meta);
         let chain = frozen.chain.map(|chain| Bytes::copy_from_slice(&chain.0));
         header.chain = chain.unwrap_or_default();
         let begun = self
@@ -241,14 +241,14 @@ impl SnapshotPlace {
         // The leader may have sent a newer snapshot during serialization. The log is then purged up
         // to that snapshot, so it must not be replaced.
         let index = frozen.meta.last_log_id.map(|id| id.index);
-        let holds_more = |stored: &Bytes| {
+        let is_newer = |stored: &Bytes| {
             let stored = pb::SnapshotMeta::decode(stored.clone());
             stored.is_ok_and(|stored| stored.last_log_id.map(|id| id.index) > index)
         };
-        let finished = writer.finish_unless(holds_more).await;
+        let finished = writer.finish_unless(is_newer).await;
         let file = finished.map_err(io::Error::other)?;
-        let meta = meta_of(&file)?;
-        Ok(Written { file, meta })
+        let meta = snapshot_meta(&file)?;
+        Ok(WrittenSnapshot { file, meta })
     }
 }
 
@@ -257,7 +257,7 @@ pub(crate) enum SnapshotBody {
     /// This node's current snapshot.
     Stored(store::Snapshot),
     /// A snapshot received from the leader that is not yet current.
-    Arriving(Box<SnapshotWriter>),
+    Received(Box<SnapshotWriter>),
 }
 
 /// One replica of one group.
@@ -269,75 +269,75 @@ pub(crate) struct Replica {
     membership: StoredMembership,
     /// The last known current snapshot.
     current: Option<store::Snapshot>,
-    pub(crate) place: SnapshotPlace,
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) context: ReplicaContext,
+    pub(crate) shared: Arc<ReplicaShared>,
 }
 
 impl Replica {
     /// Creates a replica with the state machine in its initial state. On startup, openraft installs
     /// the current snapshot and replays the committed log.
-    pub(crate) fn new(mut machine: AnyMachine, place: SnapshotPlace, shared: Arc<Shared>) -> Self {
-        machine.follow(Arc::new(Chained(place.log.clone())));
+    pub(crate) fn new(mut machine: AnyMachine, context: ReplicaContext, shared: Arc<ReplicaShared>) -> Self {
+        machine.set_log_chain(Arc::new(GroupLogChain(context.log.clone())));
         Self {
             machine: Mutex::new(Some(machine)),
             applied: None,
             membership: StoredMembership::default(),
             current: None,
-            place,
+            context,
             shared,
         }
     }
 
     async fn apply_one(&mut self, entry: &Entry) -> Option<AnyReply> {
         if let Some(skip) = entry.payload.skip() {
-            self.pass_over(&skip, entry.log_id.index).await;
+            self.apply_skip_marker(&skip, entry.log_id.index).await;
         }
         self.applied = Some(entry.log_id);
         if let Some(membership) = openraft::entry::RaftEntry::get_membership(entry) {
             self.membership = StoredMembership::new(Some(entry.log_id), membership);
         }
-        self.shared.unsnapped_bytes.fetch_add(
+        self.shared.bytes_since_snapshot.fetch_add(
             entry.payload.encoded().len() as u64 + store_overhead(),
             Ordering::Relaxed,
         );
         let command = entry.payload.command()?;
-        let again = planted(Mutant::ApplyTwice) && self.shared.installed.lock().take().is_some();
-        let at = Position {
+        let again = mutant_enabled(Mutant::ApplyTwice) && self.shared.installed.lock().take().is_some();
+        let at = LogPosition {
             index: entry.log_id.index,
             term: entry.log_id.leader_id.term,
         };
-        if self.is_passed_over(at.index) {
-            self.guarded("on_skipped", at.index, |machine| {
-                machine.passed_over(at, command)
+        if self.is_skipped(at.index) {
+            self.call_unless_halted("on_skipped", at.index, |machine| {
+                machine.on_skipped(at, command)
             });
             return None;
         }
         if again {
-            self.guarded("apply", at.index, |machine| machine.apply(at, command));
+            self.call_unless_halted("apply", at.index, |machine| machine.apply(at, command));
         }
-        self.guarded("apply", at.index, |machine| machine.apply(at, command))
+        self.call_unless_halted("apply", at.index, |machine| machine.apply(at, command))
     }
 
     /// Captures a view of the state for a snapshot. Returns `None` if the replica is halted.
-    pub(crate) fn freeze(&mut self) -> Option<FrozenState> {
-        let claimed = match planted(Mutant::SnapshotMissesLastEntry) {
-            true => self.place.log.last().map(crate::log::id_of),
+    pub(crate) fn freeze(&mut self) -> Option<CapturedState> {
+        let claimed = match mutant_enabled(Mutant::SnapshotMissesLastEntry) {
+            true => self.context.log.last().map(crate::log::to_log_id),
             false => self.applied,
         };
         let index = claimed.map(|id| id.index);
-        let chain = index.and_then(|index| self.place.log.chain(index));
-        let state = self.guarded("freeze", index.unwrap_or(0), |machine| machine.freeze())?;
+        let chain = index.and_then(|index| self.context.log.chain(index));
+        let state = self.call_unless_halted("freeze", index.unwrap_or(0), |machine| machine.freeze())?;
         let last_membership = self.membership.clone();
         let meta = SnapshotMeta {
             last_log_id: claimed,
             last_membership,
         };
-        self.shared.unsnapped_bytes.store(0, Ordering::Relaxed);
-        Some(FrozenState { state, meta, chain })
+        self.shared.bytes_since_snapshot.store(0, Ordering::Relaxed);
+        Some(CapturedState { state, meta, chain })
     }
 
     /// Calls the state machine unless the replica is halted. A panic halts the replica.
-    pub(crate) fn guarded<T>(
+    pub(crate) fn call_unless_halted<T>(
         &mut self,
         what: &'static str,
         index: u64,
@@ -361,8 +361,8 @@ impl Replica {
         // Enter the node's span so that a panic is logged under this node. openraft's tasks do not
         // inherit the executor's span.
         let caught = self
-            .place
-            .at
+            .context
+            .span
             .in_scope(|| catch_unwind(AssertUnwindSafe(|| call(machine))));
         match caught {
             Ok(value) => Some(value),
@@ -374,40 +374,40 @@ impl Replica {
     }
 
     fn halt(&self, what: &'static str, index: u64, panic: Box<dyn Any + Send>) {
-        let (reason, cure) = match panic.downcast::<MustStop>() {
-            Ok(stop) => (stop.reason, stop.cure),
+        let (reason, remedy) = match panic.downcast::<HaltRequest>() {
+            Ok(stop) => (stop.reason, stop.remedy),
             // Discard the panic message: it may contain customer data, and the halt reason is
             // displayed and logged.
-            Err(_said) => {
+            Err(_payload) => {
                 let reason =
                     format!("the state machine panicked in {what} at index {index}; see the log for the \
                      source location");
-                (reason, Cure::Skip)
+                (reason, HaltRemedy::Skip)
             }
         };
-        let group = &*self.place.name;
-        tracing::error!(parent: &self.place.at, group, reason, "the replica is halted");
+        let group = &*self.context.name;
+        tracing::error!(parent: &self.context.span, group, reason, "the replica is halted");
         let reason = reason.into();
         let halt = Halt {
             index,
             reason,
-            cure,
+            remedy,
         };
         self.shared.halted.send_replace(Some(Arc::new(halt)));
     }
 
     /// Ends a batch: flushes the state machine, advances the applied index, and then replies to
     /// proposers.
-    fn end_batch(&mut self, answers: &mut Vec<Answer>) {
+    fn end_batch(&mut self, replies: &mut Vec<PendingReply>) {
         self.publish();
-        for (responder, is_command, reply) in answers.drain(..) {
-            Self::answer(responder, is_command, reply);
+        for (responder, is_command, reply) in replies.drain(..) {
+            Self::send_reply(responder, is_command, reply);
         }
     }
 
     fn publish(&mut self) {
         let Some(applied) = self.applied else { return };
-        self.guarded("flush", applied.index, |machine| machine.flush());
+        self.call_unless_halted("flush", applied.index, |machine| machine.flush());
         if self.shared.halted.borrow().is_some() {
             return;
         }
@@ -419,7 +419,7 @@ impl Replica {
         });
     }
 
-    fn answer(responder: Option<ApplyResponder<Types>>, is_command: bool, reply: Option<AnyReply>) {
+    fn send_reply(responder: Option<ApplyResponder<Types>>, is_command: bool, reply: Option<AnyReply>) {
         // A command without a reply was not applied. Dropping the responder reports an unknown
         // outcome to its proposer.
         if let Some(responder) = responder
@@ -434,14 +434,14 @@ impl Replica {
         let chunks = loop {
             match read_chunks(file).await {
                 Ok(chunks) => break chunks,
-                Err(error) => self.shared.wait_for_disk(For::Machine, error).await?,
+                Err(error) => self.shared.wait_for_disk(ReadConsumer::StateMachine, error).await?,
             }
         };
-        self.shared.goes_on();
+        self.shared.clear_apply_read_failure();
         let Some(mut machine) = self.machine.get_mut().take() else {
             return Err(io::Error::other("the state machine is unavailable because an earlier restore was interrupted"));
         };
-        let restoring = self.place.compute.run(move || {
+        let restoring = self.context.compute.run(move || {
             let result = catch_unwind(AssertUnwindSafe(|| machine.restore(chunks)));
             (machine, result)
         });
@@ -450,7 +450,7 @@ impl Replica {
         match result {
             Ok(Ok(())) => Ok(()),
             Ok(Err(error)) => Err(io::Error::other(error)),
-            Err(_said) => Err(io::Error::other("the state machine panicked in restore; see the log for the source location")),
+            Err(_payload) => Err(io::Error::other("the state machine panicked in restore; see the log for the source location")),
         }
     }
 }
@@ -471,18 +471,18 @@ async fn read_chunks(file: &store::Snapshot) -> io::Result<Vec<Bytes>> {
 }
 
 /// Decodes the header of a stored snapshot.
-pub(crate) fn header_of(file: &store::Snapshot) -> io::Result<pb::SnapshotMeta> {
+pub(crate) fn snapshot_header(file: &store::Snapshot) -> io::Result<pb::SnapshotMeta> {
     pb::SnapshotMeta::decode(file.meta().clone()).map_err(io::Error::other)
 }
 
-fn meta_of(file: &store::Snapshot) -> io::Result<SnapshotMeta> {
-    wire::meta_from(header_of(file)?).map_err(io::Error::other)
+fn snapshot_meta(file: &store::Snapshot) -> io::Result<SnapshotMeta> {
+    wire::meta_from_proto(snapshot_header(file)?).map_err(io::Error::other)
 }
 
 /// Returns a snapshot's last index and the log's hash chain value at that index.
-fn chain_of(file: &store::Snapshot) -> io::Result<Option<(u64, Chain)>> {
-    let header = header_of(file)?;
-    let chain = <[u8; 16]>::try_from(header.chain.as_ref()).ok().map(Chain);
+fn snapshot_chain(file: &store::Snapshot) -> io::Result<Option<(u64, ChainHash)>> {
+    let header = snapshot_header(file)?;
+    let chain = <[u8; 16]>::try_from(header.chain.as_ref()).ok().map(ChainHash);
     Ok(header.last_log_id.map(|id| id.index).zip(chain))
 }
 
@@ -495,7 +495,7 @@ type Stored = Snapshot<
 
 impl RaftStateMachine<Types> for Replica {
     type SnapshotData = SnapshotBody;
-    type SnapshotBuilder = Builder;
+    type SnapshotBuilder = ReplicaSnapshotBuilder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok((self.applied, self.membership.clone()))
@@ -507,36 +507,36 @@ impl RaftStateMachine<Types> for Replica {
     {
         // Reply only after the flush, so that a task waiting for both an entry's events and its
         // reply wakes once and finds both.
-        let mut answers = Vec::new();
+        let mut replies = Vec::new();
         while let Some((entry, responder)) = entries.try_next().await? {
             let reply = self.apply_one(&entry).await;
-            answers.push((responder, entry.payload.command().is_some(), reply));
-            if answers.len() == FLUSH_ENTRIES_MAX {
-                self.end_batch(&mut answers);
+            replies.push((responder, entry.payload.command().is_some(), reply));
+            if replies.len() == FLUSH_ENTRIES_MAX {
+                self.end_batch(&mut replies);
             }
         }
-        self.end_batch(&mut answers);
+        self.end_batch(&mut replies);
         Ok(())
     }
 
-    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
-        let written = self.shared.written.lock().take();
-        let work = match written {
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<ReplicaSnapshotBuilder> {
+        let written = self.shared.pending_snapshot.lock().take();
+        let source = match written {
             Some(written) => {
                 self.current = Some(written.file.clone());
-                Work::Written(written)
+                SnapshotSource::Written(written)
             }
             // openraft itself never forces a build. If no snapshot has been written yet, the
             // request came too early.
-            None if force => Work::Frozen(self.freeze()?, self.place.clone()),
+            None if force => SnapshotSource::Frozen(self.freeze()?, self.context.clone()),
             None => return None,
         };
-        Some(Builder {
-            work: Mutex::new(Some(work)),
+        Some(ReplicaSnapshotBuilder {
+            source: Mutex::new(Some(source)),
         })
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
+    async fn get_snapshot_builder(&mut self) -> ReplicaSnapshotBuilder {
         unreachable!("openraft builds snapshots through try_create_snapshot_builder")
     }
 
@@ -546,18 +546,18 @@ impl RaftStateMachine<Types> for Replica {
         snapshot: SnapshotBody,
     ) -> io::Result<()> {
         let file = match snapshot {
-            SnapshotBody::Stored(file) => self.place.keep(file).await?,
-            SnapshotBody::Arriving(writer) => writer.finish().await.map_err(io::Error::other)?,
+            SnapshotBody::Stored(file) => self.context.make_current(file).await?,
+            SnapshotBody::Received(writer) => writer.finish().await.map_err(io::Error::other)?,
         };
-        if !planted(Mutant::SnapshotWithoutState) {
+        if !mutant_enabled(Mutant::SnapshotWithoutState) {
             self.restore(&file).await?;
         }
         self.current = Some(file.clone());
-        *self.shared.installed.lock() = chain_of(&file)?;
+        *self.shared.installed.lock() = snapshot_chain(&file)?;
         self.shared
             .snapshot_bytes
             .store(file.content_bytes(), Ordering::Relaxed);
-        self.shared.unsnapped_bytes.store(0, Ordering::Relaxed);
+        self.shared.bytes_since_snapshot.store(0, Ordering::Relaxed);
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         // Installing a snapshot clears a halt, because it replaces all of the broken state.
@@ -567,19 +567,19 @@ impl RaftStateMachine<Types> for Replica {
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Stored>> {
-        match self.place.store.current(self.place.group).await {
+        match self.context.store.current(self.context.group).await {
             Ok(current) => self.current = current,
             // Fall back to the last known snapshot. Any read error will surface when its chunks are
             // read.
             Err(error) if self.current.is_some() => {
-                tracing::warn!(parent: &self.place.at, %error, "failed to read the snapshot on disk");
+                tracing::warn!(parent: &self.context.span, %error, "failed to read the snapshot on disk");
             }
             Err(error) => return Err(io::Error::other(error)),
         }
         let Some(file) = self.current.clone() else {
             return Ok(None);
         };
-        let meta = meta_of(&file)?;
+        let meta = snapshot_meta(&file)?;
         Ok(Some(Snapshot {
             meta,
             snapshot: SnapshotBody::Stored(file),
@@ -588,24 +588,24 @@ impl RaftStateMachine<Types> for Replica {
 }
 
 /// Provides a snapshot to openraft. Usually the snapshot has already been written.
-pub(crate) struct Builder {
-    work: Mutex<Option<Work>>,
+pub(crate) struct ReplicaSnapshotBuilder {
+    source: Mutex<Option<SnapshotSource>>,
 }
 
 /// The source of a snapshot: already written, or a view that still needs to be serialized.
-enum Work {
-    Written(Written),
-    Frozen(FrozenState, SnapshotPlace),
+enum SnapshotSource {
+    Written(WrittenSnapshot),
+    Frozen(CapturedState, ReplicaContext),
 }
 
-impl RaftSnapshotBuilder<Types> for Builder {
+impl RaftSnapshotBuilder<Types> for ReplicaSnapshotBuilder {
     type SnapshotData = SnapshotBody;
 
     async fn build_snapshot(&mut self) -> io::Result<Stored> {
-        let work = self.work.get_mut().take();
-        let written = match work {
-            Some(Work::Written(written)) => written,
-            Some(Work::Frozen(frozen, place)) => place.write(frozen).await?,
+        let source = self.source.get_mut().take();
+        let written = match source {
+            Some(SnapshotSource::Written(written)) => written,
+            Some(SnapshotSource::Frozen(frozen, context)) => context.write_snapshot(frozen).await?,
             None => return Err(io::Error::other("the snapshot builder was already used")),
         };
         Ok(Snapshot {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use mutants::{Mutant, planted};
+use mutants::{Mutant, mutant_enabled};
 use openraft::raft::{StreamAppendError, StreamAppendResult, VoteRequest};
 use openraft::storage::Snapshot;
 use openraft::{Raft, RaftState};
@@ -22,88 +22,88 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::log::{committed, id_of};
+use crate::log::{committed, to_log_id};
 use crate::profile::Profile;
-use crate::replica::{Replica, Shared, SnapshotBody, SnapshotPlace};
-use crate::transport::{Answer, Inbound, Piece, failure};
+use crate::replica::{Replica, ReplicaShared, SnapshotBody, ReplicaContext};
+use crate::transport::{PeerResponse, InboundHandler, SnapshotPart, failure};
 use crate::types::{SnapshotMeta, Types, Vote};
 use crate::wire::{self, BadMessage};
 
 /// The openraft instance that drives a `Replica`.
-pub(crate) type RaftOf = Raft<Types, Replica>;
+pub(crate) type RaftInstance = Raft<Types, Replica>;
 
 /// Handles inbound peer RPCs for one group.
-pub(crate) struct Served {
-    raft: RaftOf,
-    place: SnapshotPlace,
-    shared: Arc<Shared>,
+pub(crate) struct GroupRpcHandler {
+    raft: RaftInstance,
+    context: ReplicaContext,
+    shared: Arc<ReplicaShared>,
     /// The heartbeat interval.
     heartbeat: Duration,
     /// How long a heartbeat response waits for the disk before it is sent anyway.
-    late: Duration,
+    disk_wait_max: Duration,
 }
 
-impl Served {
+impl GroupRpcHandler {
     pub(crate) fn new(
-        raft: RaftOf,
-        place: SnapshotPlace,
-        shared: Arc<Shared>,
+        raft: RaftInstance,
+        context: ReplicaContext,
+        shared: Arc<ReplicaShared>,
         profile: Profile,
     ) -> Arc<Self> {
         Arc::new(Self {
             raft,
-            place,
+            context,
             shared,
             // The leader waits one heartbeat interval for the response. Leave most of it for
             // network latency.
-            late: profile.heartbeat() / 4,
+            disk_wait_max: profile.heartbeat() / 4,
             heartbeat: profile.heartbeat(),
         })
     }
 }
 
-fn protocol(error: &BadMessage) -> Answer {
+fn protocol_failure(error: &BadMessage) -> PeerResponse {
     failure(pb::FailedReason::Protocol, error.to_string())
 }
 
-fn stopped(error: &impl std::fmt::Display) -> Answer {
+fn stopped_failure(error: &impl std::fmt::Display) -> PeerResponse {
     failure(pb::FailedReason::Stopped, error.to_string())
 }
 
-fn storage(error: &impl std::fmt::Display) -> Answer {
+fn storage_failure(error: &impl std::fmt::Display) -> PeerResponse {
     failure(pb::FailedReason::Storage, error.to_string())
 }
 
 /// Builds the response to an append. If this replica has durably committed entries beyond the
 /// append, the response includes the last one as a hint.
-fn append_answer(log: &GroupLog, answer: &StreamAppendResult<Types>) -> pb::AppendAnswer {
-    let asked = match answer {
+fn append_response(log: &GroupLog, answer: &StreamAppendResult<Types>) -> pb::AppendResponse {
+    let matched_index = match answer {
         Ok(matched) => matched.map(|id| id.index),
         // The committed prefix ends before the conflict, or at the end of a shorter log.
         Err(StreamAppendError::Conflict(_)) => None,
-        Err(StreamAppendError::HigherVote(_)) => return wire::append_answer_to(answer),
+        Err(StreamAppendError::HigherVote(_)) => return wire::append_response_to_proto(answer),
     };
     // An unreadable commit index would already have prevented the group from starting.
     let committed = committed(log).ok().flatten();
     // The commit index may be ahead of what is durable on disk.
     let ahead = committed.filter(|id| {
-        Some(id.index) > asked && log.durable_id(id.index).map(id_of).as_ref() == Some(id)
+        Some(id.index) > matched_index && log.durable_id(id.index).map(to_log_id).as_ref() == Some(id)
     });
-    pb::AppendAnswer {
-        committed: ahead.as_ref().map(wire::log_id_to),
-        ..wire::append_answer_to(answer)
+    pb::AppendResponse {
+        committed: ahead.as_ref().map(wire::log_id_to_proto),
+        ..wire::append_response_to_proto(answer)
     }
 }
 
-impl Served {
+impl GroupRpcHandler {
     /// Decodes a candidate's vote request. openraft compares the candidate's log with the local
     /// one.
-    fn vote_request(&self, call: pb::VoteCall) -> Result<VoteRequest<Types>, Answer> {
-        let mut request = wire::vote_call_from(call).map_err(|error| protocol(&error))?;
-        let log = &self.place.log;
-        if planted(Mutant::VoteByCommitted) && request.last_log_id >= committed(log).ok().flatten()
+    fn vote_request(&self, call: pb::VoteRequest) -> Result<VoteRequest<Types>, PeerResponse> {
+        let mut request = wire::vote_request_from_proto(call).map_err(|error| protocol_failure(&error))?;
+        let log = &self.context.log;
+        if mutant_enabled(Mutant::VoteByCommitted) && request.last_log_id >= committed(log).ok().flatten()
         {
-            request.last_log_id = request.last_log_id.max(log.last().map(id_of));
+            request.last_log_id = request.last_log_id.max(log.last().map(to_log_id));
         }
         Ok(request)
     }
@@ -112,8 +112,8 @@ impl Served {
     ///
     /// openraft responds only after all earlier appends are durable. With a slow or full disk, the
     /// leader would otherwise lose its quorum and reads would fail.
-    async fn follows(&self, leader: Vote) {
-        tokio::time::sleep(self.late).await;
+    async fn heartbeat_overdue(&self, leader: Vote) {
+        tokio::time::sleep(self.disk_wait_max).await;
         let follows = move |state: &RaftState<Types>| *state.vote_ref() == leader;
         if !matches!(self.raft.with_raft_state(follows).await, Ok(true)) {
             std::future::pending::<()>().await;
@@ -122,95 +122,95 @@ impl Served {
 }
 
 #[async_trait]
-impl Inbound for Served {
-    async fn vote(&self, call: pb::VoteCall) -> Answer {
+impl InboundHandler for GroupRpcHandler {
+    async fn vote(&self, call: pb::VoteRequest) -> PeerResponse {
         match self.vote_request(call) {
             Ok(request) => match self.raft.vote(request).await {
-                Ok(answer) => Answer::Vote(wire::vote_answer_to(&answer)),
-                Err(error) => stopped(&error),
+                Ok(answer) => PeerResponse::Vote(wire::vote_response_to_proto(&answer)),
+                Err(error) => stopped_failure(&error),
             },
             Err(answer) => answer,
         }
     }
 
-    async fn pre_vote(&self, call: pb::VoteCall) -> Answer {
+    async fn pre_vote(&self, call: pb::VoteRequest) -> PeerResponse {
         let request = match self.vote_request(call) {
             Ok(request) => request,
             Err(answer) => return answer,
         };
-        let (candidate, has) = (request.vote.leader_id.node_id, request.last_log_id);
+        let (candidate, candidate_last_log) = (request.vote.leader_id.node_id, request.last_log_id);
         match self.raft.pre_vote(request).await {
             Ok(answer) => {
-                if !answer.vote_granted && has < answer.last_log_id {
-                    self.shared.outdone.send_replace(Some(candidate));
+                if !answer.vote_granted && candidate_last_log < answer.last_log_id {
+                    self.shared.rejected_candidate.send_replace(Some(candidate));
                 }
-                Answer::Vote(wire::vote_answer_to(&answer))
+                PeerResponse::Vote(wire::vote_response_to_proto(&answer))
             }
-            Err(error) => stopped(&error),
+            Err(error) => stopped_failure(&error),
         }
     }
 
-    async fn transfer(&self, call: pb::TransferCall) -> Answer {
-        match wire::transfer_from(call) {
+    async fn transfer(&self, call: pb::TransferLeaderRequest) -> PeerResponse {
+        match wire::transfer_from_proto(call) {
             Ok(request) => match self.raft.handle_transfer_leader(request).await {
-                Ok(answer) => Answer::Transfer(wire::transfer_answer_to(&answer)),
-                Err(error) => stopped(&error),
+                Ok(answer) => PeerResponse::Transfer(wire::transfer_response_to_proto(&answer)),
+                Err(error) => stopped_failure(&error),
             },
-            Err(error) => protocol(&error),
+            Err(error) => protocol_failure(&error),
         }
     }
 
-    async fn heartbeat(&self, call: pb::AppendCall) -> Answer {
+    async fn heartbeat(&self, call: pb::AppendRequest) -> PeerResponse {
         let (arrived, without_quorum) = (Instant::now(), call.without_quorum);
-        let request = match wire::append_from(call) {
+        let request = match wire::append_from_proto(call) {
             Ok(request) => request,
-            Err(error) => return protocol(&error),
+            Err(error) => return protocol_failure(&error),
         };
         let (prev, vote) = (request.prev_log_id, request.vote);
         let last = request.entries.last().map(|entry| entry.log_id).or(prev);
         let is_empty = request.entries.is_empty();
-        let (answer, held_up) = tokio::select! {
+        let (answer, disk_stalled) = tokio::select! {
             biased;
             answer = self.raft.append_entries(request) => match answer {
                 Ok(answer) => (answer.into_stream_result(prev, last), false),
-                Err(error) => return stopped(&error),
+                Err(error) => return stopped_failure(&error),
             },
-            () = self.follows(vote), if is_empty => (Ok(prev), true),
+            () = self.heartbeat_overdue(vote), if is_empty => (Ok(prev), true),
         };
         // A sender that is rejected with a higher vote is no longer the leader.
         if !matches!(answer, Err(StreamAppendError::HigherVote(_))) {
             let now = Some(Instant::now());
-            *self.shared.heard.lock() = now;
+            *self.shared.last_leader_contact.lock() = now;
             if !without_quorum {
-                *self.shared.in_touch.lock() = now;
+                *self.shared.last_quorum_contact.lock() = now;
             }
             // openraft restarted its election timer after the call arrived, so this pause is safe.
-            let rests = self.heartbeat.saturating_sub(arrived.elapsed());
-            self.shared.rest.begin(rests);
+            let pause = self.heartbeat.saturating_sub(arrived.elapsed());
+            self.shared.tick_pause.begin(pause);
         }
-        Answer::Append(pb::AppendAnswer {
-            held_up: held_up || self.place.log.is_full(),
-            ..append_answer(&self.place.log, &answer)
+        PeerResponse::Append(pb::AppendResponse {
+            disk_stalled: disk_stalled || self.context.log.is_full(),
+            ..append_response(&self.context.log, &answer)
         })
     }
 
-    fn appends(&self, calls: mpsc::Receiver<pb::AppendCall>) -> BoxStream<'static, Answer> {
+    fn appends(&self, calls: mpsc::Receiver<pb::AppendRequest>) -> BoxStream<'static, PeerResponse> {
         // A malformed append ends the session, because accepting later ones would leave a gap.
         let requests = ReceiverStream::new(calls)
-            .map(wire::append_from)
+            .map(wire::append_from_proto)
             .take_while(|request| std::future::ready(request.is_ok()))
             .filter_map(|request| std::future::ready(request.ok()));
-        let (shared, log) = (Arc::clone(&self.shared), self.place.log.clone());
+        let (shared, log) = (Arc::clone(&self.shared), self.context.log.clone());
         self.raft
             .stream_append(requests)
             .map(move |answer| match answer {
                 Ok(answer) => {
                     if answer.is_ok() {
-                        *shared.heard.lock() = Some(Instant::now());
+                        *shared.last_leader_contact.lock() = Some(Instant::now());
                     }
-                    Answer::Append(append_answer(&log, &answer))
+                    PeerResponse::Append(append_response(&log, &answer))
                 }
-                Err(error) => stopped(&error),
+                Err(error) => stopped_failure(&error),
             })
             .boxed()
     }
@@ -218,118 +218,118 @@ impl Inbound for Served {
     fn snapshot(
         self: Arc<Self>,
         begin: pb::SnapshotBegin,
-        pieces: mpsc::Receiver<Piece>,
-    ) -> BoxStream<'static, Answer> {
-        let taking = Taking {
-            served: self,
-            pieces,
-            step: Step::Begin(begin),
+        parts: mpsc::Receiver<SnapshotPart>,
+    ) -> BoxStream<'static, PeerResponse> {
+        let receiver = SnapshotReceiver {
+            handler: self,
+            parts,
+            state: ReceiveState::Begin(begin),
         };
-        futures::stream::unfold(taking, Taking::next).boxed()
+        futures::stream::unfold(receiver, SnapshotReceiver::next).boxed()
     }
 }
 
 /// Receives a snapshot from the leader.
-struct Taking {
-    served: Arc<Served>,
-    pieces: mpsc::Receiver<Piece>,
-    step: Step,
+struct SnapshotReceiver {
+    handler: Arc<GroupRpcHandler>,
+    parts: mpsc::Receiver<SnapshotPart>,
+    state: ReceiveState,
 }
 
 /// The progress of a snapshot being received.
-enum Step {
+enum ReceiveState {
     Begin(pb::SnapshotBegin),
-    Pieces(Arriving),
-    Over,
+    Receiving(IncomingSnapshot),
+    Done,
 }
 
 /// A partially received snapshot.
-struct Arriving {
+struct IncomingSnapshot {
     writer: Box<SnapshotWriter>,
     vote: Vote,
     meta: SnapshotMeta,
     next: u32,
 }
 
-impl Taking {
-    async fn next(mut self) -> Option<(Answer, Self)> {
-        let mut arriving = match std::mem::replace(&mut self.step, Step::Over) {
-            Step::Over => return None,
-            Step::Pieces(arriving) => arriving,
-            Step::Begin(begin) => match self.begin(begin).await {
-                Ok(arriving) => arriving,
+impl SnapshotReceiver {
+    async fn next(mut self) -> Option<(PeerResponse, Self)> {
+        let mut incoming = match std::mem::replace(&mut self.state, ReceiveState::Done) {
+            ReceiveState::Done => return None,
+            ReceiveState::Receiving(incoming) => incoming,
+            ReceiveState::Begin(begin) => match self.begin(begin).await {
+                Ok(incoming) => incoming,
                 Err(answer) => return Some((answer, self)),
             },
         };
-        match self.pieces.recv().await? {
-            Piece::Chunk(chunk) => match take_chunk(&mut arriving, chunk).await {
+        match self.parts.recv().await? {
+            SnapshotPart::Chunk(chunk) => match write_chunk(&mut incoming, chunk).await {
                 Ok(sequence) => {
-                    self.step = Step::Pieces(arriving);
-                    Some((Answer::SnapshotAck(pb::SnapshotAck { sequence }), self))
+                    self.state = ReceiveState::Receiving(incoming);
+                    Some((PeerResponse::SnapshotAck(pb::SnapshotAck { sequence }), self))
                 }
                 Err(answer) => Some((answer, self)),
             },
-            Piece::End(end) => Some((self.install(arriving, &end).await, self)),
+            SnapshotPart::End(end) => Some((self.install(incoming, &end).await, self)),
         }
     }
 
-    async fn begin(&self, begin: pb::SnapshotBegin) -> Result<Arriving, Answer> {
+    async fn begin(&self, begin: pb::SnapshotBegin) -> Result<IncomingSnapshot, PeerResponse> {
         let (Some(vote), Some(header)) = (begin.vote, begin.meta) else {
-            return Err(protocol(&BadMessage::new(
+            return Err(protocol_failure(&BadMessage::new(
                 "snapshot has no vote or header",
             )));
         };
         let stored = header.encode_to_vec();
-        let meta = wire::meta_from(header).map_err(|error| protocol(&error))?;
-        let place = &self.served.place;
-        let begun = place.store.begin(place.group, stored.into()).await;
-        let writer = begun.map_err(|error| storage(&error))?;
-        Ok(Arriving {
+        let meta = wire::meta_from_proto(header).map_err(|error| protocol_failure(&error))?;
+        let context = &self.handler.context;
+        let begun = context.store.begin(context.group, stored.into()).await;
+        let writer = begun.map_err(|error| storage_failure(&error))?;
+        Ok(IncomingSnapshot {
             writer: Box::new(writer),
-            vote: wire::vote_from(vote),
+            vote: wire::vote_from_proto(vote),
             meta,
             next: 0,
         })
     }
 
-    async fn install(&self, arriving: Arriving, end: &pb::SnapshotEnd) -> Answer {
-        if end.chunks != arriving.next {
-            return protocol(&BadMessage::new("snapshot is missing chunks"));
+    async fn install(&self, incoming: IncomingSnapshot, end: &pb::SnapshotEnd) -> PeerResponse {
+        if end.chunks != incoming.next {
+            return protocol_failure(&BadMessage::new("snapshot is missing chunks"));
         }
         let snapshot = Snapshot {
-            meta: arriving.meta,
-            snapshot: SnapshotBody::Arriving(arriving.writer),
+            meta: incoming.meta,
+            snapshot: SnapshotBody::Received(incoming.writer),
         };
         match self
-            .served
+            .handler
             .raft
-            .install_full_snapshot(arriving.vote, snapshot)
+            .install_full_snapshot(incoming.vote, snapshot)
             .await
         {
-            Ok(answer) => Answer::Snapshot(pb::SnapshotAnswer {
-                vote: Some(wire::vote_to(&answer.vote)),
+            Ok(answer) => PeerResponse::Snapshot(pb::SnapshotResponse {
+                vote: Some(wire::vote_to_proto(&answer.vote)),
             }),
-            Err(error) => stopped(&error),
+            Err(error) => stopped_failure(&error),
         }
     }
 }
 
-async fn take_chunk(arriving: &mut Arriving, chunk: pb::SnapshotChunk) -> Result<u32, Answer> {
-    if chunk.sequence != arriving.next {
-        return Err(protocol(&BadMessage::new(
+async fn write_chunk(incoming: &mut IncomingSnapshot, chunk: pb::SnapshotChunk) -> Result<u32, PeerResponse> {
+    if chunk.sequence != incoming.next {
+        return Err(protocol_failure(&BadMessage::new(
             "snapshot chunks are out of order",
         )));
     }
     if crc32c::crc32c(&chunk.data) != chunk.crc32c {
         let detail = format!("chunk {}", chunk.sequence);
-        return Err(failure(pb::FailedReason::Damaged, detail));
+        return Err(failure(pb::FailedReason::ChecksumMismatch, detail));
     }
-    let written: io::Result<()> = arriving
+    let written: io::Result<()> = incoming
         .writer
         .write(chunk.data)
         .await
         .map_err(io::Error::other);
-    written.map_err(|error| storage(&error))?;
-    arriving.next += 1;
+    written.map_err(|error| storage_failure(&error))?;
+    incoming.next += 1;
     Ok(chunk.sequence)
 }

@@ -9,10 +9,10 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use store::{SnapshotStore, Wal, WalOptions};
 
 use crate::log::Log;
-use crate::replica::{Replica, Shared, SnapshotPlace};
-use crate::testing::{GROUP, Ledger};
+use crate::replica::{Replica, ReplicaShared, ReplicaContext};
+use crate::testing::{GROUP, RecordingMachine};
 use crate::types::Types;
-use crate::untyped::Untyped;
+use crate::erased::ErasedMachine;
 
 struct OnMemoryDisk;
 
@@ -25,17 +25,17 @@ impl StoreBuilder<Types, Log, Replica, Wal> for OnMemoryDisk {
         let snapshots = SnapshotStore::open(&env, Path::new("/snapshots"))
             .await
             .unwrap();
-        let shared = Shared::new();
-        let place = SnapshotPlace {
+        let shared = ReplicaShared::new();
+        let context = ReplicaContext {
             group: GROUP,
             name: "ledger".into(),
-            at: env.raft.place().clone(),
+            span: env.raft.span().clone(),
             store: snapshots,
             log: wal.group(GROUP),
             compute: env.compute.clone(),
         };
         let log = Log::new(wal.group(GROUP), shared.clone());
-        let replica = Replica::new(Box::new(Untyped(Ledger::default())), place, shared);
+        let replica = Replica::new(Box::new(ErasedMachine(RecordingMachine::default())), context, shared);
         Ok((wal, log, replica))
     }
 }

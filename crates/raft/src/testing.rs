@@ -15,78 +15,78 @@ use bytes::{Buf, BufMut, Bytes};
 use futures::Stream;
 use parking_lot::Mutex;
 use pb::raft::v1 as pb;
-use ports::{Frozen, Group, Leadership, Machine, Position, RestoreError};
+use ports::{SnapshotView, Group, Leadership, StateMachine, LogPosition, RestoreError};
 use runtime::memory::{MemoryDisk, MemoryNetwork, Unsynced};
-use runtime::{BoxConn, Env, Listener, Purpose, Task};
+use runtime::{BoxConn, Env, Listener, ConnPurpose, Task};
 use store::{GroupId, SnapshotStore, Wal, WalOptions};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 use tonic::transport::server::Connected;
 
-use crate::transport::Lane;
+use crate::transport::PeerChannel;
 use crate::{Directory, GroupHandle, GroupOptions, GroupSpec, Host, Identity, Member, Profile};
 
 /// The ID of the group that the tests run.
 pub(crate) const GROUP: GroupId = GroupId(7);
 /// The timeout for every wait in the tests, in Tokio time.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A state machine that records every command and panics on `POISON`.
 #[derive(Default)]
-pub(crate) struct Ledger {
-    pub(crate) kept: Arc<Mutex<Vec<Bytes>>>,
+pub(crate) struct RecordingMachine {
+    pub(crate) commands: Arc<Mutex<Vec<Bytes>>>,
 }
 
 /// The command that makes a `RecordingMachine` panic.
 pub(crate) const POISON: &[u8] = b"poison";
 
-impl Machine for Ledger {
+impl StateMachine for RecordingMachine {
     type Reply = u64;
 
-    fn apply(&mut self, _at: Position, payload: &[u8]) -> u64 {
+    fn apply(&mut self, _at: LogPosition, payload: &[u8]) -> u64 {
         assert!(payload != POISON, "poisoned");
-        let mut kept = self.kept.lock();
-        kept.push(Bytes::copy_from_slice(payload));
-        kept.len() as u64
+        let mut commands = self.commands.lock();
+        commands.push(Bytes::copy_from_slice(payload));
+        commands.len() as u64
     }
 
     fn flush(&mut self) {}
 
-    fn freeze(&mut self) -> Box<dyn Frozen> {
-        Box::new(FrozenLedger {
-            left: self.kept.lock().clone(),
+    fn freeze(&mut self) -> Box<dyn SnapshotView> {
+        Box::new(RecordedSnapshot {
+            remaining: self.commands.lock().clone(),
         })
     }
 
     fn reset(&mut self) {
-        self.kept.lock().clear();
+        self.commands.lock().clear();
     }
 
     fn restore(&mut self, chunks: Vec<Bytes>) -> Result<(), RestoreError> {
-        let mut kept = Vec::new();
+        let mut commands = Vec::new();
         for mut chunk in chunks {
             while chunk.has_remaining() {
                 let length = chunk.get_u32() as usize;
-                kept.push(chunk.split_to(length));
+                commands.push(chunk.split_to(length));
             }
         }
-        *self.kept.lock() = kept;
+        *self.commands.lock() = commands;
         Ok(())
     }
 }
 
-struct FrozenLedger {
-    left: Vec<Bytes>,
+struct RecordedSnapshot {
+    remaining: Vec<Bytes>,
 }
 
-impl Frozen for FrozenLedger {
+impl SnapshotView for RecordedSnapshot {
     fn next_chunk(&mut self) -> Option<Vec<u8>> {
-        if self.left.is_empty() {
+        if self.remaining.is_empty() {
             return None;
         }
-        let rest = self.left.split_off(self.left.len().min(2));
+        let rest = self.remaining.split_off(self.remaining.len().min(2));
         let mut chunk = Vec::new();
-        for command in std::mem::replace(&mut self.left, rest) {
+        for command in std::mem::replace(&mut self.remaining, rest) {
             chunk.put_u32(u32::try_from(command.len()).unwrap());
             chunk.put_slice(&command);
         }
@@ -130,16 +130,16 @@ impl AsyncWrite for Accepted {
     }
 }
 
-async fn greeted(listener: &mut dyn Listener) -> io::Result<Accepted> {
+async fn accept_peer(listener: &mut dyn Listener) -> io::Result<Accepted> {
     let (mut conn, _) = listener.accept().await?;
-    let purpose = Purpose::of(&mut conn).await.map_err(io::Error::other)?;
-    assert_eq!(purpose, Purpose::Consensus);
+    let purpose = ConnPurpose::read_from(&mut conn).await.map_err(io::Error::other)?;
+    assert_eq!(purpose, ConnPurpose::Consensus);
     Ok(Accepted(conn))
 }
 
 fn connections(listener: Box<dyn Listener>) -> impl Stream<Item = io::Result<Accepted>> {
     futures::stream::unfold(listener, |mut listener| async move {
-        let accepted = greeted(&mut *listener).await;
+        let accepted = accept_peer(&mut *listener).await;
         Some((accepted, listener))
     })
 }
@@ -155,7 +155,7 @@ pub(crate) async fn listen(host: &Host, port: u16) -> Task<()> {
 pub(crate) fn serve(host: &Host, listener: Box<dyn Listener>) -> Task<()> {
     let service = host.service();
     let serving = async move {
-        let mut server = crate::tune(tonic::transport::Server::builder());
+        let mut server = crate::configure_server(tonic::transport::Server::builder());
         let served = server
             .add_service(service)
             .serve_with_incoming(connections(listener));
@@ -178,8 +178,8 @@ pub(crate) fn port(node: u64) -> u16 {
 
 /// A test node that runs one group.
 pub(crate) struct Node {
-    pub(crate) group: GroupHandle<Ledger>,
-    pub(crate) kept: Arc<Mutex<Vec<Bytes>>>,
+    pub(crate) group: GroupHandle<RecordingMachine>,
+    pub(crate) commands: Arc<Mutex<Vec<Bytes>>>,
     host: Host,
     pub(crate) wal: Wal,
     server: Task<()>,
@@ -206,16 +206,16 @@ impl Cluster {
     }
 
     /// Starts a cluster of three voters.
-    pub(crate) async fn of_three() -> Self {
-        Self::of_three_with(GroupOptions::default()).await
+    pub(crate) async fn three_voters() -> Self {
+        Self::three_voters_with(GroupOptions::default()).await
     }
 
-    pub(crate) async fn of_three_with(options: GroupOptions) -> Self {
-        Self::of(3, options).await
+    pub(crate) async fn three_voters_with(options: GroupOptions) -> Self {
+        Self::with_voters(3, options).await
     }
 
     /// Starts a cluster with the given number of voters.
-    pub(crate) async fn of(voters: u64, options: GroupOptions) -> Self {
+    pub(crate) async fn with_voters(voters: u64, options: GroupOptions) -> Self {
         let mut cluster = Self::new();
         cluster.options = options;
         for id in 1..=voters {
@@ -247,8 +247,8 @@ impl Cluster {
             .unwrap();
         let host = Host::new(env, identity(id), self.directory.clone());
         let server = listen(&host, port(id)).await;
-        let ledger = Ledger::default();
-        let kept = Arc::clone(&ledger.kept);
+        let machine = RecordingMachine::default();
+        let commands = Arc::clone(&machine.commands);
         let spec = GroupSpec {
             group: GROUP,
             name: "ledger".into(),
@@ -256,10 +256,10 @@ impl Cluster {
             snapshots,
             options: self.options.clone(),
         };
-        let group = host.start_group(spec, ledger).await.unwrap();
+        let group = host.start_group(spec, machine).await.unwrap();
         let node = Node {
             group,
-            kept,
+            commands,
             host,
             wal,
             server,
@@ -281,12 +281,12 @@ impl Cluster {
 
     /// Returns true if node `from` already has a connection for sending vote requests to node `to`.
     pub(crate) async fn is_connected(&self, from: u64, to: u64) -> bool {
-        let link = self.nodes[&from].host.transport.link(to, Lane::Signal);
+        let link = self.nodes[&from].host.transport.link(to, PeerChannel::Signal);
         link.conn(Instant::now()).await.is_ok()
     }
 
     /// Sends node `id` a pre-vote from a candidate with an empty log.
-    pub(crate) async fn ask_without_log(&self, id: u64, candidate: u64, term: u64) {
+    pub(crate) async fn pre_vote_with_empty_log(&self, id: u64, candidate: u64, term: u64) {
         let transport = &self.nodes[&id].host.transport;
         let group = transport.group(GROUP.0).expect("the group is registered");
         let vote = pb::Vote {
@@ -294,7 +294,7 @@ impl Cluster {
             node: candidate,
             committed: false,
         };
-        let call = pb::VoteCall {
+        let call = pb::VoteRequest {
             vote: Some(vote),
             last_log_id: None,
             leadership_transfer: false,
@@ -307,12 +307,12 @@ impl Cluster {
         let waiting = self.nodes.iter().map(|(id, node)| {
             let mut leadership = node.group.leadership();
             Box::pin(async move {
-                let said = leadership.wait_for(|said| said.is_self).await.unwrap();
-                (*id, said.term)
+                let state = leadership.wait_for(|state| state.is_self).await.unwrap();
+                (*id, state.term)
             })
         });
         let first = futures::future::select_all(waiting);
-        tokio::time::timeout(PATIENCE, first)
+        tokio::time::timeout(TEST_TIMEOUT, first)
             .await
             .expect("no leader was elected")
             .0
@@ -330,29 +330,29 @@ impl Cluster {
                 }
             }
         };
-        tokio::time::timeout(PATIENCE, trying)
+        tokio::time::timeout(TEST_TIMEOUT, trying)
             .await
             .expect("the command did not commit")
     }
 
     /// Waits until node `id` has purged its log up to `index`.
-    pub(crate) async fn purged(&self, id: u64, index: u64) {
+    pub(crate) async fn wait_for_purge(&self, id: u64, index: u64) {
         let log = self.nodes[&id].wal.group(GROUP);
         let waiting = async {
             while log.purged().is_none_or(|purged| purged.index < index) {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, waiting)
+        tokio::time::timeout(TEST_TIMEOUT, waiting)
             .await
             .expect("the log was not purged");
     }
 
     /// Waits until node `id` has applied `index`.
-    pub(crate) async fn applied(&self, id: u64, index: u64) {
+    pub(crate) async fn wait_for_applied(&self, id: u64, index: u64) {
         let mut applied = self.nodes[&id].group.applied();
         let waiting = applied.wait_for(|applied| *applied >= index);
-        let _ = tokio::time::timeout(PATIENCE, waiting)
+        let _ = tokio::time::timeout(TEST_TIMEOUT, waiting)
             .await
             .expect("the entry was not applied")
             .unwrap();
@@ -362,8 +362,8 @@ impl Cluster {
         &self.disks[&id]
     }
 
-    pub(crate) fn kept(&self, id: u64) -> Vec<Bytes> {
-        self.nodes[&id].kept.lock().clone()
+    pub(crate) fn commands(&self, id: u64) -> Vec<Bytes> {
+        self.nodes[&id].commands.lock().clone()
     }
 }
 
@@ -375,13 +375,13 @@ pub(crate) fn member(id: u64) -> Member {
 }
 
 /// Waits until the group's leadership satisfies `predicate`.
-pub(crate) async fn until(
-    group: &GroupHandle<Ledger>,
-    wanted: impl FnMut(&Leadership) -> bool,
+pub(crate) async fn wait_for_leadership(
+    group: &GroupHandle<RecordingMachine>,
+    predicate: impl FnMut(&Leadership) -> bool,
 ) -> Leadership {
     let mut leadership = group.leadership();
-    let waiting = leadership.wait_for(wanted);
-    *tokio::time::timeout(PATIENCE, waiting)
+    let waiting = leadership.wait_for(predicate);
+    *tokio::time::timeout(TEST_TIMEOUT, waiting)
         .await
         .expect("leadership did not reach the expected state")
         .unwrap()

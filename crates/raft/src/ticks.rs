@@ -18,36 +18,36 @@ use tokio::sync::Notify;
 
 /// The interval between aligned ticks. It is close to openraft's shortest tick period, so no tick
 /// is lost.
-const STEP: Duration = Duration::from_millis(20);
+const TICK_INTERVAL: Duration = Duration::from_millis(20);
 /// How long openraft batches disk write notifications. It uses the same `sleep_until` call as for
 /// ticks, but these sleeps must not be aligned because that would delay commits.
-const GATHERS: Duration = Duration::from_micros(1);
+const IO_BATCH_WINDOW: Duration = Duration::from_micros(1);
 
 tokio::task_local! {
     /// The ticker of the replica that the current task belongs to. openraft does not identify the
     /// tasks that it spawns, so each task inherits this from its parent.
-    static BEAT: Beat;
+    static TICKER: Ticker;
 }
 
 /// Schedules the ticks of one replica.
 #[derive(Debug, Clone)]
-struct Beat {
+struct Ticker {
     /// The instant from which the node's aligned ticks are counted.
     origin: TokioInstant,
-    rest: Arc<Rest>,
+    pause: Arc<TickPause>,
 }
 
-impl Beat {
+impl Ticker {
     /// Waits for the first aligned tick at or after `due` at which ticks are not paused.
     async fn tick(self, mut due: TokioInstant) {
         loop {
             TokioRuntime::sleep_until(aligned(due, self.origin)).await;
-            let Some(until) = self.rest.until() else {
+            let Some(until) = self.pause.until() else {
                 return;
             };
             tokio::select! {
                 biased;
-                () = self.rest.over.notified() => due = TokioInstant::now(),
+                () = self.pause.resumed.notified() => due = TokioInstant::now(),
                 () = TokioRuntime::sleep_until(until) => due = until,
             }
         }
@@ -59,21 +59,21 @@ impl Beat {
 /// A follower uses ticks only to check its election timeout, which is always longer than one
 /// heartbeat interval.
 #[derive(Debug, Default)]
-pub(crate) struct Rest {
+pub(crate) struct TickPause {
     until: Mutex<Option<TokioInstant>>,
-    over: Notify,
+    resumed: Notify,
 }
 
-impl Rest {
+impl TickPause {
     /// Pauses ticks for `duration`, starting now.
-    pub(crate) fn begin(&self, lasts: Duration) {
-        *self.until.lock() = Some(TokioInstant::now() + lasts);
+    pub(crate) fn begin(&self, duration: Duration) {
+        *self.until.lock() = Some(TokioInstant::now() + duration);
     }
 
     /// Resumes ticks. Called when the replica becomes leader, because ticks drive its heartbeats.
     pub(crate) fn end(&self) {
         if self.until.lock().take().is_some() {
-            self.over.notify_one();
+            self.resumed.notify_one();
         }
     }
 
@@ -86,47 +86,47 @@ impl Rest {
 
 /// The tick schedule shared by all replicas on a node.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Moments {
+pub(crate) struct TickSchedule {
     origin: TokioInstant,
 }
 
-impl Moments {
+impl TickSchedule {
     /// Creates a schedule that starts now, with a random phase.
-    pub(crate) fn draw(random: &Random) -> Self {
-        let phase = random.below(u64::try_from(STEP.as_micros()).unwrap_or(0));
+    pub(crate) fn with_random_phase(random: &Random) -> Self {
+        let phase = random.below(u64::try_from(TICK_INTERVAL.as_micros()).unwrap_or(0));
         let origin = TokioInstant::now() + Duration::from_micros(phase);
         Self { origin }
     }
 
     /// Runs `starting` so that every task openraft spawns from it follows this schedule, except
     /// while `pause` is active.
-    pub(crate) fn keep<F: Future>(
+    pub(crate) fn scope<F: Future>(
         self,
-        rest: Arc<Rest>,
+        pause: Arc<TickPause>,
         starting: F,
     ) -> impl Future<Output = F::Output> {
         let origin = self.origin;
-        BEAT.scope(Beat { origin, rest }, starting)
+        TICKER.scope(Ticker { origin, pause }, starting)
     }
 }
 
 /// Rounds `deadline` up to the next multiple of `TICK_INTERVAL` after `origin`.
 fn aligned(deadline: TokioInstant, origin: TokioInstant) -> TokioInstant {
     let since = deadline.saturating_duration_since(origin);
-    let over = since.as_micros() % STEP.as_micros();
+    let over = since.as_micros() % TICK_INTERVAL.as_micros();
     let over = Duration::from_micros(u64::try_from(over).unwrap_or(0));
     if over.is_zero() {
         deadline
     } else {
-        deadline + (STEP - over)
+        deadline + (TICK_INTERVAL - over)
     }
 }
 
 /// A Tokio runtime adapter that aligns `sleep_until`, which openraft uses for its ticks.
 #[derive(Debug)]
-pub struct Ticking(TokioRuntime);
+pub struct AlignedTickRuntime(TokioRuntime);
 
-impl AsyncRuntime for Ticking {
+impl AsyncRuntime for AlignedTickRuntime {
     type JoinError = <TokioRuntime as AsyncRuntime>::JoinError;
     type JoinHandle<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::JoinHandle<T>;
     type Sleep = BoxFuture<'static, ()>;
@@ -146,11 +146,11 @@ impl AsyncRuntime for Ticking {
         T::Output: OptionalSend + 'static,
     {
         // A replica started without a `Host` gets its own schedule.
-        let beat = BEAT.try_with(Beat::clone).unwrap_or_else(|_| Beat {
+        let ticker = TICKER.try_with(Ticker::clone).unwrap_or_else(|_| Ticker {
             origin: TokioInstant::now(),
-            rest: Arc::default(),
+            pause: Arc::default(),
         });
-        TokioRuntime::spawn(BEAT.scope(beat, future))
+        TokioRuntime::spawn(TICKER.scope(ticker, future))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
@@ -158,9 +158,9 @@ impl AsyncRuntime for Ticking {
     }
 
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
-        let is_tick = deadline.saturating_duration_since(TokioInstant::now()) > GATHERS;
-        match BEAT.try_with(Beat::clone) {
-            Ok(beat) if is_tick => Box::pin(beat.tick(deadline)),
+        let is_tick = deadline.saturating_duration_since(TokioInstant::now()) > IO_BATCH_WINDOW;
+        match TICKER.try_with(Ticker::clone) {
+            Ok(ticker) if is_tick => Box::pin(ticker.tick(deadline)),
             _ => Box::pin(TokioRuntime::sleep_until(deadline)),
         }
     }
@@ -211,18 +211,18 @@ mod tests {
     async fn ticks_align_within_a_node_but_not_across_nodes() {
         let begun = TokioInstant::now();
         // Returns the phase, within the tick interval, at which a tick due after `due_ms` fires.
-        let tick = |moments: Moments, due_ms: u64| {
+        let tick = |schedule: TickSchedule, due_ms: u64| {
             let due = begun + Duration::from_millis(due_ms);
-            moments.keep(Arc::default(), async move {
-                let ticking = Ticking::spawn(async move {
-                    Ticking::sleep_until(due).await;
-                    (TokioInstant::now() - begun).as_millis() % STEP.as_millis()
+            schedule.scope(Arc::default(), async move {
+                let ticking = AlignedTickRuntime::spawn(async move {
+                    AlignedTickRuntime::sleep_until(due).await;
+                    (TokioInstant::now() - begun).as_millis() % TICK_INTERVAL.as_millis()
                 });
                 ticking.await.unwrap()
             })
         };
-        let nodes = (0..8).map(|seed| Moments::draw(&Random::from_seed(seed)));
-        let nodes: Vec<Moments> = nodes.collect();
+        let nodes = (0..8).map(|seed| TickSchedule::with_random_phase(&Random::from_seed(seed)));
+        let nodes: Vec<TickSchedule> = nodes.collect();
         let one = join_all(nodes.iter().map(|node| tick(*node, 101))).await;
         let other = join_all(nodes.iter().map(|node| tick(*node, 207))).await;
         assert_eq!(one, other);
@@ -232,22 +232,22 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn paused_replica_does_not_tick_until_pause_ends_or_it_leads() {
-        let (begun, rest) = (TokioInstant::now(), Arc::<Rest>::default());
-        let moments = Moments { origin: begun };
+        let (begun, pause) = (TokioInstant::now(), Arc::<TickPause>::default());
+        let schedule = TickSchedule { origin: begun };
         let tick = |due_ms: u64| {
             let due = begun + Duration::from_millis(due_ms);
-            moments.keep(Arc::clone(&rest), async move {
-                Ticking::sleep_until(due).await;
+            schedule.scope(Arc::clone(&pause), async move {
+                AlignedTickRuntime::sleep_until(due).await;
                 begun.elapsed().as_millis()
             })
         };
         assert_eq!(tick(20).await, 20);
-        rest.begin(Duration::from_millis(100));
+        pause.begin(Duration::from_millis(100));
         assert_eq!(tick(40).await, 120);
-        rest.begin(Duration::from_millis(100));
+        pause.begin(Duration::from_millis(100));
         let leads = async {
             tokio::time::sleep(Duration::from_millis(30)).await;
-            rest.end();
+            pause.end();
         };
         assert_eq!(tokio::join!(tick(140), leads).0, 160);
         assert_eq!(tick(180).await, 180, "a leader's ticks are not paused");
@@ -257,13 +257,13 @@ mod tests {
     async fn disk_write_notifications_do_not_wait_for_a_tick() {
         for seed in 0..8 {
             let gathering = async {
-                tokio::time::sleep(2 * STEP).await;
+                tokio::time::sleep(2 * TICK_INTERVAL).await;
                 let begun = TokioInstant::now();
-                Ticking::sleep_until(begun + GATHERS).await;
+                AlignedTickRuntime::sleep_until(begun + IO_BATCH_WINDOW).await;
                 begun.elapsed()
             };
-            let moments = Moments::draw(&Random::from_seed(seed));
-            let took = moments.keep(Arc::default(), gathering).await;
+            let schedule = TickSchedule::with_random_phase(&Random::from_seed(seed));
+            let took = schedule.scope(Arc::default(), gathering).await;
             assert!(took <= Duration::from_millis(2), "{took:?}");
         }
     }

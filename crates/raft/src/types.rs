@@ -15,7 +15,7 @@ use pb::raft::v1 as pb;
 use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use crate::untyped::AnyReply;
+use crate::erased::AnyReply;
 use crate::wire;
 
 /// Identifies a leader by term and node ID, and is ordered the same way. openraft's default mode
@@ -57,9 +57,9 @@ impl RaftTypeConfig for Types {
     type Vote = Vote;
     type Payload = Body;
     type Entry = Entry;
-    type AsyncRuntime = crate::ticks::Ticking;
+    type AsyncRuntime = crate::ticks::AlignedTickRuntime;
     type Responder<T>
-        = Ticket<T>
+        = ProposalResponder<T>
     where
         T: Send + 'static;
     type Batch<T>
@@ -75,7 +75,7 @@ pub enum Command {
     /// A serialized command for the state machine.
     Machine(Bytes),
     /// A skip marker for an earlier entry.
-    Skip(pb::Skip),
+    Skip(pb::SkipMarker),
 }
 
 impl fmt::Debug for Command {
@@ -108,32 +108,32 @@ pub struct Body(Bytes);
 /// The error for a stored or received entry body that this version cannot decode.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("failed to decode an entry body: {reason}")]
-pub(crate) struct BadBody {
+pub(crate) struct InvalidEntryBody {
     reason: String,
 }
 
 impl Body {
     /// Validates and wraps bytes read from the log or received from a peer.
-    pub(crate) fn from_encoded(bytes: Bytes) -> Result<Self, BadBody> {
+    pub(crate) fn from_encoded(bytes: Bytes) -> Result<Self, InvalidEntryBody> {
         match bytes.first() {
             None => Ok(Self(bytes)),
-            Some(&TAG_COMMAND) => match command_of(&bytes) {
+            Some(&TAG_COMMAND) => match decode_command(&bytes) {
                 Some(_) => Ok(Self(bytes)),
-                None => Err(BadBody {
+                None => Err(InvalidEntryBody {
                     reason: "truncated command".to_owned(),
                 }),
             },
-            Some(&TAG_MEMBERSHIP) => match membership_of(&bytes) {
+            Some(&TAG_MEMBERSHIP) => match decode_membership(&bytes) {
                 Ok(_) => Ok(Self(bytes)),
-                Err(reason) => Err(BadBody { reason }),
+                Err(reason) => Err(InvalidEntryBody { reason }),
             },
-            Some(&TAG_SKIP) => match skip_of(&bytes) {
+            Some(&TAG_SKIP) => match decode_skip(&bytes) {
                 Some(_) => Ok(Self(bytes)),
-                None => Err(BadBody {
+                None => Err(InvalidEntryBody {
                     reason: "truncated skip marker".to_owned(),
                 }),
             },
-            Some(tag) => Err(BadBody {
+            Some(tag) => Err(InvalidEntryBody {
                 reason: format!("unknown kind {tag:#04x}"),
             }),
         }
@@ -146,17 +146,17 @@ impl Body {
 
     /// Returns the state machine command, if the entry contains one.
     pub(crate) fn command(&self) -> Option<&[u8]> {
-        command_of(&self.0)
+        decode_command(&self.0)
     }
 
     /// Returns the skip marker, if the entry contains one.
-    pub(crate) fn skip(&self) -> Option<pb::Skip> {
-        skip_of(&self.0)
+    pub(crate) fn skip(&self) -> Option<pb::SkipMarker> {
+        decode_skip(&self.0)
     }
 }
 
 /// Returns the state machine command in an encoded entry body, if it contains one.
-pub fn command_of(bytes: &[u8]) -> Option<&[u8]> {
+pub fn decode_command(bytes: &[u8]) -> Option<&[u8]> {
     let mut rest = bytes;
     if !rest.has_remaining() || rest.get_u8() != TAG_COMMAND {
         return None;
@@ -167,7 +167,7 @@ pub fn command_of(bytes: &[u8]) -> Option<&[u8]> {
 }
 
 /// Decodes the skip marker in an encoded entry body, if it contains one.
-fn skip_of(bytes: &Bytes) -> Option<pb::Skip> {
+fn decode_skip(bytes: &Bytes) -> Option<pb::SkipMarker> {
     if bytes.first() != Some(&TAG_SKIP) {
         return None;
     }
@@ -178,11 +178,11 @@ fn skip_of(bytes: &Bytes) -> Option<pb::Skip> {
 }
 
 /// Decodes the membership in an encoded entry body.
-fn membership_of(bytes: &Bytes) -> Result<Membership, String> {
+fn decode_membership(bytes: &Bytes) -> Result<Membership, String> {
     let body = pb::EntryBody::decode(bytes.clone()).map_err(|error| error.to_string())?;
     match body.kind {
         Some(pb::entry_body::Kind::Membership(membership)) => {
-            wire::membership_from(membership).map_err(|error| error.to_string())
+            wire::membership_from_proto(membership).map_err(|error| error.to_string())
         }
         _ => Err("the entry contains no membership".to_owned()),
     }
@@ -224,7 +224,7 @@ impl RaftPayload for Body {
     }
 
     fn with_membership(self, membership: Membership) -> Self {
-        let membership = wire::membership_to(&membership);
+        let membership = wire::membership_to_proto(&membership);
         let body = pb::EntryBody {
             kind: Some(pb::entry_body::Kind::Membership(membership)),
         };
@@ -235,36 +235,36 @@ impl RaftPayload for Body {
         if self.0.first() != Some(&TAG_MEMBERSHIP) {
             return None;
         }
-        Some(membership_of(&self.0).expect("validated by from_encoded or with_membership"))
+        Some(decode_membership(&self.0).expect("validated by from_encoded or with_membership"))
     }
 }
 
 /// Delivers the result of a proposal and holds its in-flight permit. The permit is released when
 /// openraft finishes with the entry, even if the caller stops waiting earlier.
-pub struct Ticket<T> {
-    answer: oneshot::Sender<T>,
-    _place: OwnedSemaphorePermit,
+pub struct ProposalResponder<T> {
+    sender: oneshot::Sender<T>,
+    _permit: OwnedSemaphorePermit,
 }
 
-impl<T> Ticket<T> {
+impl<T> ProposalResponder<T> {
     /// Creates a responder that holds `permit`, and the receiver for its result.
-    pub(crate) fn new(place: OwnedSemaphorePermit) -> (Self, oneshot::Receiver<T>) {
-        let (answer, arrives) = oneshot::channel();
+    pub(crate) fn new(permit: OwnedSemaphorePermit) -> (Self, oneshot::Receiver<T>) {
+        let (sender, receiver) = oneshot::channel();
         (
             Self {
-                answer,
-                _place: place,
+                sender,
+                _permit: permit,
             },
-            arrives,
+            receiver,
         )
     }
 }
 
-impl<T: Send + 'static> Responder<Types, T> for Ticket<T> {
+impl<T: Send + 'static> Responder<Types, T> for ProposalResponder<T> {
     fn on_commit(&mut self, _log_id: LogIdOf<Types>) {}
 
     fn on_complete(self, result: T) {
         // The caller may have stopped waiting, in which case the result is discarded.
-        let _ = self.answer.send(result);
+        let _ = self.sender.send(result);
     }
 }

@@ -32,7 +32,7 @@ impl BadMessage {
     }
 }
 
-pub(crate) fn log_id_to(id: &LogId) -> pb::LogId {
+pub(crate) fn log_id_to_proto(id: &LogId) -> pb::LogId {
     pb::LogId {
         term: id.leader_id.term,
         leader_node: id.leader_id.node_id,
@@ -40,7 +40,7 @@ pub(crate) fn log_id_to(id: &LogId) -> pb::LogId {
     }
 }
 
-pub(crate) fn log_id_from(id: pb::LogId) -> LogId {
+pub(crate) fn log_id_from_proto(id: pb::LogId) -> LogId {
     log_id(id.term, id.leader_node, id.index)
 }
 
@@ -56,7 +56,7 @@ pub(crate) fn log_id(term: u64, leader_node: u64, index: u64) -> LogId {
 }
 
 /// Converts a vote to its protobuf form, which is used on disk and on the network.
-pub fn vote_to(vote: &Vote) -> pb::Vote {
+pub fn vote_to_proto(vote: &Vote) -> pb::Vote {
     pb::Vote {
         term: vote.leader_id.term,
         node: vote.leader_id.node_id,
@@ -65,7 +65,7 @@ pub fn vote_to(vote: &Vote) -> pb::Vote {
 }
 
 /// Converts a vote from its protobuf form.
-pub fn vote_from(vote: pb::Vote) -> Vote {
+pub fn vote_from_proto(vote: pb::Vote) -> Vote {
     Vote {
         leader_id: LeaderId {
             term: vote.term,
@@ -75,12 +75,12 @@ pub fn vote_from(vote: pb::Vote) -> Vote {
     }
 }
 
-fn needed_vote(vote: Option<pb::Vote>) -> Result<Vote, BadMessage> {
-    vote.map(vote_from)
+fn required_vote(vote: Option<pb::Vote>) -> Result<Vote, BadMessage> {
+    vote.map(vote_from_proto)
         .ok_or_else(|| BadMessage::new("missing vote"))
 }
 
-pub(crate) fn membership_to(membership: &Membership) -> pb::Membership {
+pub(crate) fn membership_to_proto(membership: &Membership) -> pb::Membership {
     pb::Membership {
         configs: membership
             .get_joint_config()
@@ -100,7 +100,7 @@ pub(crate) fn membership_to(membership: &Membership) -> pb::Membership {
     }
 }
 
-pub(crate) fn membership_from(membership: pb::Membership) -> Result<Membership, BadMessage> {
+pub(crate) fn membership_from_proto(membership: pb::Membership) -> Result<Membership, BadMessage> {
     let configs: Vec<BTreeSet<u64>> = membership
         .configs
         .into_iter()
@@ -127,11 +127,11 @@ pub(crate) fn membership_from(membership: pb::Membership) -> Result<Membership, 
 
 /// Converts snapshot metadata to its protobuf form. The hash chain is left empty because it comes
 /// from the log.
-pub fn meta_to(meta: &SnapshotMeta) -> pb::SnapshotMeta {
+pub fn meta_to_proto(meta: &SnapshotMeta) -> pb::SnapshotMeta {
     pb::SnapshotMeta {
-        last_log_id: meta.last_log_id.as_ref().map(log_id_to),
-        membership_log_id: meta.last_membership.log_id().as_ref().map(log_id_to),
-        membership: Some(membership_to(meta.last_membership.membership())),
+        last_log_id: meta.last_log_id.as_ref().map(log_id_to_proto),
+        membership_log_id: meta.last_membership.log_id().as_ref().map(log_id_to_proto),
+        membership: Some(membership_to_proto(meta.last_membership.membership())),
         chain: Bytes::new(),
     }
 }
@@ -140,35 +140,35 @@ pub fn meta_to(meta: &SnapshotMeta) -> pb::SnapshotMeta {
 ///
 /// # Errors
 /// Fails if the membership is missing or invalid.
-pub fn meta_from(meta: pb::SnapshotMeta) -> Result<SnapshotMeta, BadMessage> {
+pub fn meta_from_proto(meta: pb::SnapshotMeta) -> Result<SnapshotMeta, BadMessage> {
     let membership = meta
         .membership
         .ok_or_else(|| BadMessage::new("missing membership"))?;
-    let last_log_id = meta.last_log_id.map(log_id_from);
+    let last_log_id = meta.last_log_id.map(log_id_from_proto);
     next_index(last_log_id.as_ref())?;
     Ok(SnapshotMeta {
         last_log_id,
         last_membership: StoredMembership::new(
-            meta.membership_log_id.map(log_id_from),
-            membership_from(membership)?,
+            meta.membership_log_id.map(log_id_from_proto),
+            membership_from_proto(membership)?,
         ),
     })
 }
 
-fn entry_to(entry: &Entry) -> pb::Entry {
+fn entry_to_proto(entry: &Entry) -> pb::Entry {
     pb::Entry {
-        log_id: Some(log_id_to(&entry.log_id)),
+        log_id: Some(log_id_to_proto(&entry.log_id)),
         body: entry.payload.encoded().clone(),
     }
 }
 
-fn entry_from(entry: pb::Entry) -> Result<Entry, BadMessage> {
+fn entry_from_proto(entry: pb::Entry) -> Result<Entry, BadMessage> {
     let id = entry
         .log_id
         .ok_or_else(|| BadMessage::new("entry has no log ID"))?;
     let body =
         Body::from_encoded(entry.body).map_err(|error| BadMessage::new(error.to_string()))?;
-    Ok(Entry::new(log_id_from(id), body))
+    Ok(Entry::new(log_id_from_proto(id), body))
 }
 
 /// Returns the index after `last`, or an error if it would overflow.
@@ -178,12 +178,12 @@ fn next_index(last: Option<&LogId>) -> Result<u64, BadMessage> {
 }
 
 /// Converts an append request to its protobuf form.
-pub fn append_to(call: &AppendEntriesRequest<Types>) -> pb::AppendCall {
-    pb::AppendCall {
-        vote: Some(vote_to(&call.vote)),
-        prev_log_id: call.prev_log_id.as_ref().map(log_id_to),
-        leader_commit: call.leader_commit.as_ref().map(log_id_to),
-        entries: call.entries.iter().map(entry_to).collect(),
+pub fn append_to_proto(call: &AppendEntriesRequest<Types>) -> pb::AppendRequest {
+    pb::AppendRequest {
+        vote: Some(vote_to_proto(&call.vote)),
+        prev_log_id: call.prev_log_id.as_ref().map(log_id_to_proto),
+        leader_commit: call.leader_commit.as_ref().map(log_id_to_proto),
+        entries: call.entries.iter().map(entry_to_proto).collect(),
         without_quorum: false,
     }
 }
@@ -192,13 +192,13 @@ pub fn append_to(call: &AppendEntriesRequest<Types>) -> pb::AppendCall {
 ///
 /// # Errors
 /// Fails if a field is missing, an entry cannot be decoded, or the indexes are not contiguous.
-pub fn append_from(call: pb::AppendCall) -> Result<AppendEntriesRequest<Types>, BadMessage> {
+pub fn append_from_proto(call: pb::AppendRequest) -> Result<AppendEntriesRequest<Types>, BadMessage> {
     let entries: Vec<Entry> = call
         .entries
         .into_iter()
-        .map(entry_from)
+        .map(entry_from_proto)
         .collect::<Result<_, _>>()?;
-    let prev_log_id = call.prev_log_id.map(log_id_from);
+    let prev_log_id = call.prev_log_id.map(log_id_from_proto);
     let mut next = next_index(prev_log_id.as_ref())?;
     for entry in &entries {
         if entry.log_id.index != next {
@@ -207,27 +207,27 @@ pub fn append_from(call: pb::AppendCall) -> Result<AppendEntriesRequest<Types>, 
         next = next_index(Some(&entry.log_id))?;
     }
     Ok(AppendEntriesRequest {
-        vote: needed_vote(call.vote)?,
+        vote: required_vote(call.vote)?,
         prev_log_id,
-        leader_commit: call.leader_commit.map(log_id_from),
+        leader_commit: call.leader_commit.map(log_id_from_proto),
         entries,
     })
 }
 
 /// Converts an append response to its protobuf form.
-pub fn append_answer_to(answer: &StreamAppendResult<Types>) -> pb::AppendAnswer {
-    use pb::append_answer::Outcome;
-    let outcome = match answer {
+pub fn append_response_to_proto(response: &StreamAppendResult<Types>) -> pb::AppendResponse {
+    use pb::append_response::Outcome;
+    let outcome = match response {
         Ok(matched) => Outcome::Matched(pb::AppendMatched {
-            log_id: matched.as_ref().map(log_id_to),
+            log_id: matched.as_ref().map(log_id_to_proto),
         }),
-        Err(StreamAppendError::Conflict(id)) => Outcome::Conflict(log_id_to(id)),
-        Err(StreamAppendError::HigherVote(vote)) => Outcome::HigherVote(vote_to(vote)),
+        Err(StreamAppendError::Conflict(id)) => Outcome::Conflict(log_id_to_proto(id)),
+        Err(StreamAppendError::HigherVote(vote)) => Outcome::HigherVote(vote_to_proto(vote)),
     };
-    pb::AppendAnswer {
+    pb::AppendResponse {
         outcome: Some(outcome),
         committed: None,
-        held_up: false,
+        disk_stalled: false,
     }
 }
 
@@ -235,23 +235,23 @@ pub fn append_answer_to(answer: &StreamAppendResult<Types>) -> pb::AppendAnswer 
 ///
 /// # Errors
 /// Fails if the outcome is missing.
-pub fn append_answer_from(
-    answer: pb::AppendAnswer,
+pub fn append_response_from_proto(
+    response: pb::AppendResponse,
 ) -> Result<StreamAppendResult<Types>, BadMessage> {
-    use pb::append_answer::Outcome;
-    match answer.outcome {
-        Some(Outcome::Matched(matched)) => Ok(Ok(matched.log_id.map(log_id_from))),
-        Some(Outcome::Conflict(id)) => Ok(Err(StreamAppendError::Conflict(log_id_from(id)))),
-        Some(Outcome::HigherVote(vote)) => Ok(Err(StreamAppendError::HigherVote(vote_from(vote)))),
+    use pb::append_response::Outcome;
+    match response.outcome {
+        Some(Outcome::Matched(matched)) => Ok(Ok(matched.log_id.map(log_id_from_proto))),
+        Some(Outcome::Conflict(id)) => Ok(Err(StreamAppendError::Conflict(log_id_from_proto(id)))),
+        Some(Outcome::HigherVote(vote)) => Ok(Err(StreamAppendError::HigherVote(vote_from_proto(vote)))),
         None => Err(BadMessage::new("append response has no outcome")),
     }
 }
 
 /// Converts a streaming append result to openraft's unary response type.
-pub(crate) fn unary_append_answer(
-    answer: StreamAppendResult<Types>,
+pub(crate) fn unary_append_response(
+    response: StreamAppendResult<Types>,
 ) -> AppendEntriesResponse<Types> {
-    match answer {
+    match response {
         Ok(matched) => AppendEntriesResponse::PartialSuccess(matched),
         Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
         Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
@@ -259,10 +259,10 @@ pub(crate) fn unary_append_answer(
 }
 
 /// Converts a vote request to its protobuf form.
-pub fn vote_call_to(call: &VoteRequest<Types>) -> pb::VoteCall {
-    pb::VoteCall {
-        vote: Some(vote_to(&call.vote)),
-        last_log_id: call.last_log_id.as_ref().map(log_id_to),
+pub fn vote_request_to_proto(call: &VoteRequest<Types>) -> pb::VoteRequest {
+    pb::VoteRequest {
+        vote: Some(vote_to_proto(&call.vote)),
+        last_log_id: call.last_log_id.as_ref().map(log_id_to_proto),
         leadership_transfer: call.leadership_transfer,
     }
 }
@@ -271,20 +271,20 @@ pub fn vote_call_to(call: &VoteRequest<Types>) -> pb::VoteCall {
 ///
 /// # Errors
 /// Fails if the vote is missing.
-pub fn vote_call_from(call: pb::VoteCall) -> Result<VoteRequest<Types>, BadMessage> {
+pub fn vote_request_from_proto(call: pb::VoteRequest) -> Result<VoteRequest<Types>, BadMessage> {
     Ok(VoteRequest {
-        vote: needed_vote(call.vote)?,
-        last_log_id: call.last_log_id.map(log_id_from),
+        vote: required_vote(call.vote)?,
+        last_log_id: call.last_log_id.map(log_id_from_proto),
         leadership_transfer: call.leadership_transfer,
     })
 }
 
 /// Converts a vote response to its protobuf form.
-pub fn vote_answer_to(answer: &VoteResponse<Types>) -> pb::VoteAnswer {
-    pb::VoteAnswer {
-        vote: Some(vote_to(&answer.vote)),
-        granted: answer.vote_granted,
-        last_log_id: answer.last_log_id.as_ref().map(log_id_to),
+pub fn vote_response_to_proto(response: &VoteResponse<Types>) -> pb::VoteResponse {
+    pb::VoteResponse {
+        vote: Some(vote_to_proto(&response.vote)),
+        granted: response.vote_granted,
+        last_log_id: response.last_log_id.as_ref().map(log_id_to_proto),
     }
 }
 
@@ -292,20 +292,20 @@ pub fn vote_answer_to(answer: &VoteResponse<Types>) -> pb::VoteAnswer {
 ///
 /// # Errors
 /// Fails if the vote is missing.
-pub fn vote_answer_from(answer: pb::VoteAnswer) -> Result<VoteResponse<Types>, BadMessage> {
+pub fn vote_response_from_proto(response: pb::VoteResponse) -> Result<VoteResponse<Types>, BadMessage> {
     Ok(VoteResponse {
-        vote: needed_vote(answer.vote)?,
-        vote_granted: answer.granted,
-        last_log_id: answer.last_log_id.map(log_id_from),
+        vote: required_vote(response.vote)?,
+        vote_granted: response.granted,
+        last_log_id: response.last_log_id.map(log_id_from_proto),
     })
 }
 
 /// Converts a leadership transfer request to its protobuf form.
-pub fn transfer_to(call: &TransferLeaderRequest<Types>) -> pb::TransferCall {
-    pb::TransferCall {
-        from_leader: Some(vote_to(call.from_leader())),
+pub fn transfer_to_proto(call: &TransferLeaderRequest<Types>) -> pb::TransferLeaderRequest {
+    pb::TransferLeaderRequest {
+        from_leader: Some(vote_to_proto(call.from_leader())),
         to_node: *call.to_node_id(),
-        last_log_id: call.last_log_id().map(log_id_to),
+        last_log_id: call.last_log_id().map(log_id_to_proto),
     }
 }
 
@@ -313,52 +313,52 @@ pub fn transfer_to(call: &TransferLeaderRequest<Types>) -> pb::TransferCall {
 ///
 /// # Errors
 /// Fails if the current leader's vote is missing.
-pub fn transfer_from(call: pb::TransferCall) -> Result<TransferLeaderRequest<Types>, BadMessage> {
+pub fn transfer_from_proto(call: pb::TransferLeaderRequest) -> Result<TransferLeaderRequest<Types>, BadMessage> {
     Ok(TransferLeaderRequest::new(
-        needed_vote(call.from_leader)?,
+        required_vote(call.from_leader)?,
         call.to_node,
-        call.last_log_id.map(log_id_from),
+        call.last_log_id.map(log_id_from_proto),
     ))
 }
 
 /// Converts a leadership transfer response to its protobuf form.
-pub fn transfer_answer_to(answer: &Result<(), TransferLeaderError<Types>>) -> pb::TransferAnswer {
-    use pb::transfer_answer::Refusal;
-    let refusal = match answer {
+pub fn transfer_response_to_proto(response: &Result<(), TransferLeaderError<Types>>) -> pb::TransferLeaderResponse {
+    use pb::transfer_leader_response::Refusal;
+    let refusal = match response {
         Ok(()) => None,
         Err(TransferLeaderError::VoteChanged { expected, actual }) => {
             Some(Refusal::VoteChanged(pb::VoteChanged {
-                expected: Some(vote_to(expected)),
-                actual: Some(vote_to(actual)),
+                expected: Some(vote_to_proto(expected)),
+                actual: Some(vote_to_proto(actual)),
             }))
         }
         Err(TransferLeaderError::LogNotFlushed { expected, actual }) => {
             Some(Refusal::LogBehind(pb::LogBehind {
-                expected: expected.as_ref().map(log_id_to),
-                actual: actual.as_ref().map(log_id_to),
+                expected: expected.as_ref().map(log_id_to_proto),
+                actual: actual.as_ref().map(log_id_to_proto),
             }))
         }
     };
-    pb::TransferAnswer { refusal }
+    pb::TransferLeaderResponse { refusal }
 }
 
 /// Converts a leadership transfer response from its protobuf form.
 ///
 /// # Errors
 /// Fails if a `VoteChanged` refusal is missing a vote.
-pub fn transfer_answer_from(
-    answer: pb::TransferAnswer,
+pub fn transfer_response_from_proto(
+    response: pb::TransferLeaderResponse,
 ) -> Result<Result<(), TransferLeaderError<Types>>, BadMessage> {
-    use pb::transfer_answer::Refusal;
-    Ok(match answer.refusal {
+    use pb::transfer_leader_response::Refusal;
+    Ok(match response.refusal {
         None => Ok(()),
         Some(Refusal::VoteChanged(changed)) => Err(TransferLeaderError::VoteChanged {
-            expected: needed_vote(changed.expected)?,
-            actual: needed_vote(changed.actual)?,
+            expected: required_vote(changed.expected)?,
+            actual: required_vote(changed.actual)?,
         }),
         Some(Refusal::LogBehind(behind)) => Err(TransferLeaderError::LogNotFlushed {
-            expected: behind.expected.map(log_id_from),
-            actual: behind.actual.map(log_id_from),
+            expected: behind.expected.map(log_id_from_proto),
+            actual: behind.actual.map(log_id_from_proto),
         }),
     })
 }
@@ -368,7 +368,7 @@ mod tests {
     use super::*;
 
     fn id(index: u64) -> Option<pb::LogId> {
-        Some(log_id_to(&log_id(1, 1, index)))
+        Some(log_id_to_proto(&log_id(1, 1, index)))
     }
 
     fn append(prev: u64, indexes: &[u64]) -> Result<(), BadMessage> {
@@ -376,14 +376,14 @@ mod tests {
             log_id: id(*index),
             body: Bytes::new(),
         };
-        let call = pb::AppendCall {
+        let call = pb::AppendRequest {
             vote: Some(pb::Vote::default()),
             prev_log_id: id(prev),
             leader_commit: None,
             entries: indexes.iter().map(entry).collect(),
             without_quorum: false,
         };
-        append_from(call).map(drop)
+        append_from_proto(call).map(drop)
     }
 
     #[test]
@@ -415,7 +415,7 @@ mod tests {
             membership: Some(pb::Membership::default()),
             ..pb::SnapshotMeta::default()
         };
-        assert!(meta_from(meta(u64::MAX - 1)).is_ok());
-        assert!(meta_from(meta(u64::MAX)).is_err());
+        assert!(meta_from_proto(meta(u64::MAX - 1)).is_ok());
+        assert!(meta_from_proto(meta(u64::MAX)).is_err());
     }
 }

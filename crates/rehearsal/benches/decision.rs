@@ -14,22 +14,22 @@ use std::time::Duration;
 
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use domain::cell::Cell;
-use domain::cell::across::{Needs, SlotEnd, Who};
+use domain::cell::cross_cell::{RemoteAgentCriteria, ReservationOutcome, AgentSelector};
 use domain::cell::archive::ArchivedUpto;
 use domain::cell::checkpoint::Digest;
 use domain::cell::command::{
-    Accept, Actor, Close, Command, Entry, Intent, LogIn, OfferRef, Open, OwnerAct, Reserve,
-    SetIntent, Settle,
+    Accept, Actor, Close, Command, Entry, AgentStatus, LogIn, OfferRef, Open, OwnerAction, Reserve,
+    SetStatus, ReleaseReservation,
 };
 use domain::cell::event::Event;
-use domain::cell::reply::Done;
+use domain::cell::reply::CommandResult;
 use domain::expression::Expression;
 use domain::ids::*;
-use domain::plan::{AgentCost, FloorPlan, Residency, VersionedPlan};
-use rehearsal::erlang::Line;
-use rehearsal::people::{Contact, People};
+use domain::routing_config::{AgentCost, RoutingConfig, Residency, VersionedRoutingConfig};
+use rehearsal::erlang::QueueModel;
+use rehearsal::workload::{ContactProfile, Workload};
 
-mod picture;
+mod chart;
 
 const AGENTS: [u32; 3] = [10, 100, 1_000];
 const WAITING: [u64; 4] = [10, 100, 1_000, 10_000];
@@ -37,66 +37,66 @@ const WAITING: [u64; 4] = [10, 100, 1_000, 10_000];
 const BATCH_MAX: usize = 64;
 
 /// A cell with a given number of waiting customers and no ready agents.
-struct Floor {
+struct BenchCell {
     cell: Cell,
-    people: People,
+    workload: Workload,
     at_ms: u64,
     customers: u64,
     /// The index of the next agent to become ready.
     next: usize,
 }
 
-impl Floor {
+impl BenchCell {
     fn new(agents: u32, waiting: u64) -> Self {
-        Self::with(agents, waiting, |_| {})
+        Self::with_config(agents, waiting, |_| {})
     }
 
-    fn with(agents: u32, waiting: u64, change: impl FnOnce(&mut FloorPlan)) -> Self {
-        let line = Line {
-            per_hour: 1.0,
+    fn with_config(agents: u32, waiting: u64, change: impl FnOnce(&mut RoutingConfig)) -> Self {
+        let model = QueueModel {
+            arrivals_per_hour: 1.0,
             handle_s: 1.0,
             agents,
         };
-        let cast = line.cast(0, None, 1);
-        let mut plan = FloorPlan::clone(&cast.plan);
+        let setup = model.generate(0, None, 1);
+        let mut plan = RoutingConfig::clone(&setup.routing_config);
         change(&mut plan);
-        let mut floor = Self {
+        let mut bench = Self {
             cell: Cell::new(CellId(1)),
-            people: cast.people,
+            workload: setup.workload,
             at_ms: 1_000,
             customers: 0,
             next: 0,
         };
-        floor.log(Command::AdoptPlan(VersionedPlan {
-            version: PlanVersion(1),
+        bench.apply_command(Command::ActivateRoutingConfig(VersionedRoutingConfig {
+            version: RoutingConfigVersion(1),
             plan: Arc::new(plan),
         }));
-        for at in 0..floor.people.agents.len() {
-            let agent = &floor.people.agents[at];
+        for at in 0..bench.workload.agents.len() {
+            let agent = &bench.workload.agents[at];
             let log_in = LogIn {
                 agent: agent.name.clone(),
-                request_id: floor.request(),
+                request_id: bench.next_request_id(),
                 device: DeviceId::new("desk").expect("the name is valid"),
                 session: None,
-                intent: off_duty(),
+                status: off_duty(),
                 site: agent.site.clone(),
-                seat: LogIndex(0),
+                placement: LogIndex(0),
             };
-            floor.log(Command::LogIn(log_in));
+            bench.apply_command(Command::LogIn(log_in));
         }
         for _ in 0..waiting {
-            floor.open();
+            bench.open();
         }
-        floor
+        bench
     }
 
-    fn request(&self) -> RequestId {
+    fn next_request_id(&self) -> RequestId {
         RequestId::new(&self.cell.applied().0.to_string()).expect("digits")
     }
 
     fn entry(&self, after: usize, command: Command) -> (LogIndex, Entry) {
         let index = LogIndex(self.cell.applied().0 + 1 + after as u64);
-        let at = CellTime(self.at_ms);
+        let at = CellTimeChecker(self.at_ms);
         let entry = Entry {
             at,
             wall_ms: self.at_ms,
@@ -105,14 +105,14 @@ impl Floor {
         (index, entry)
     }
 
-    fn log(&mut self, command: Command) -> Done {
+    fn apply_command(&mut self, command: Command) -> CommandResult {
         let (index, entry) = self.entry(0, command);
         let applied = self.cell.apply(index, &entry);
         applied.reply.unwrap_or_else(|no| panic!("{no}"))
     }
 
     /// Has the agent who received the offer accept it, close the conversation and become not ready.
-    fn work(&mut self, events: &[Event]) {
+    fn handle_offer(&mut self, events: &[Event]) {
         let made = events.iter().find_map(|event| match event {
             Event::OfferMade(made) => Some(made),
             _ => None,
@@ -121,7 +121,7 @@ impl Floor {
         let found = self.cell.state().agent(&made.agent);
         let session = found.and_then(|agent| agent.session).expect("the agent is logged in");
         let accept = Accept {
-            request_id: self.request(),
+            request_id: self.next_request_id(),
             offer: OfferRef {
                 offer: made.offer,
                 agent: made.agent.clone(),
@@ -129,85 +129,85 @@ impl Floor {
             },
             owner_epoch: made.owner_epoch,
         };
-        let Done::Owned(owned) = self.log(Command::Accept(accept)) else {
+        let CommandResult::Owned(owned) = self.apply_command(Command::Accept(accept)) else {
             panic!("the accept did not assign the conversation")
         };
-        let leaves = self.intent(&made.agent, off_duty());
-        self.log(Command::SetNextStatus(leaves));
+        let leaves = self.status_change(&made.agent, off_duty());
+        self.apply_command(Command::SetNextStatus(leaves));
         let by = Actor::Agent {
             agent: made.agent.clone(),
             session,
             owner_epoch: owned.owner_epoch,
         };
-        self.log(Command::Close(Close {
+        self.apply_command(Command::Close(Close {
             conversation: owned.conversation,
-            request_id: self.request(),
+            request_id: self.next_request_id(),
             by: by.clone(),
             reason: String::new(),
             wrap_up: true,
         }));
-        self.log(Command::FinishWrapUp(OwnerAct {
+        self.apply_command(Command::FinishWrapUp(OwnerAction {
             conversation: owned.conversation,
-            request_id: self.request(),
+            request_id: self.next_request_id(),
             by,
         }));
     }
 
-    fn intent(&self, agent: &AgentId, intent: Intent) -> SetIntent {
+    fn status_change(&self, agent: &AgentId, status: AgentStatus) -> SetStatus {
         let record = self.cell.state().agent(agent);
-        SetIntent {
+        SetStatus {
             agent: agent.clone(),
-            request_id: self.request(),
+            request_id: self.next_request_id(),
             session: record.and_then(|record| record.session),
-            staff: None,
-            intent,
-            why: String::new(),
+            supervisor: None,
+            status,
+            reason: String::new(),
         }
     }
 
     fn open(&mut self) {
         self.customers += 1;
-        let contact: &Contact = &self.people.contacts[0];
+        let contact: &ContactProfile = &self.workload.contacts[0];
         let open = Open {
             queue: contact.queue.clone(),
             ..Open::new(
-                self.request(),
+                self.next_request_id(),
                 contact.account.clone(),
                 CustomerKey::new(&self.customers.to_string()).expect("digits"),
                 contact.site.clone(),
             )
         };
-        self.log(Command::Open(open));
+        self.apply_command(Command::Open(open));
     }
 
-    fn batch(&self) -> usize {
-        self.people.agents.len().min(BATCH_MAX)
+    fn batch_size(&self) -> usize {
+        self.workload.agents.len().min(BATCH_MAX)
     }
 
     /// Returns a batch of entries that each make one agent ready. First opens the same number of
     /// conversations, so that the queue length stays constant.
-    fn begins(&mut self) -> Vec<(LogIndex, Entry)> {
+    fn ready_entries(&mut self) -> Vec<(LogIndex, Entry)> {
         self.at_ms += 60_000;
         while self
             .cell
             .next_deadline()
             .is_some_and(|due| due.0 <= self.at_ms)
         {
-            self.log(Command::tick());
+            self.apply_command(Command::tick());
         }
         self.archive();
-        (0..self.batch()).for_each(|_| self.open());
-        let begins = (0..self.batch()).map(|after| {
-            let agent = (self.next + after) % self.people.agents.len();
-            let ready = SetIntent {
+        (0..self.batch_size()).for_each(|_| self.open());
+        let ready_entries = (0..self.batch_size()).map(|after| {
+            let agent = (self.next + after) % self.workload.agents.len();
+            let ready = SetStatus {
                 request_id: RequestId::new(&format!("{}-{after}", self.at_ms)).expect("digits"),
-                ..self.intent(&self.people.agents[agent].name, Intent::Ready)
+                ..self.status_change(&self.workload.agents[agent].name, AgentStatus::Ready)
             };
-            self.entry(after, Command::SetIntent(ready))
+            self.entry(after, Command::SetStatus(ready))
         });
-        let begins = begins.collect();
-        self.next += self.batch();
-        begins
+        let ready_entries = ready_entries.collect();
+        self.next += self.batch_size();
+        ready_entries
     }
 
     fn archive(&mut self) {
@@ -215,7 +215,7 @@ impl Floor {
         let upto = state.meta().applied;
         let sealed = state.sealed_between(state.meta().archive.upto, upto, usize::MAX);
         let count = sealed.len() as u64;
-        self.log(Command::ArchivedUpto(ArchivedUpto {
+        self.apply_command(Command::ArchivedUpto(ArchivedUpto {
             upto,
             count,
             day: 0,
@@ -225,8 +225,8 @@ impl Floor {
     }
 }
 
-fn off_duty() -> Intent {
-    Intent::NotReady {
+fn off_duty() -> AgentStatus {
+    AgentStatus::NotReady {
         reason: "off duty".into(),
     }
 }
@@ -245,44 +245,44 @@ fn bench_offers(criterion: &mut Criterion) {
     let mut costs = Vec::new();
     for agents in AGENTS {
         for waiting in WAITING {
-            let floor = RefCell::new(Floor::new(agents, waiting));
+            let bench = RefCell::new(BenchCell::new(agents, waiting));
             let id = BenchmarkId::new(format!("{agents} agents"), waiting);
-            let batch = floor.borrow().batch();
-            group.throughput(Throughput::Elements(batch as u64));
+            let batch_size = bench.borrow().batch_size();
+            group.throughput(Throughput::Elements(batch_size as u64));
             let made = RefCell::new(Vec::<Vec<Event>>::new());
-            let took = RefCell::new(Vec::new());
+            let durations = RefCell::new(Vec::new());
             group.bench_function(id, |bencher| {
                 bencher.iter_batched(
                     || {
-                        let mut floor = floor.borrow_mut();
+                        let mut bench = bench.borrow_mut();
                         for events in made.take() {
-                            floor.work(&events);
+                            bench.handle_offer(&events);
                         }
-                        floor.begins()
+                        bench.ready_entries()
                     },
                     |entries| {
-                        let cell = &mut floor.borrow_mut().cell;
+                        let cell = &mut bench.borrow_mut().cell;
                         let mut made = made.borrow_mut();
-                        let began = std::time::Instant::now();
+                        let started = std::time::Instant::now();
                         for (index, entry) in &entries {
                             made.push(cell.apply(*index, entry).events);
                         }
-                        took.borrow_mut().push(began.elapsed());
+                        durations.borrow_mut().push(started.elapsed());
                         entries
                     },
                     BatchSize::PerIteration,
                 );
             });
-            let floor = (agents.into(), waiting);
-            costs.extend(picture::Cost::of(floor, took.into_inner(), batch));
+            let bench = (agents.into(), waiting);
+            costs.extend(chart::OfferTiming::from_durations(bench, durations.into_inner(), batch_size));
         }
     }
     group.finish();
-    picture::draw(&costs);
+    chart::draw(&costs);
 }
 
 /// Spreads the agents over three tiers, where higher tiers cost more.
-fn cost_apart(plan: &mut FloorPlan) {
+fn assign_cost_tiers(plan: &mut RoutingConfig) {
     for (tier, agent) in [1, 2, 3].into_iter().cycle().zip(plan.agents.values_mut()) {
         agent.tier = tier;
     }
@@ -295,76 +295,76 @@ fn cost_apart(plan: &mut FloorPlan) {
     }
 }
 
-impl Floor {
+impl BenchCell {
     /// Builds a remote agent request from another cell.
-    fn claim(&self, n: u64) -> Reserve {
-        let contact = &self.people.contacts[0];
-        let asking = CellId(2);
+    fn remote_request(&self, n: u64) -> Reserve {
+        let contact = &self.workload.contacts[0];
+        let requesting_cell = CellId(2);
         Reserve {
             offer: OfferId {
-                cell: asking,
+                cell: requesting_cell,
                 agent_cell: CellId(1),
                 n,
             },
-            settled_below: 1,
-            needs: Needs {
+            released_below: 1,
+            criteria: RemoteAgentCriteria {
                 conversation: ConversationId {
-                    cell: asking,
+                    cell: requesting_cell,
                     index: LogIndex(n),
                 },
                 queue: contact.queue.clone().expect("the contact specifies a queue"),
                 channel: ChannelId::new("web").expect("the name is valid"),
-                plan: PlanVersion(1),
-                widened: 0,
+                config_version: RoutingConfigVersion(1),
+                overflow_steps: 0,
                 residency: Residency::default(),
-                who: Who::Anybody,
+                selector: AgentSelector::Any,
                 prefer: None,
-                passed_over: Vec::new(),
-                place: None,
-                worth_ms: None,
+                skipped_agents: Vec::new(),
+                queue_priority: None,
+                max_cost_ms: None,
             },
         }
     }
 
     /// Returns one batch of remote agent requests, numbered from `from`.
-    fn claims(&self, from: u64) -> Vec<(LogIndex, Entry)> {
-        let claims = (0..self.batch()).zip(from..);
-        let claims = claims.map(|(after, n)| self.entry(after, Command::Reserve(self.claim(n))));
-        claims.collect()
+    fn remote_requests(&self, from: u64) -> Vec<(LogIndex, Entry)> {
+        let remote_requests = (0..self.batch_size()).zip(from..);
+        let remote_requests = remote_requests.map(|(after, n)| self.entry(after, Command::Reserve(self.remote_request(n))));
+        remote_requests.collect()
     }
 }
 
-fn bench_claims(criterion: &mut Criterion) {
+fn bench_remote_requests(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("claim");
     group
         .sample_size(20)
         .warm_up_time(Duration::from_secs(1))
         .measurement_time(Duration::from_secs(3));
     for agents in AGENTS {
-        let mut floor = Floor::with(agents, 0, cost_apart);
-        for at in 0..floor.people.agents.len() {
-            let ready = floor.intent(&floor.people.agents[at].name, Intent::Ready);
-            floor.log(Command::SetIntent(ready));
+        let mut bench = BenchCell::with_config(agents, 0, assign_cost_tiers);
+        for at in 0..bench.workload.agents.len() {
+            let ready = bench.status_change(&bench.workload.agents[at].name, AgentStatus::Ready);
+            bench.apply_command(Command::SetStatus(ready));
         }
-        let batch = floor.batch() as u64;
-        let floor = RefCell::new(floor);
+        let batch_size = bench.batch_size() as u64;
+        let bench = RefCell::new(bench);
         let next = std::cell::Cell::new(1_u64);
-        group.throughput(Throughput::Elements(batch));
+        group.throughput(Throughput::Elements(batch_size));
         group.bench_function(BenchmarkId::from_parameter(agents), |bencher| {
             bencher.iter_batched(
                 || {
-                    let mut floor = floor.borrow_mut();
+                    let mut bench = bench.borrow_mut();
                     let from = next.get();
-                    for n in from.saturating_sub(batch).max(1)..from {
-                        let offer = floor.claim(n).offer;
-                        let end = SlotEnd::Released;
-                        floor.log(Command::Settle(Settle { offer, end }));
+                    for n in from.saturating_sub(batch_size).max(1)..from {
+                        let offer = bench.remote_request(n).offer;
+                        let outcome = ReservationOutcome::Released;
+                        bench.apply_command(Command::ReleaseReservation(ReleaseReservation { offer, outcome }));
                     }
-                    next.set(from + batch);
-                    floor.claims(from)
+                    next.set(from + batch_size);
+                    bench.remote_requests(from)
                 },
                 |entries| {
-                    let cell = &mut floor.borrow_mut().cell;
+                    let cell = &mut bench.borrow_mut().cell;
                     for (index, entry) in &entries {
                         let applied = cell.apply(*index, entry);
                         assert!(applied.reply.is_ok(), "{:?}", applied.reply);
@@ -378,5 +378,5 @@ fn bench_claims(criterion: &mut Criterion) {
     group.finish();
 }
 
-criterion_group!(benches, bench_offers, bench_claims);
+criterion_group!(benches, bench_offers, bench_remote_requests);
 criterion_main!(benches);

@@ -3,9 +3,9 @@
 
 use std::error::Error;
 
-use rehearsal::floor::Links;
-use rehearsal::profile::Days;
-use rehearsal::routing::{Settings, run};
+use rehearsal::simulator::CellLatency;
+use rehearsal::arrival_profile::ArrivalProfile;
+use rehearsal::benchmark::{BenchmarkSettings, run};
 use rehearsal::scenario::Scenario;
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -13,25 +13,25 @@ fn main() -> Result<(), Box<dyn Error>> {
     let [agents, days, file @ ..] = &args[..] else {
         return Err("usage: routing AGENTS DAYS [FILE]".into());
     };
-    let record = match file.first() {
-        Some(file) => Days::read(&std::fs::read_to_string(file)?)?,
-        None => Days::built_in(),
+    let profile = match file.first() {
+        Some(file) => ArrivalProfile::parse(&std::fs::read_to_string(file)?)?,
+        None => ArrivalProfile::built_in(),
     };
-    let settings = Settings {
+    let settings = BenchmarkSettings {
         scenario: Scenario {
             agents: agents.parse()?,
             days: days.parse()?,
             seed: 1,
-            elsewhere_ms: 0,
+            local_wait_ms: 0,
         },
-        links: Links {
+        latency: CellLatency {
             round_trip_ms: 100,
             commit_ms: 100,
         },
     };
     println!(
         "{}",
-        serde_json::to_string(&run(&settings, &record, &|_| {}))?
+        serde_json::to_string(&run(&settings, &profile, &|_| {}))?
     );
     Ok(())
 }

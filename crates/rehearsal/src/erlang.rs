@@ -9,24 +9,24 @@
 
 /// The parameters of a single queue in steady state.
 #[derive(Debug, Clone, Copy)]
-pub struct Line {
+pub struct QueueModel {
     /// The arrival rate, in customers per hour.
-    pub per_hour: f64,
+    pub arrivals_per_hour: f64,
     /// The average handle time (AHT), in seconds.
     pub handle_s: f64,
     /// The number of agents.
     pub agents: u32,
 }
 
-impl Line {
+impl QueueModel {
     /// Returns the offered load in erlangs: the number of agents that it would keep fully busy.
     fn erlangs(self) -> f64 {
-        self.per_hour / 3_600.0 * self.handle_s
+        self.arrivals_per_hour / 3_600.0 * self.handle_s
     }
 
     /// Returns the probability that a customer has to wait, by Erlang C. Returns 1 if the load
     /// meets or exceeds capacity.
-    pub fn waits(self) -> f64 {
+    pub fn wait_probability(self) -> f64 {
         let load = self.erlangs();
         let agents = f64::from(self.agents);
         if load >= agents {
@@ -40,19 +40,19 @@ impl Line {
     }
 
     /// Returns the fraction of customers answered within `seconds`, by Erlang C.
-    pub fn within(self, seconds: f64) -> f64 {
+    pub fn service_level(self, seconds: f64) -> f64 {
         let spare = f64::from(self.agents) - self.erlangs();
         if spare <= 0.0 {
             return 0.0;
         }
-        1.0 - self.waits() * (-spare * seconds / self.handle_s).exp()
+        1.0 - self.wait_probability() * (-spare * seconds / self.handle_s).exp()
     }
 
     /// Evaluates Erlang A for exponential patience with mean `patience_s`. Waits longer than
     /// `late_s` count as late. Both are in seconds.
-    pub fn impatient(self, patience_s: f64, late_s: f64) -> Impatient {
+    pub fn erlang_a(self, patience_s: f64, late_s: f64) -> ErlangAResult {
         let (load, agents) = (self.erlangs(), self.agents);
-        let (per_s, served_s) = (self.per_hour / 3_600.0, f64::from(agents) / self.handle_s);
+        let (per_s, served_s) = (self.arrivals_per_hour / 3_600.0, f64::from(agents) / self.handle_s);
         // State weights are relative to the state in which all agents are busy and the queue is
         // empty.
         let below = (1..=agents).rev().scan(1.0, |weight, busy| {
@@ -80,20 +80,20 @@ impl Line {
             }
         }
         let all = below + busy;
-        Impatient {
-            waits: busy / all,
-            leaves: waiting / all / patience_s / per_s,
+        ErlangAResult {
+            delayed: busy / all,
+            abandoned: waiting / all / patience_s / per_s,
             late: long / all * stays,
         }
     }
 
     /// Returns the minimum number of agents such that at most `share` of customers wait longer than
     /// `late_s`, given a mean patience of `patience_s`. Both times are in seconds.
-    pub fn staffed(mut self, patience_s: f64, late_s: f64, share: f64) -> u32 {
+    pub fn required_agents(mut self, patience_s: f64, late_s: f64, share: f64) -> u32 {
         let (mut low, mut high) = (0, 2 * self.erlangs().ceil() as u32 + 8);
         while high - low > 1 {
             self.agents = low.midpoint(high);
-            match self.impatient(patience_s, late_s).late <= share {
+            match self.erlang_a(patience_s, late_s).late <= share {
                 true => high = self.agents,
                 false => low = self.agents,
             }
@@ -104,11 +104,11 @@ impl Line {
 
 /// The results of Erlang A, as fractions of all arriving customers.
 #[derive(Debug, Clone, Copy)]
-pub struct Impatient {
+pub struct ErlangAResult {
     /// The fraction that finds no agent available on arrival.
-    pub waits: f64,
+    pub delayed: f64,
     /// The fraction that abandons before being answered.
-    pub leaves: f64,
+    pub abandoned: f64,
     /// The fraction that waits longer than the threshold, whether eventually answered or not.
     pub late: f64,
 }
@@ -117,8 +117,8 @@ pub struct Impatient {
 mod tests {
     use super::*;
 
-    const CHATS: Line = Line {
-        per_hour: 200.0,
+    const CHATS: QueueModel = QueueModel {
+        arrivals_per_hour: 200.0,
         handle_s: 180.0,
         agents: 14,
     };
@@ -129,17 +129,17 @@ mod tests {
 
     #[test]
     fn erlang_c_matches_reference_service_level() {
-        assert_eq!(percent(CHATS.within(20.0)), 88.8);
+        assert_eq!(percent(CHATS.service_level(20.0)), 88.8);
     }
 
     #[test]
     fn erlang_a_matches_reference_abandonment() {
-        let found = Line {
+        let result = QueueModel {
             agents: 12,
             ..CHATS
         }
-        .impatient(120.0, 20.0);
-        assert_eq!((percent(found.waits), percent(found.leaves)), (28.0, 6.2));
-        assert_eq!(CHATS.staffed(120.0, 20.0, found.late), 12);
+        .erlang_a(120.0, 20.0);
+        assert_eq!((percent(result.delayed), percent(result.abandoned)), (28.0, 6.2));
+        assert_eq!(CHATS.required_agents(120.0, 20.0, result.late), 12);
     }
 }

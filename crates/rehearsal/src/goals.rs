@@ -4,11 +4,11 @@
 
 use serde::Serialize;
 
-use crate::routing::Compared;
+use crate::benchmark::RoutingComparison;
 
 /// A benchmark metric and its target range.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct Goal {
+pub struct BenchmarkGoal {
     /// A short name for the metric.
     pub figure: &'static str,
     /// The measured value.
@@ -21,7 +21,7 @@ pub struct Goal {
     pub met: bool,
 }
 
-impl Goal {
+impl BenchmarkGoal {
     fn new(figure: &'static str, is: f64, (at_least, at_most): (Option<f64>, Option<f64>)) -> Self {
         let met = at_least.is_none_or(|least| is >= least) && at_most.is_none_or(|most| is <= most);
         Self {
@@ -36,18 +36,18 @@ impl Goal {
 
 /// Evaluates all targets, for the normal run (`whole`) and for the run in which one site has lost
 /// its agents (`lost`).
-pub fn goals(
-    whole: &Compared,
-    lost: &Compared,
+pub fn evaluate_goals(
+    whole: &RoutingComparison,
+    lost: &RoutingComparison,
     (agents, round_trip_ms): (usize, u64),
-) -> Vec<Goal> {
-    let least = |figure, is, least| Goal::new(figure, is, (Some(least), None));
-    let most = |figure, is, most| Goal::new(figure, is, (None, Some(most)));
+) -> Vec<BenchmarkGoal> {
+    let least = |figure, is, least| BenchmarkGoal::new(figure, is, (Some(least), None));
+    let most = |figure, is, most| BenchmarkGoal::new(figure, is, (None, Some(most)));
     let (gain, gain_lost) = (&whole.pooling_efficiency, &lost.pooling_efficiency);
     // With more agents, a local agent is available more often, so the target is higher.
     let fewer_remote = if agents < 1_000 { 0.15 } else { 0.40 };
     let idle_ms = (1_000 + 2 * round_trip_ms) as f64;
-    let broken = whole.seen.broken_rules + lost.seen.broken_rules;
+    let violations = whole.seen.broken_rules + lost.seen.broken_rules;
     vec![
         least("pooling efficiency: abandonment", gain.abandoned, 0.95),
         least("pooling efficiency: mean wait", gain.mean_wait, 0.95),
@@ -60,7 +60,7 @@ pub fn goals(
             whole.fewer_remote,
             fewer_remote,
         ),
-        Goal::new(
+        BenchmarkGoal::new(
             "answered within p80 wait estimate",
             whole.seen.p80_hit_rate,
             (Some(0.75), Some(0.85)),
@@ -78,7 +78,7 @@ pub fn goals(
         ),
         most(
             "entries with an invariant violation",
-            broken as f64,
+            violations as f64,
             0.0,
         ),
     ]
@@ -87,12 +87,12 @@ pub fn goals(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::figures::Figures;
-    use crate::floor::Seen;
-    use crate::routing::Efficiency;
+    use crate::metrics::RunMetrics;
+    use crate::simulator::RoutingStats;
+    use crate::benchmark::PoolingEfficiency;
 
-    fn compared() -> Compared {
-        let figures = Figures {
+    fn compared() -> RoutingComparison {
+        let figures = RunMetrics {
             abandoned: 0.03,
             mean_wait_s: 11.0,
             over_20_s: 0.15,
@@ -100,11 +100,11 @@ mod tests {
             jain: 0.97,
             conversations_each: 2.5,
         };
-        Compared {
+        RoutingComparison {
             isolated: figures,
             pooled: figures,
             ours: figures,
-            pooling_efficiency: Efficiency {
+            pooling_efficiency: PoolingEfficiency {
                 abandoned: 0.96,
                 mean_wait: 0.94,
                 over_20_s: 1.02,
@@ -112,16 +112,16 @@ mod tests {
             fewer_remote: 0.2,
             blind_remote_share: 0.6,
             abandoned_by_site: Vec::new(),
-            seen: Seen {
+            seen: RoutingStats {
                 p80_hit_rate: 0.8,
                 idle_beside_other_ms_max: 1_200,
-                ..Seen::default()
+                ..RoutingStats::default()
             },
         }
     }
 
     fn missed(agents: usize, round_trip_ms: u64) -> Vec<&'static str> {
-        let all = goals(&compared(), &compared(), (agents, round_trip_ms));
+        let all = evaluate_goals(&compared(), &compared(), (agents, round_trip_ms));
         let missed = all.iter().filter(|goal| !goal.met);
         missed.map(|goal| goal.figure).collect()
     }

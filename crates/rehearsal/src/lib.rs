@@ -13,23 +13,23 @@
 //! run. A week of traffic at four sites takes minutes at most. Clusters, networks and faults are
 //! simulated by the `sim` crate, and `cli` replays dialogues against a live cluster.
 
-pub mod agenda;
-pub mod draw;
+pub mod event_queue;
+pub mod distributions;
 pub mod erlang;
-pub mod expected;
-pub mod figures;
-pub mod floor;
+pub mod analytic;
+pub mod metrics;
+pub mod simulator;
 pub mod goals;
-mod hired;
-pub mod people;
-pub mod profile;
+mod new_agents;
+pub mod workload;
+pub mod arrival_profile;
 pub mod progress;
-pub mod recorded;
+pub mod recording;
 pub mod reference;
-pub mod routing;
+pub mod benchmark;
 pub mod scenario;
-mod steady;
-pub mod whatif;
+mod steady_state;
+pub mod analysis;
 
 #[cfg(test)]
-mod floor_test;
+mod simulator_test;

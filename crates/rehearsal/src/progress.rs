@@ -6,35 +6,35 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// A callback that receives overall progress in percent. Both threads call it.
-pub type Tell<'t> = &'t (dyn Fn(u64) + Sync);
+pub type ProgressCallback<'t> = &'t (dyn Fn(u64) + Sync);
 
 /// Tracks the combined progress of two simulations.
-pub(crate) struct Progress<'t> {
-    ends_ms: u64,
+pub(crate) struct ProgressTracker<'t> {
+    end_ms: u64,
     /// The progress of each simulation, in percent.
     done: [AtomicU64; 2],
-    tell: Tell<'t>,
+    on_progress: ProgressCallback<'t>,
 }
 
-impl<'t> Progress<'t> {
+impl<'t> ProgressTracker<'t> {
     /// Creates a tracker for simulations whose last customer arrives at `end_ms`.
-    pub(crate) fn new(ends_ms: u64, tell: Tell<'t>) -> Self {
+    pub(crate) fn new(end_ms: u64, on_progress: ProgressCallback<'t>) -> Self {
         Self {
-            ends_ms,
+            end_ms,
             done: Default::default(),
-            tell,
+            on_progress,
         }
     }
 
     /// Records that simulation `run` has reached the simulated time `at_ms`.
-    pub(crate) fn reached(&self, floor: usize, at_ms: u64) {
+    pub(crate) fn reached(&self, run: usize, at_ms: u64) {
         let done = (100 * at_ms)
-            .checked_div(self.ends_ms)
+            .checked_div(self.end_ms)
             .unwrap_or(0)
             .min(100);
-        if self.done[floor].swap(done, Ordering::SeqCst) != done {
+        if self.done[run].swap(done, Ordering::SeqCst) != done {
             let all = self.done.iter().map(|done| done.load(Ordering::SeqCst));
-            (self.tell)(all.sum::<u64>() / 2);
+            (self.on_progress)(all.sum::<u64>() / 2);
         }
     }
 }

@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 
 use domain::cell::Cell;
-use domain::cell::across::{Needs, Who};
+use domain::cell::cross_cell::{RemoteAgentCriteria, AgentSelector};
 use domain::cell::command::{Command, Entry, Reserve};
-use domain::control::command::{Addresses, ClusterId};
-use domain::control::state::{self, Node};
-use domain::control::{Control, ControlParts, command};
+use domain::control::command::{NodeAddresses, ClusterId};
+use domain::control::state::{self, NodeRecord};
+use domain::control::{ControlStateMachine, ControlState, command};
 use domain::ids::{
-    CellId, CellTime, ConversationId, LogIndex, MachineVersion, NodeId, OfferId, PlanVersion,
+    CellId, CellTimeChecker, ConversationId, LogIndex, MachineVersion, NodeId, OfferId, RoutingConfigVersion,
 };
-use domain::plan::{Residency, VersionedPlan};
+use domain::routing_config::{Residency, VersionedRoutingConfig};
 
 use super::*;
-use crate::recorded::each_once;
+use crate::recording::assign_cells_to_directories;
 
 /// Returns the argument for a directory with logs of these cells and no timestamps beyond the
 /// observed entries.
@@ -23,69 +23,69 @@ fn logs(cells: impl IntoIterator<Item = u32>) -> (impl IntoIterator<Item = CellI
 }
 
 /// Returns one recorder per node, where each node has replicas of only the given cells out of four.
-fn heard_apart<const N: usize>(cast: &Cast, replicas: [Range<u32>; N]) -> [Recorder; N] {
+fn record_per_node<const N: usize>(setup: &SimulationSetup, replicas: [Range<u32>; N]) -> [Recorder; N] {
     let mut nodes = replicas.map(|cells| (cells, Recorder::new(HOUR_MS..48 * HOUR_MS)));
-    play_heard(
-        &cast.people,
-        &rules(cast, 4),
+    simulate_observed(
+        &setup.workload,
+        &config(setup, 4),
         &mut |cell, entry, applied| {
             for (cells, recorder) in &mut nodes {
                 if cells.contains(&cell.state().meta().cell.0) {
-                    recorder.hear(cell, entry, applied);
+                    recorder.observe(cell, entry, applied);
                 }
             }
         },
     );
     nodes.map(|(cells, mut recorder)| {
-        recorder.has_read((None, Some(four_cells("ours"))), logs(cells));
+        recorder.finish_directory((None, Some(four_cells("ours"))), logs(cells));
         recorder
     })
 }
 
 /// Returns a cluster of four sites, each with one node and one cell. Each cell has replicas at its
 /// own site and the next two.
-fn four_cells(cluster: &str) -> Control {
+fn four_cells(cluster: &str) -> ControlStateMachine {
     let sites = ["bos", "fra", "nrt", "syd"];
     let id = |at: usize| NodeId(at as u64 % 4 + 1);
     let cells = sites.iter().enumerate().map(|(home, site)| {
         let members = (home..home + 3).map(|at| (name(sites[at % 4]), id(at)));
-        let cell = state::Cell {
+        let cell = state::CellRecord {
             name: format!("{site}-c1"),
             home: name(site),
             members: members.collect(),
             running: true,
-            deputies: BTreeMap::new(),
+            secondary_voters: BTreeMap::new(),
         };
         (CellId(home as u32 + 1), cell)
     });
     let nodes = sites.iter().enumerate();
-    Control::from_parts(ControlParts {
-        cluster: Some(state::Cluster {
+    ControlStateMachine::from_state(ControlState {
+        cluster: Some(state::ClusterRecord {
             id: ClusterId::new(cluster).unwrap(),
             name: "floor".to_owned(),
-            profile: command::Profile::Global,
+            profile: command::TimingProfile::Global,
             one_cell: false,
         }),
         cells: cells.collect(),
         nodes: nodes.map(|(at, site)| (id(at), node(site))).collect(),
-        ..ControlParts::default()
+        ..ControlState::default()
     })
 }
 
-fn node(site: &str) -> Node {
-    Node {
+fn node(site: &str) -> NodeRecord {
+    NodeRecord {
         name: name(&format!("{site}-n1")),
         site: name(site),
-        addresses: Addresses {
+        addresses: NodeAddresses {
             peer: String::new(),
             api: String::new(),
         },
-        program: String::new(),
-        machine: MachineVersion::default(),
+        software_version: String::new(),
+        machine_version: MachineVersion::default(),
         request_id: None,
         fingerprint: 0,
         joined_wall_ms: 0,
-        leaving: None,
+        decommissioning: None,
         drained: None,
         absent: false,
         removed_wall_ms: None,
@@ -94,37 +94,37 @@ fn node(site: &str) -> Node {
 
 #[test]
 fn merged_journals_match_full_recording_and_missing_cell_is_rejected() {
-    let (cast, whole) = recorded();
-    let asked = |recorder: &Recorder| ask(recorder, (*cast.plan).clone(), LINKS);
-    let [mut one, other] = heard_apart(cast, [1..4, 2..5]);
-    let missing = NotWhole::Missing {
+    let (setup, whole) = shared_recording();
+    let run_analysis = |recorder: &Recorder| analyze(recorder, (*setup.routing_config).clone(), LATENCY);
+    let [mut one, other] = record_per_node(setup, [1..4, 2..5]);
+    let missing = CoverageError::MissingCells {
         cells: vec!["syd-c1".to_owned()],
         nodes: vec!["bos-n1".to_owned()],
     };
-    assert_eq!(asked(&one), Err(NoAnswer::NotWhole(missing)));
-    one.join(other).unwrap();
-    assert_eq!(asked(&one), asked(whole));
+    assert_eq!(run_analysis(&one), Err(WhatIfError::IncompleteJournals(missing)));
+    one.merge(other).unwrap();
+    assert_eq!(run_analysis(&one), run_analysis(whole));
 }
 
 /// Returns a recorder in which each cell has one entry, with index `first`, at the given hour.
-fn quiet(first: u64, cells: &[(u32, u64)]) -> Recorder {
+fn idle_recorder(first: u64, cells: &[(u32, u64)]) -> Recorder {
     let mut recorder = Recorder::new(HOUR_MS..48 * HOUR_MS);
     for (id, hour) in cells {
-        logged(&mut recorder, (*id, first), (*hour, Command::tick()));
+        record_entry(&mut recorder, (*id, first), (*hour, Command::tick()));
     }
     recorder
 }
 
 /// Applies and records one entry of a cell at the given hour.
-fn logged(recorder: &mut Recorder, (id, index): (u32, u64), (hour, command): (u64, Command)) {
+fn record_entry(recorder: &mut Recorder, (id, index): (u32, u64), (hour, command): (u64, Command)) {
     let mut cell = Cell::new(CellId(id));
     let entry = Entry {
-        at: CellTime(hour * HOUR_MS),
+        at: CellTimeChecker(hour * HOUR_MS),
         wall_ms: hour * HOUR_MS,
         command,
     };
     let applied = cell.apply(LogIndex(index), &entry);
-    recorder.hear(&cell, &entry, &applied);
+    recorder.observe(&cell, &entry, &applied);
 }
 
 /// Returns a remote agent request from cell 1 to cell 2, for the conversation created at log index
@@ -137,50 +137,50 @@ fn wanted(index: u64) -> Command {
             agent_cell: CellId(2),
             n: 1,
         },
-        settled_below: 1,
-        needs: Needs {
+        released_below: 1,
+        criteria: RemoteAgentCriteria {
             conversation: ConversationId {
                 cell,
                 index: LogIndex(index),
             },
             queue: name("help"),
             channel: name("web"),
-            plan: PlanVersion(1),
-            widened: 0,
+            config_version: RoutingConfigVersion(1),
+            overflow_steps: 0,
             residency: Residency::default(),
-            who: Who::Anybody,
+            selector: AgentSelector::Any,
             prefer: None,
-            passed_over: Vec::new(),
-            place: None,
-            worth_ms: None,
+            skipped_agents: Vec::new(),
+            queue_priority: None,
+            max_cost_ms: None,
         },
     })
 }
 
 #[test]
 fn lagging_replica_limits_covered_period() {
-    let counted = |conversation| {
-        let mut recorder = quiet(1, &[(1, 6), (2, 10)]);
-        logged(&mut recorder, (2, 2), (20, wanted(conversation)));
-        logged(&mut recorder, (2, 3), (30, Command::tick()));
-        recorder.has_read((None, None), logs([1, 2]));
-        recorder.counted()
+    let covered_period = |conversation| {
+        let mut recorder = idle_recorder(1, &[(1, 6), (2, 10)]);
+        record_entry(&mut recorder, (2, 2), (20, wanted(conversation)));
+        record_entry(&mut recorder, (2, 3), (30, Command::tick()));
+        recorder.finish_directory((None, None), logs([1, 2]));
+        recorder.covered_period()
     };
-    assert_eq!(counted(1), HOUR_MS..30 * HOUR_MS, "the cell was idle");
-    assert_eq!(counted(900), HOUR_MS..6 * HOUR_MS, "another cell saw later entries");
+    assert_eq!(covered_period(1), HOUR_MS..30 * HOUR_MS, "the cell was idle");
+    assert_eq!(covered_period(900), HOUR_MS..6 * HOUR_MS, "another cell saw later entries");
 }
 
 #[test]
 fn each_cell_is_read_from_most_complete_directory() {
-    let held = |cells: &[(u32, u64, u64)]| {
-        let held = cells.iter();
-        held.map(|(cell, first, last)| (CellId(*cell), *first..=*last))
+    let ranges = |cells: &[(u32, u64, u64)]| {
+        let ranges = cells.iter();
+        ranges.map(|(cell, first, last)| (CellId(*cell), *first..=*last))
             .collect()
     };
-    let first = held(&[(1, 1, 90), (2, 1, 50), (3, 1, 70)]);
-    let second = held(&[(1, 1, 90), (2, 40, 60), (3, 20, 70)]);
-    let third = held(&[(3, 1, 80), (4, 5, 9)]);
-    let wanted = each_once(&[first, second, third]);
+    let first = ranges(&[(1, 1, 90), (2, 1, 50), (3, 1, 70)]);
+    let second = ranges(&[(1, 1, 90), (2, 40, 60), (3, 20, 70)]);
+    let third = ranges(&[(3, 1, 80), (4, 5, 9)]);
+    let wanted = assign_cells_to_directories(&[first, second, third]);
     let wanted: Vec<Vec<u32>> = wanted
         .iter()
         .map(|cells| cells.iter().map(|cell| cell.0).collect())
@@ -191,68 +191,68 @@ fn each_cell_is_read_from_most_complete_directory() {
 
 #[test]
 fn idle_cell_is_covered_up_to_latest_entry_of_its_node() {
-    let counted = |newest_ms| {
-        let mut recorder = quiet(1, &[(1, 6)]);
+    let covered_period = |newest_ms| {
+        let mut recorder = idle_recorder(1, &[(1, 6)]);
         let cells = [CellId(1), CellId(2)];
-        recorder.has_read((None, None), (cells, newest_ms));
-        recorder.counted()
+        recorder.finish_directory((None, None), (cells, newest_ms));
+        recorder.covered_period()
     };
-    assert_eq!(counted(0), HOUR_MS..6 * HOUR_MS);
-    assert_eq!(counted(30 * HOUR_MS), HOUR_MS..30 * HOUR_MS);
+    assert_eq!(covered_period(0), HOUR_MS..6 * HOUR_MS);
+    assert_eq!(covered_period(30 * HOUR_MS), HOUR_MS..30 * HOUR_MS);
 }
 
 #[test]
 fn arrivals_after_end_of_older_copy_are_excluded() {
-    let cast = busy_line(|_, _| {});
-    let mut recorder = heard(&cast, 1);
-    recorder.has_read((None, None), logs([1]));
-    let mut older = quiet(1, &[(2, 4)]);
-    older.has_read((None, None), logs([2]));
-    recorder.join(older).unwrap();
+    let setup = overloaded_queue(|_, _| {});
+    let mut recorder = record_workload(&setup, 1);
+    recorder.finish_directory((None, None), logs([1]));
+    let mut older = idle_recorder(1, &[(2, 4)]);
+    older.finish_directory((None, None), logs([2]));
+    recorder.merge(older).unwrap();
     let whole = HOUR_MS..4 * HOUR_MS;
-    assert_eq!(recorder.counted(), whole);
-    let customers = cast.people.customers.iter();
-    let came = customers.filter(|one| whole.contains(&one.at_ms)).count();
-    let answer = ask(&recorder, (*cast.plan).clone(), LINKS).unwrap();
-    assert_eq!(answer.customers, came as u64);
+    assert_eq!(recorder.covered_period(), whole);
+    let customers = setup.workload.customers.iter();
+    let arrivals = customers.filter(|one| whole.contains(&one.at_ms)).count();
+    let report = analyze(&recorder, (*setup.routing_config).clone(), LATENCY).unwrap();
+    assert_eq!(report.customers, arrivals as u64);
 }
 
 #[test]
 fn truncated_log_delays_covered_period_but_new_cell_does_not()
 {
-    let begins = |first| quiet(first, &[(1, 5)]).counted().start;
+    let begins = |first| idle_recorder(first, &[(1, 5)]).covered_period().start;
     assert_eq!([1, 2].map(begins), [HOUR_MS, 5 * HOUR_MS]);
 }
 
 #[test]
 fn counts_config_changes_within_period() {
-    let plan = Arc::new(plan(wire::floor::SAMPLE).unwrap());
+    let plan = Arc::new(routing_config(wire::routing_toml::SAMPLE).unwrap());
     let mut recorder = Recorder::new(HOUR_MS..3 * HOUR_MS);
     let mut cell = Cell::new(CellId(1));
     for (version, hour) in (1..).zip([1, 2, 4]) {
-        let adopted = VersionedPlan {
-            version: PlanVersion(version),
+        let adopted = VersionedRoutingConfig {
+            version: RoutingConfigVersion(version),
             plan: plan.clone(),
         };
         let entry = Entry {
-            at: CellTime(hour * HOUR_MS),
+            at: CellTimeChecker(hour * HOUR_MS),
             wall_ms: hour * HOUR_MS,
-            command: Command::AdoptPlan(adopted),
+            command: Command::ActivateRoutingConfig(adopted),
         };
         let applied = cell.apply(LogIndex(version), &entry);
-        recorder.hear(&cell, &entry, &applied);
+        recorder.observe(&cell, &entry, &applied);
     }
-    assert_eq!(recorder.plan_changes(), 1, "the first version predates the period");
+    assert_eq!(recorder.config_changes(), 1, "the first version predates the period");
 }
 
 #[test]
 fn cell_that_node_has_left_is_reported_missing() {
     let read = |node| {
-        let mut recorder = quiet(1, &[(1, 30), (2, 6), (3, 29), (4, 30)]);
-        recorder.has_read((Some(NodeId(node)), Some(four_cells("ours"))), logs(0..5));
-        recorder.check_whole()
+        let mut recorder = idle_recorder(1, &[(1, 30), (2, 6), (3, 29), (4, 30)]);
+        recorder.finish_directory((Some(NodeId(node)), Some(four_cells("ours"))), logs(0..5));
+        recorder.check_complete()
     };
-    let missing = NotWhole::Missing {
+    let missing = CoverageError::MissingCells {
         cells: vec!["fra-c1".to_owned()],
         nodes: vec!["fra-n1".to_owned()],
     };
@@ -264,9 +264,9 @@ fn cell_that_node_has_left_is_reported_missing() {
 #[test]
 fn missing_cells_error_lists_nodes_that_have_them() {
     let mut recorder = Recorder::new(0..1);
-    recorder.has_read((None, Some(four_cells("ours"))), logs(0..1));
-    let plan = plan(wire::floor::SAMPLE).unwrap();
-    let Err(NoAnswer::NotWhole(NotWhole::Missing { cells, nodes })) = ask(&recorder, plan, LINKS)
+    recorder.finish_directory((None, Some(four_cells("ours"))), logs(0..1));
+    let plan = routing_config(wire::routing_toml::SAMPLE).unwrap();
+    let Err(WhatIfError::IncompleteJournals(CoverageError::MissingCells { cells, nodes })) = analyze(&recorder, plan, LATENCY)
     else {
         panic!("expected a missing cells error");
     };
@@ -282,10 +282,10 @@ fn missing_cells_error_lists_nodes_that_have_them() {
 fn journals_of_different_clusters_are_rejected() {
     let of = |cluster| {
         let mut recorder = Recorder::new(0..1);
-        recorder.has_read((None, Some(four_cells(cluster))), logs(0..5));
+        recorder.finish_directory((None, Some(four_cells(cluster))), logs(0..5));
         recorder
     };
     let mut ours = of("ours");
-    assert_eq!(ours.join(of("ours")), Ok(()));
-    assert_eq!(ours.join(of("theirs")), Err(NotWhole::OtherCluster));
+    assert_eq!(ours.merge(of("ours")), Ok(()));
+    assert_eq!(ours.merge(of("theirs")), Err(CoverageError::ClusterMismatch));
 }

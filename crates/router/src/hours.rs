@@ -6,26 +6,26 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use domain::control::{PlanFault, PlanPath, PlanProblem};
+use domain::control::{RoutingValidationError, RoutingKeyPath, ValidationProblem};
 use domain::ids::{AgentId, HoursId};
-use domain::plan::{FloorPlan, HoursPlan};
+use domain::routing_config::{RoutingConfig, HoursConfig};
 use schedule::{Hours, Roster, Zone};
 
 /// Returns a validation error for each unknown time zone and each schedule that cannot be parsed.
-pub(crate) fn check(plan: &FloorPlan) -> Vec<PlanFault> {
-    let fault = |path, said| PlanFault {
+pub(crate) fn validate(plan: &RoutingConfig) -> Vec<RoutingValidationError> {
+    let fault = |path, message| RoutingValidationError {
         path,
-        problem: PlanProblem::Unreadable { said },
+        problem: ValidationProblem::InvalidValue { said: message },
         suggestion: None,
     };
     let sites = plan.sites.iter().filter_map(|(id, site)| {
         let unknown = Zone::named(&site.time_zone).err()?;
-        let path = PlanPath::keys(["site", id.as_str(), "time_zone"]);
+        let path = RoutingKeyPath::keys(["site", id.as_str(), "time_zone"]);
         Some(fault(path, unknown.to_string()))
     });
     let hours = plan.hours.iter().filter_map(|(id, hours)| {
-        let (key, said) = read_hours(hours).err()?;
-        Some(fault(PlanPath::keys(["hours", id.as_str(), key]), said))
+        let (key, message) = parse_hours(hours).err()?;
+        Some(fault(RoutingKeyPath::keys(["hours", id.as_str(), key]), message))
     });
     sites.chain(hours).collect()
 }
@@ -34,7 +34,7 @@ pub(crate) fn check(plan: &FloorPlan) -> Vec<PlanFault> {
 ///
 /// # Errors
 /// Returns the invalid key and a description of the problem.
-pub fn read_hours(plan: &HoursPlan) -> Result<Hours, (&'static str, String)> {
+pub fn parse_hours(plan: &HoursConfig) -> Result<Hours, (&'static str, String)> {
     let zone = Zone::named(&plan.time_zone);
     let zone = zone.map_err(|unknown| ("time_zone", unknown.to_string()))?;
     let hours = Hours::parse(zone, plan.open.iter().map(String::as_str));
@@ -44,20 +44,20 @@ pub fn read_hours(plan: &HoursPlan) -> Result<Hours, (&'static str, String)> {
 /// Parses all schedules of a routing configuration, by name. Schedules that this node cannot parse
 /// with its time zone database are omitted, so their queues stay open and their shifts are not
 /// enforced.
-pub fn all_hours(plan: &FloorPlan) -> BTreeMap<HoursId, Arc<Hours>> {
-    let read = plan.hours.iter().filter_map(|(name, hours)| {
-        let read = read_hours(hours);
-        if let Err((_, wrong)) = &read {
+pub fn parse_all_hours(plan: &RoutingConfig) -> BTreeMap<HoursId, Arc<Hours>> {
+    let parsed = plan.hours.iter().filter_map(|(name, hours)| {
+        let parsed = parse_hours(hours);
+        if let Err((_, wrong)) = &parsed {
             tracing::warn!(%name, wrong, "failed to parse hours: their queues stay open and their shifts are not enforced");
         }
-        Some((name.clone(), Arc::new(read.ok()?)))
+        Some((name.clone(), Arc::new(parsed.ok()?)))
     });
-    read.collect()
+    parsed.collect()
 }
 
 /// Builds the roster that maps each agent to their shift schedule.
-pub fn roster(plan: &FloorPlan) -> Roster<AgentId> {
-    let hours = all_hours(plan);
+pub fn roster(plan: &RoutingConfig) -> Roster<AgentId> {
+    let hours = parse_all_hours(plan);
     let mut roster = Roster::new();
     for (agent, profile) in &plan.agents {
         let shift = profile.shift.as_ref().and_then(|name| hours.get(name));

@@ -9,32 +9,32 @@
 //! again. `acd::cross_cell` defines the remote agent protocol, and the `forward` crate carries the
 //! messages.
 
-mod choice;
-mod compare;
+mod cell_selection;
+mod reconcile;
 mod hours;
-pub mod line;
+pub mod ewt_estimator;
 mod run;
 mod shifts;
 pub mod step;
-pub mod wait;
+pub mod ewt;
 mod waiting;
-mod widen;
-pub mod words;
+mod overflow;
+pub mod intake_rules;
 
 #[cfg(test)]
-mod bound_test;
+mod residency_test;
 #[cfg(test)]
-mod silent_test;
+mod unresponsive_cell_test;
 #[cfg(test)]
 mod step_test;
 
-pub use choice::Kind;
-pub use hours::{all_hours, read_hours, roster};
-pub use run::{KINDS_MAX, Neighbours, RouterParts, Waits, start};
-pub use waiting::Errands;
+pub use cell_selection::WorkCategory;
+pub use hours::{parse_all_hours, parse_hours, roster};
+pub use run::{CATEGORIES_PER_REQUEST_MAX, CellDirectory, RouterDeps, EwtSource, start};
+pub use waiting::OutboxCache;
 
 /// Returns the validation errors in a routing configuration's hours, keywords, patterns and intent
 /// phrases. The other crates leave these checks to this one because they require parsing.
-pub fn check_plan(plan: &domain::plan::FloorPlan) -> Vec<domain::control::PlanFault> {
-    [hours::check(plan), words::check(plan)].concat()
+pub fn validate_routing_config(plan: &domain::routing_config::RoutingConfig) -> Vec<domain::control::RoutingValidationError> {
+    [hours::validate(plan), intake_rules::validate(plan)].concat()
 }

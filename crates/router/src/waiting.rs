@@ -8,140 +8,140 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use domain::cell::State;
-use domain::cell::across::{Due, IN_LINE_MAX};
-use domain::cell::derived::LineKey;
-use domain::ids::{CellId, CellTime, LogIndex, OfferId, QueueId};
-use domain::plan::{Residency, Urgency};
+use domain::cell::cross_cell::{CrossCellMessage, QUEUED_REQUESTS_MAX};
+use domain::cell::indexes::QueueSortKey;
+use domain::ids::{CellId, CellTimeChecker, LogIndex, OfferId, QueueId};
+use domain::routing_config::{Residency, Priority};
 
-use crate::choice::{Kind, Report, Work};
-use crate::step::{Facts, UNDER_WAY_MAX, WAITING_MAX};
-use crate::widen::matters;
+use crate::cell_selection::{WorkCategory, LoadReport, RoutingCandidate};
+use crate::step::{RouterInputs, IN_FLIGHT_MAX, WAITING_MAX};
+use crate::overflow::needs_overflow_check;
 
 /// The cached view of a cell's waiting conversations.
 #[derive(Debug, Default)]
-pub(crate) struct Waiting {
+pub(crate) struct WaitingCache {
     /// The applied index at which the cache was built.
     read_at: Option<LogIndex>,
     /// The queues for which another cell reported an idle agent.
     idle: Vec<QueueId>,
     /// The conversations waiting for any eligible agent, in service order.
-    work: Vec<Work>,
+    work: Vec<RoutingCandidate>,
     /// The queue position data for each element of `work`, used to update its cost budget.
-    places: Vec<Place>,
+    entries: Vec<QueueEntry>,
     /// The categories that occur in `work`.
-    kinds: BTreeSet<Kind>,
+    kinds: BTreeSet<WorkCategory>,
     /// The pending requests that keep their conversation from trying another cell, with their start
     /// times.
-    claims: Vec<(OfferId, CellTime)>,
+    requests: Vec<(OfferId, CellTimeChecker)>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Place {
-    key: LineKey,
-    entered_at: CellTime,
+struct QueueEntry {
+    key: QueueSortKey,
+    entered_at: CellTimeChecker,
     /// The number of conversations ahead in the same queue. It is `None` if the cost budget is not
     /// needed: the conversation is not an emergency, and either no remote agent is idle or remote
     /// agents cost nothing.
     ahead: Option<usize>,
 }
 
-impl Waiting {
+impl WaitingCache {
     /// Brings the cache up to date with the state and the current time.
-    pub(crate) fn look(&mut self, facts: &Facts<'_>, reports: &BTreeMap<CellId, Report>) {
-        let fresh = reports.values().filter(|told| told.is_fresh(facts.now_ms));
-        let idle = fresh.flat_map(|told| told.idle.iter().filter(|(_, slots)| **slots > 0));
+    pub(crate) fn refresh(&mut self, inputs: &RouterInputs<'_>, reports: &BTreeMap<CellId, LoadReport>) {
+        let fresh = reports.values().filter(|report| report.is_fresh(inputs.now_ms));
+        let idle = fresh.flat_map(|report| report.idle.iter().filter(|(_, slots)| **slots > 0));
         let idle: BTreeSet<&QueueId> = idle.map(|(kind, _)| &kind.queue).collect();
-        let applied = Some(facts.state.meta().applied);
+        let applied = Some(inputs.state.meta().applied);
         if self.read_at != applied {
-            self.claims = facts.state.claims_asked().collect();
+            self.requests = inputs.state.redirectable_requests().collect();
         }
         if self.read_at != applied || !self.idle.iter().eq(idle.iter().copied()) {
-            self.read(facts.state, &idle);
+            self.rebuild(inputs.state, &idle);
             self.idle = idle.into_iter().cloned().collect();
             self.read_at = applied;
         }
-        for (work, place) in self.work.iter_mut().zip(&self.places) {
-            work.waited_ms = place.key.waited_ms(facts.cell_now);
-            if let Some(ahead) = place.ahead {
-                work.worth_ms = worth_ms(facts, &work.kind.queue, (place.entered_at, ahead));
+        for (work, entry) in self.work.iter_mut().zip(&self.entries) {
+            work.waited_ms = entry.key.waited_ms(inputs.cell_now);
+            if let Some(ahead) = entry.ahead {
+                work.cost_budget_ms = cost_budget_ms(inputs, &work.kind.queue, (entry.entered_at, ahead));
             }
         }
     }
 
     /// Returns the conversations waiting for any eligible agent, in service order.
-    pub(crate) fn work(&self) -> &[Work] {
+    pub(crate) fn work(&self) -> &[RoutingCandidate] {
         &self.work
     }
 
     /// Returns true if another cell recently reported an idle agent for any work.
-    pub(crate) fn is_anybody_idle(&self) -> bool {
+    pub(crate) fn any_remote_idle(&self) -> bool {
         !self.idle.is_empty()
     }
 
     /// Returns true if every waiting conversation is also queued in another cell.
-    pub(crate) fn stands_elsewhere(&self) -> bool {
-        self.work.iter().all(|work| work.in_line)
+    pub(crate) fn all_queued_remotely(&self) -> bool {
+        self.work.iter().all(|work| work.queued_remotely)
     }
 
     /// Returns the requests that have been pending since `then` or earlier.
-    pub(crate) fn asked_before(&self, then: CellTime) -> impl Iterator<Item = OfferId> {
-        let old = self.claims.iter().filter(move |(_, since)| *since <= then);
+    pub(crate) fn requests_pending_since(&self, then: CellTimeChecker) -> impl Iterator<Item = OfferId> {
+        let old = self.requests.iter().filter(move |(_, since)| *since <= then);
         old.map(|(offer, _)| *offer)
     }
 
     /// Rebuilds the cache from the first conversations of each category. If another cell has an
     /// idle agent for the queue, it reads as many as may be requested in one poll. Otherwise it
     /// reads as many as may be queued remotely.
-    fn read(&mut self, state: &State, idle: &BTreeSet<&QueueId>) {
-        let lines: Vec<_> = state.claimable().collect();
-        let hopeful = lines.iter().filter(|((queue, ..), _)| idle.contains(queue));
-        let hopeful = hopeful.count();
-        let share = |kinds: usize, most| (UNDER_WAY_MAX / kinds.max(1)).clamp(1, most);
-        let of_hopeful = share(hopeful, WAITING_MAX);
-        let of_others = share(lines.len() - hopeful, IN_LINE_MAX);
+    fn rebuild(&mut self, state: &State, idle: &BTreeSet<&QueueId>) {
+        let lines: Vec<_> = state.remote_candidates().collect();
+        let with_idle = lines.iter().filter(|((queue, ..), _)| idle.contains(queue));
+        let with_idle = with_idle.count();
+        let share = |kinds: usize, most| (IN_FLIGHT_MAX / kinds.max(1)).clamp(1, most);
+        let limit_with_idle = share(with_idle, WAITING_MAX);
+        let limit_without_idle = share(lines.len() - with_idle, QUEUED_REQUESTS_MAX);
         let mut found = Vec::new();
         for (kind, line) in lines {
-            let is_hopeful = idle.contains(kind.0);
-            let mut left = if is_hopeful { of_hopeful } else { of_others };
-            for (place, conversation) in line {
-                let in_line = state.is_in_line_elsewhere(conversation);
-                found.push((place, conversation, in_line, is_hopeful));
-                left -= usize::from(!in_line);
-                if left == 0 {
+            let has_idle = idle.contains(kind.0);
+            let mut remaining = if has_idle { limit_with_idle } else { limit_without_idle };
+            for (entry, conversation) in line {
+                let queued_remotely = state.is_queued_remotely(conversation);
+                found.push((entry, conversation, queued_remotely, has_idle));
+                remaining -= usize::from(!queued_remotely);
+                if remaining == 0 {
                     break;
                 }
             }
         }
-        found.sort_unstable_by_key(|(place, ..)| *place);
+        found.sort_unstable_by_key(|(entry, ..)| *entry);
         let mut ahead = BTreeMap::new();
-        (self.work, self.places) = found
+        (self.work, self.entries) = found
             .into_iter()
-            .map(|(key, found, in_line, is_hopeful)| {
+            .map(|(key, found, queued_remotely, has_idle)| {
                 let ahead = ahead.entry(&found.queue).or_insert(0);
                 *ahead += 1;
-                let work = Work {
+                let work = RoutingCandidate {
                     conversation: found.id,
-                    kind: Kind {
+                    kind: WorkCategory {
                         queue: found.queue.clone(),
                         channel: found.channel.clone(),
-                        widened: found.widened,
+                        overflow_level: found.overflow_steps,
                         residency: state.residency_of(&found.account).clone(),
                     },
-                    urgency: found.urgency,
-                    worth_ms: u64::MAX,
+                    priority: found.priority,
+                    cost_budget_ms: u64::MAX,
                     waited_ms: 0,
-                    in_line,
+                    queued_remotely,
                 };
                 // Only compute the estimate if a decision depends on it: queuing an emergency
                 // remotely, or requesting an idle agent that has a cost.
-                let goes_by_it = found.urgency == Urgency::Emergency
-                    || (is_hopeful && costs(state, &found.queue));
-                let place = Place {
+                let needs_estimate = found.priority == Priority::Emergency
+                    || (has_idle && has_remote_cost(state, &found.queue));
+                let entry = QueueEntry {
                     key,
                     entered_at: found.entered_at,
-                    ahead: goes_by_it.then(|| *ahead - 1),
+                    ahead: needs_estimate.then(|| *ahead - 1),
                 };
-                (work, place)
+                (work, entry)
             })
             .unzip();
         self.kinds.clear();
@@ -154,51 +154,51 @@ impl Waiting {
 
     /// Returns the categories to include in load queries. These cover the waiting conversations and
     /// those with pending requests, which may still be refused.
-    pub(crate) fn kinds(&self, facts: &Facts<'_>) -> Vec<Kind> {
+    pub(crate) fn kinds(&self, inputs: &RouterInputs<'_>) -> Vec<WorkCategory> {
         let mut kinds = self.kinds.clone();
-        for due in facts.due {
-            if let Due::Reserve(asked) = due {
-                kinds.insert(Kind::of(&asked.needs));
+        for due in inputs.due {
+            if let CrossCellMessage::Reserve(requested) = due {
+                kinds.insert(WorkCategory::from_criteria(&requested.criteria));
             }
         }
-        let widened = widened(facts.state, &kinds);
+        let widened = overflow_categories(inputs.state, &kinds);
         kinds.into_iter().chain(widened).collect()
     }
 }
 
 /// Returns true if serving `queue` from another cell has a routing cost.
-fn costs(state: &State, queue: &QueueId) -> bool {
-    let rules = state.plan().and_then(|plan| plan.queues.get(queue));
+fn has_remote_cost(state: &State, queue: &QueueId) -> bool {
+    let rules = state.routing_config().and_then(|plan| plan.queues.get(queue));
     rules.is_some_and(|rules| rules.has_costs())
 }
 
 /// Returns the cost budget of a conversation in milliseconds: its estimated wait for a local agent,
 /// or its wait so far if that is longer. This bounds the delay caused by a wrong estimate. Without
 /// an estimate the budget is unlimited.
-fn worth_ms(facts: &Facts<'_>, queue: &QueueId, (entered_at, ahead): (CellTime, usize)) -> u64 {
-    let wait = (facts.pace)(queue).and_then(|pace| pace.line().nth(ahead));
-    let waited_ms = facts.cell_now.since_ms(entered_at);
+fn cost_budget_ms(inputs: &RouterInputs<'_>, queue: &QueueId, (entered_at, ahead): (CellTimeChecker, usize)) -> u64 {
+    let wait = (inputs.rates)(queue).and_then(|rates| rates.waits_by_position().nth(ahead));
+    let waited_ms = inputs.cell_now.since_ms(entered_at);
     wait.map_or(u64::MAX, |wait| wait.mean_ms().max(waited_ms))
 }
 
 /// Returns categories for the queues with overflow steps that are not yet included. Overflow
 /// depends on a queue's total length across all cells, so these are queried regardless of their
 /// conversations' positions.
-fn widened(state: &State, kinds: &BTreeSet<Kind>) -> Vec<Kind> {
-    let asked: BTreeSet<&QueueId> = kinds.iter().map(|kind| &kind.queue).collect();
+fn overflow_categories(state: &State, kinds: &BTreeSet<WorkCategory>) -> Vec<WorkCategory> {
+    let requested: BTreeSet<&QueueId> = kinds.iter().map(|kind| &kind.queue).collect();
     let Some((plan, channel)) = state
-        .plan()
+        .routing_config()
         .and_then(|plan| Some((plan, plan.channels.keys().next()?)))
     else {
         return Vec::new();
     };
     let queues = plan.queues.iter();
     let queues =
-        queues.filter(|(queue, rules)| matters(state, queue, rules) && !asked.contains(queue));
-    let kinds = queues.map(|(queue, _)| Kind {
+        queues.filter(|(queue, rules)| needs_overflow_check(state, queue, rules) && !requested.contains(queue));
+    let kinds = queues.map(|(queue, _)| WorkCategory {
         queue: queue.clone(),
         channel: channel.clone(),
-        widened: 0,
+        overflow_level: 0,
         residency: Residency::default(),
     });
     kinds.collect()
@@ -206,18 +206,18 @@ fn widened(state: &State, kinds: &BTreeSet<Kind>) -> Vec<Kind> {
 
 /// A cache of the messages that are due to other cells, valid until the next entry is applied.
 #[derive(Debug, Default)]
-pub struct Errands {
+pub struct OutboxCache {
     read_at: Option<LogIndex>,
-    due: Vec<Due>,
+    due: Vec<CrossCellMessage>,
 }
 
-impl Errands {
+impl OutboxCache {
     /// Returns the messages that are due at index `applied`, calling `read` if the cache is stale.
     /// Agent absence messages depend on the current time, so the cache is bypassed while there are
     /// any.
-    pub fn after(&mut self, applied: LogIndex, read: impl FnOnce() -> Vec<Due>) -> &[Due] {
+    pub fn due_at(&mut self, applied: LogIndex, read: impl FnOnce() -> Vec<CrossCellMessage>) -> &[CrossCellMessage] {
         let mut due = self.due.iter();
-        if self.read_at != Some(applied) || due.any(|due| matches!(due, Due::Away(..))) {
+        if self.read_at != Some(applied) || due.any(|due| matches!(due, CrossCellMessage::PresenceReport(..))) {
             self.due = read();
             self.read_at = Some(applied);
         }

@@ -17,7 +17,7 @@ use tonic_prost::ProstCodec;
 const BUFFER_BYTES: usize = 64;
 /// Ready messages are batched up to this many bytes before they are passed to the connection.
 /// Matches tonic's default.
-const GATHERED_BYTES: usize = 32 * 1024;
+const BATCH_BYTES: usize = 32 * 1024;
 
 /// A prost codec that starts with small buffers.
 #[derive(Debug)]
@@ -36,11 +36,11 @@ where
 {
     type Encode = T;
     type Decode = U;
-    type Encoder = Exact<T>;
+    type Encoder = ExactSizeEncoder<T>;
     type Decoder = <ProstCodec<T, U> as Codec>::Decoder;
 
     fn encoder(&mut self) -> Self::Encoder {
-        Exact(PhantomData)
+        ExactSizeEncoder(PhantomData)
     }
 
     fn decoder(&mut self) -> Self::Decoder {
@@ -50,9 +50,9 @@ where
 
 /// An encoder that reserves exactly the encoded length of each message.
 #[derive(Debug)]
-pub struct Exact<T>(PhantomData<T>);
+pub struct ExactSizeEncoder<T>(PhantomData<T>);
 
-impl<T: Message> Encoder for Exact<T> {
+impl<T: Message> Encoder for ExactSizeEncoder<T> {
     type Item = T;
     type Error = Status;
 
@@ -68,5 +68,5 @@ impl<T: Message> Encoder for Exact<T> {
 }
 
 fn settings() -> BufferSettings {
-    BufferSettings::new(BUFFER_BYTES, GATHERED_BYTES)
+    BufferSettings::new(BUFFER_BYTES, BATCH_BYTES)
 }

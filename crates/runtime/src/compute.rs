@@ -13,7 +13,7 @@ use tokio::sync::{Semaphore, oneshot};
 
 /// Maximum number of queued or running jobs per pool, enough for one snapshot and tens of small
 /// jobs. Callers wait when the pool is full.
-const WAITING_JOBS_MAX: usize = 64;
+const QUEUED_JOBS_MAX: usize = 64;
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -25,24 +25,24 @@ pub struct Compute {
 
 struct Pool {
     jobs: mpsc::SyncSender<Job>,
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
 }
 
 impl Compute {
     /// Starts a pool of `threads` threads (at least one). They exit when the last clone is dropped.
     #[allow(clippy::disallowed_methods, reason = "the pool owns its threads")]
     pub fn threads(threads: usize) -> io::Result<Self> {
-        let (jobs, queue) = mpsc::sync_channel::<Job>(WAITING_JOBS_MAX);
+        let (jobs, queue) = mpsc::sync_channel::<Job>(QUEUED_JOBS_MAX);
         let queue = Arc::new(Mutex::new(queue));
         for number in 0..threads.max(1) {
             let queue = queue.clone();
             thread::Builder::new()
                 .name(format!("compute-{number}"))
-                .spawn(move || work(&queue))?;
+                .spawn(move || worker_loop(&queue))?;
         }
-        let room = Arc::new(Semaphore::new(WAITING_JOBS_MAX));
+        let capacity = Arc::new(Semaphore::new(QUEUED_JOBS_MAX));
         Ok(Self {
-            pool: Some(Arc::new(Pool { jobs, room })),
+            pool: Some(Arc::new(Pool { jobs, capacity })),
         })
     }
 
@@ -75,30 +75,30 @@ impl Pool {
         T: Send + 'static,
         F: FnOnce() -> T + Send + 'static,
     {
-        let room = self
-            .room
+        let capacity = self
+            .capacity
             .clone()
             .acquire_owned()
             .await
             .expect("the semaphore is never closed");
-        let (reply, answer) = oneshot::channel();
+        let (reply, result) = oneshot::channel();
         let guarded = Box::new(move || {
             // If the caller has stopped waiting, the result is dropped.
             let _ = reply.send(catch_unwind(AssertUnwindSafe(job)));
-            drop(room);
+            drop(capacity);
         });
         // This never blocks, because the semaphore admits no more jobs than the channel can hold.
         self.jobs
             .send(guarded)
             .expect("worker threads live as long as the pool");
-        match answer.await.expect("a job always sends a result, even if it panics") {
+        match result.await.expect("a job always sends a result, even if it panics") {
             Ok(value) => value,
             Err(panic) => resume_unwind(panic),
         }
     }
 }
 
-fn work(queue: &Mutex<mpsc::Receiver<Job>>) {
+fn worker_loop(queue: &Mutex<mpsc::Receiver<Job>>) {
     loop {
         // Blocking while holding the lock is intentional: one idle thread waits on the queue and
         // the others wait on the lock.

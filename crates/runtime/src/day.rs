@@ -7,33 +7,33 @@ const DAY_MS: u64 = 86_400_000;
 
 /// Returns the UTC day that contains `wall_ms` (Unix time in milliseconds), or `None` if the day
 /// number overflows a `u16`, which happens in 2149.
-pub fn day_of(wall_ms: u64) -> Option<u16> {
+pub fn day_from_unix_ms(wall_ms: u64) -> Option<u16> {
     u16::try_from(wall_ms / DAY_MS).ok()
 }
 
 /// Formats `day` as `YYYY-MM-DD`.
-pub fn text_of(day: u16) -> String {
-    let (year, month, day) = date_of(day);
+pub fn format_day(day: u16) -> String {
+    let (year, month, day) = civil_from_day(day);
     format!("{year:04}-{month:02}-{day:02}")
 }
 
 /// Parses a `YYYY-MM-DD` date into a day number. Returns `None` if the text is not a valid date in
 /// exactly that format.
-pub fn named(text: &str) -> Option<u16> {
+pub fn parse_day(text: &str) -> Option<u16> {
     let mut parts = text.splitn(3, '-').map(|part| part.parse::<u32>().ok());
     let (year, month, day) = (parts.next()??, parts.next()??, parts.next()??);
-    day_of_date(year, month, day).filter(|day| text_of(*day) == text)
+    day_from_civil(year, month, day).filter(|day| format_day(*day) == text)
 }
 
 /// Converts a day number to (year, month, day of month), using the 400-year Gregorian cycle with
 /// years starting in March.
-fn date_of(day: u16) -> (u32, u32, u32) {
+fn civil_from_day(day: u16) -> (u32, u32, u32) {
     let days = u32::from(day) + 719_468;
-    let (era, of_era) = (days / 146_097, days % 146_097);
-    let year_of_era = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let from_march = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * from_march + 2) / 5 + 1;
+    let (era, day_of_era) = (days / 146_097, days % 146_097);
+    let year_of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
+    let from_march = (5 * day_of_year + 2) / 153;
+    let day = day_of_year - (153 * from_march + 2) / 5 + 1;
     let month = if from_march < 10 {
         from_march + 3
     } else {
@@ -42,15 +42,15 @@ fn date_of(day: u16) -> (u32, u32, u32) {
     (400 * era + year_of_era + u32::from(month <= 2), month, day)
 }
 
-/// Converts a date to a day number; the inverse of [`date_of`]. An invalid date such as February 30
+/// Converts a date to a day number; the inverse of [`civil_from_day`]. An invalid date such as February 30
 /// maps to a different day, which the caller detects by formatting the result.
-fn day_of_date(year: u32, month: u32, day: u32) -> Option<u16> {
+fn day_from_civil(year: u32, month: u32, day: u32) -> Option<u16> {
     let year = year.checked_sub(u32::from(month <= 2))?;
     let (era, year_of_era) = (year / 400, year % 400);
     let from_march = (month.checked_add(9)?) % 12;
-    let of_year = ((153 * from_march + 2) / 5).checked_add(day.checked_sub(1)?)?;
-    let of_era = (365 * year_of_era + year_of_era / 4 - year_of_era / 100).checked_add(of_year)?;
-    let days = era.checked_mul(146_097)?.checked_add(of_era)?;
+    let day_of_year = ((153 * from_march + 2) / 5).checked_add(day.checked_sub(1)?)?;
+    let day_of_era = (365 * year_of_era + year_of_era / 4 - year_of_era / 100).checked_add(day_of_year)?;
+    let days = era.checked_mul(146_097)?.checked_add(day_of_era)?;
     u16::try_from(days.checked_sub(719_468)?).ok()
 }
 
@@ -65,13 +65,13 @@ mod tests {
             (11_016, "2000-02-29"),
             (20_784, "2026-11-27"),
         ] {
-            assert_eq!(text_of(day), text);
+            assert_eq!(format_day(day), text);
         }
         for day in 0..=u16::MAX {
-            assert_eq!(named(&text_of(day)), Some(day));
+            assert_eq!(parse_day(&format_day(day)), Some(day));
         }
-        for none in ["", "2026-02-30", "2026-1-01", "1969-12-31", "2026-01-01-1"] {
-            assert_eq!(named(none), None, "{none}");
+        for invalid in ["", "2026-02-30", "2026-1-01", "1969-12-31", "2026-01-01-1"] {
+            assert_eq!(parse_day(invalid), None, "{invalid}");
         }
     }
 }

@@ -15,7 +15,7 @@ use bytes::Bytes;
 
 /// Whether `open` creates the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Create {
+pub enum CreateMode {
     /// The file must already exist.
     Never,
     /// An empty file is created if none exists.
@@ -26,7 +26,7 @@ pub enum Create {
 
 /// The queue that runs a file's operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DiskLane {
+pub enum DiskQueue {
     /// The write-ahead log's commit path. Slow operations must not use this queue.
     Commit,
     /// Everything else, such as snapshots, reads and segment preallocation.
@@ -35,11 +35,11 @@ pub enum DiskLane {
 
 /// Options for opening a file. Files are always opened for both reading and writing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Open {
+pub struct OpenFileOptions {
     /// Whether to create the file.
-    pub create: Create,
+    pub create: CreateMode,
     /// The queue that runs the file's operations.
-    pub lane: DiskLane,
+    pub queue: DiskQueue,
 }
 
 /// A durable write. See [`DiskFile::commit`].
@@ -61,7 +61,7 @@ pub trait Disk: Send + Sync + 'static {
     async fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
 
     /// Opens a file.
-    async fn open(&self, path: &Path, open: Open) -> io::Result<Arc<dyn DiskFile>>;
+    async fn open(&self, path: &Path, open: OpenFileOptions) -> io::Result<Arc<dyn DiskFile>>;
 
     /// Renames a file, replacing `to` if it exists. The rename is durable after `sync_dir`.
     async fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
@@ -114,14 +114,14 @@ pub trait DiskFile: Send + Sync + 'static {
 
 /// A file lock that is released when dropped.
 pub struct DiskLock {
-    _held: Box<dyn Any + Send + Sync>,
+    _guard: Box<dyn Any + Send + Sync>,
 }
 
 impl DiskLock {
     /// Wraps `guard`, which must release the lock when it is dropped.
-    pub fn new(held: impl Any + Send + Sync) -> Self {
+    pub fn new(guard: impl Any + Send + Sync) -> Self {
         Self {
-            _held: Box::new(held),
+            _guard: Box::new(guard),
         }
     }
 }
@@ -133,7 +133,7 @@ impl fmt::Debug for DiskLock {
 }
 
 /// Adds the operation and path to an error's message, preserving its kind.
-pub(crate) fn named(error: io::Error, operation: &str, path: &Path) -> io::Error {
+pub(crate) fn with_path_context(error: io::Error, operation: &str, path: &Path) -> io::Error {
     io::Error::new(
         error.kind(),
         format!("cannot {operation} {}: {error}", path.display()),

@@ -9,14 +9,14 @@ use std::path::Path;
 use crate::Compute;
 
 /// A key and its new value, or `None` to remove the key.
-pub type Change = (Vec<u8>, Option<Vec<u8>>);
+pub type IndexChange = (Vec<u8>, Option<Vec<u8>>);
 
 /// A key and its value.
-pub type Pair = (Vec<u8>, Vec<u8>);
+pub type IndexEntry = (Vec<u8>, Vec<u8>);
 
 /// An index failure. Every kind of failure is handled by moving the index aside and rebuilding it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum IndexFault {
+pub enum IndexError {
     /// The index library returned an error.
     #[error("the index returned an error: {0}")]
     Failed(String),
@@ -36,8 +36,8 @@ pub enum IndexFault {
     },
 }
 
-impl From<IndexFault> for io::Error {
-    fn from(fault: IndexFault) -> Self {
+impl From<IndexError> for io::Error {
+    fn from(fault: IndexError) -> Self {
         Self::other(fault)
     }
 }
@@ -45,35 +45,35 @@ impl From<IndexFault> for io::Error {
 /// An ordered map with byte keys and values. Every method may block.
 pub trait Index: Send {
     /// Returns the pair with the greatest key in `low..=high`.
-    fn last_within(&self, low: &[u8], high: &[u8]) -> Result<Option<Pair>, IndexFault>;
+    fn last_within(&self, low: &[u8], high: &[u8]) -> Result<Option<IndexEntry>, IndexError>;
 
     /// Calls `visit` for every pair whose key starts with `prefix`, in key order.
-    fn each(&self, prefix: &[u8], visit: &mut dyn FnMut(&[u8], &[u8])) -> Result<(), IndexFault>;
+    fn scan_prefix(&self, prefix: &[u8], visit: &mut dyn FnMut(&[u8], &[u8])) -> Result<(), IndexError>;
 
     /// Applies all of `changes` atomically.
-    fn write(&mut self, changes: Vec<Change>) -> Result<(), IndexFault>;
+    fn write(&mut self, changes: Vec<IndexChange>) -> Result<(), IndexError>;
 
     /// Writes buffered changes to disk, so that less needs to be rebuilt after a restart.
-    fn flush(&mut self) -> Result<(), IndexFault>;
+    fn flush(&mut self) -> Result<(), IndexError>;
 
     /// Verifies that the index's files still exist.
-    fn check(&self) -> Result<(), IndexFault>;
+    fn check(&self) -> Result<(), IndexError>;
 
     /// Returns the index's size on disk in bytes.
     fn bytes(&self) -> u64;
 }
 
 /// Opens indexes of one implementation.
-pub trait OpenIndex: Send + Sync + 'static {
+pub trait IndexFactory: Send + Sync + 'static {
     /// Opens the index in `dir`, creating it if necessary.
-    fn open(&self, dir: &Path) -> Result<Box<dyn Index>, IndexFault>;
+    fn open(&self, dir: &Path) -> Result<Box<dyn Index>, IndexError>;
 
     /// Moves the index in `dir` aside, if there is one, and deletes any that were moved aside
     /// earlier.
-    fn set_aside(&self, dir: &Path) -> Result<(), IndexFault>;
+    fn set_aside(&self, dir: &Path) -> Result<(), IndexError>;
 
     /// Returns the minimum free disk space, in bytes, required for writing to an index.
-    fn room_bytes(&self) -> u64 {
+    fn min_free_bytes(&self) -> u64 {
         0
     }
 

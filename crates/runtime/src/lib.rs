@@ -13,15 +13,15 @@ mod compute;
 pub mod day;
 mod disk;
 pub mod index;
-mod lane;
+mod executor;
 pub mod mailbox;
-pub mod measure;
+pub mod metrics;
 mod network;
 pub mod panics;
-mod purpose;
+mod preamble;
 mod random;
-mod seldom;
-mod stop;
+mod throttle;
+mod cancel;
 mod supervise;
 pub mod trace;
 mod usage;
@@ -34,16 +34,16 @@ use std::sync::Arc;
 
 pub use clock::WallClock;
 pub use compute::Compute;
-pub use disk::{Commit, Create, Disk, DiskFile, DiskLane, DiskLock, Open};
-pub use lane::{AbortOnDrop, Lane, Task, TaskEnd};
+pub use disk::{Commit, CreateMode, Disk, DiskFile, DiskQueue, DiskLock, OpenFileOptions};
+pub use executor::{AbortOnDrop, Executor, Task, TaskError};
 pub use network::{BoxConn, Conn, Listener, Network};
-pub use purpose::{PURPOSE_BYTES, Purpose, PurposeError};
+pub use preamble::{PREAMBLE_BYTES, ConnPurpose, PreambleError};
 pub use random::Random;
-pub use seldom::Seldom;
-pub use stop::{Stop, StopSource};
+pub use throttle::Throttle;
+pub use cancel::{CancellationToken, CancellationSource};
 pub use supervise::supervise;
 pub use trace::Tracer;
-pub use usage::Usage;
+pub use usage::ResourceUsage;
 pub use watched::changed;
 
 /// All platform services available to a node. Cheap to clone, and passed to each component at
@@ -55,9 +55,9 @@ pub struct Env {
     /// The node's only random number generator.
     pub random: Random,
     /// The executor for consensus, log and peer tasks. Client load cannot starve it.
-    pub raft: Lane,
+    pub raft: Executor,
     /// The executor for clients, conversations and all other tasks.
-    pub edge: Lane,
+    pub edge: Executor,
     /// The thread pool for CPU-bound work such as serialization, hashing and compression.
     pub compute: Compute,
     /// The network, for listening and dialing.
@@ -65,9 +65,9 @@ pub struct Env {
     /// The file system.
     pub disk: Arc<dyn Disk>,
     /// Opens the indexes over the node's files.
-    pub indexes: Arc<dyn index::OpenIndex>,
+    pub indexes: Arc<dyn index::IndexFactory>,
     /// The process's resource usage, for reporting.
-    pub usage: Arc<dyn Usage>,
+    pub usage: Arc<dyn ResourceUsage>,
     /// Creates spans for traced requests. Disabled unless the node exports traces.
     pub tracer: Tracer,
 }
@@ -75,9 +75,9 @@ pub struct Env {
 impl Env {
     /// Makes tasks on both executors log within `span`, to distinguish nodes that share a process.
     #[must_use]
-    pub fn within(mut self, place: &tracing::Span) -> Self {
-        self.raft = self.raft.within(place.clone());
-        self.edge = self.edge.within(place.clone());
+    pub fn with_span(mut self, span: &tracing::Span) -> Self {
+        self.raft = self.raft.with_span(span.clone());
+        self.edge = self.edge.with_span(span.clone());
         self
     }
 }

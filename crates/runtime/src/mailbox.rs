@@ -17,7 +17,7 @@ use tokio::task::coop::poll_proceed;
 
 /// The queue capacity that an empty mailbox retains, enough for occasional messages. A larger
 /// allocation is freed when the last message of a burst is received.
-const KEPT_SLOTS: usize = 8;
+const RETAINED_CAPACITY: usize = 8;
 
 /// Creates a mailbox that holds at most `bound` messages (at least one). The name appears in errors
 /// and metrics.
@@ -26,13 +26,13 @@ pub fn bounded<T>(name: &'static str, bound: usize) -> (Sender<T>, Receiver<T>) 
     let shared = Arc::new(Shared {
         name,
         bound,
-        room: Semaphore::new(bound),
-        gone: Notify::new(),
+        permits: Semaphore::new(bound),
+        on_close: Notify::new(),
         state: Mutex::new(State {
-            waiting: VecDeque::new(),
+            queue: VecDeque::new(),
             reader: None,
             senders: 1,
-            end: End::Open,
+            receiver_state: ReceiverState::Open,
         }),
     });
     let sender = Sender {
@@ -68,36 +68,36 @@ struct Shared<T> {
     bound: usize,
     /// One permit per free slot. A sender that takes a permit must fill the slot or return the
     /// permit.
-    room: Semaphore,
+    permits: Semaphore,
     /// Notified when the mailbox stops accepting messages.
-    gone: Notify,
+    on_close: Notify,
     state: Mutex<State<T>>,
 }
 
 #[derive(Debug)]
 struct State<T> {
-    waiting: VecDeque<T>,
+    queue: VecDeque<T>,
     reader: Option<Waker>,
     senders: usize,
-    end: End,
+    receiver_state: ReceiverState,
 }
 
 /// The state of the receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum End {
+enum ReceiverState {
     /// The receiver accepts all messages.
     Open,
     /// The receiver gets only queued messages and those sent with existing permits.
     Closed,
     /// The receiver was dropped.
-    Gone,
+    Dropped,
 }
 
 impl<T> State<T> {
     fn take(&mut self) -> Option<T> {
-        let message = self.waiting.pop_front();
-        if self.waiting.is_empty() && self.waiting.capacity() > KEPT_SLOTS {
-            self.waiting = VecDeque::new();
+        let message = self.queue.pop_front();
+        if self.queue.is_empty() && self.queue.capacity() > RETAINED_CAPACITY {
+            self.queue = VecDeque::new();
         }
         message
     }
@@ -107,10 +107,10 @@ impl<T> Shared<T> {
     /// Puts `message` in a reserved slot. Returns the message if the receiver was dropped.
     fn fill(&self, message: T) -> Result<(), T> {
         let mut state = self.state.lock();
-        if state.end == End::Gone {
+        if state.receiver_state == ReceiverState::Dropped {
             return Err(message);
         }
-        state.waiting.push_back(message);
+        state.queue.push_back(message);
         let reader = state.reader.take();
         drop(state);
         wake(reader);
@@ -118,13 +118,13 @@ impl<T> Shared<T> {
     }
 
     /// Releases a reserved slot that was not filled.
-    fn leave(&self) {
-        self.room.add_permits(1);
+    fn release_slot(&self) {
+        self.permits.add_permits(1);
         let mut state = self.state.lock();
         // A closed mailbox ends when its last permit is released, so wake the receiver.
-        let reader = match state.end {
-            End::Open => None,
-            End::Closed | End::Gone => state.reader.take(),
+        let reader = match state.receiver_state {
+            ReceiverState::Open => None,
+            ReceiverState::Closed | ReceiverState::Dropped => state.reader.take(),
         };
         drop(state);
         wake(reader);
@@ -132,29 +132,29 @@ impl<T> Shared<T> {
 
     fn take(&self) -> Option<T> {
         let message = self.state.lock().take()?;
-        self.room.add_permits(1);
+        self.permits.add_permits(1);
         Some(message)
     }
 
     /// Stops accepting messages. Queued messages can still be received.
     fn close(&self) {
-        self.room.close();
-        self.state.lock().end = End::Closed;
-        self.gone.notify_waiters();
+        self.permits.close();
+        self.state.lock().receiver_state = ReceiverState::Closed;
+        self.on_close.notify_waiters();
     }
 
     /// Stops accepting messages and drops the queued ones.
     fn abandon(&self) {
-        self.room.close();
+        self.permits.close();
         let mut state = self.state.lock();
-        state.end = End::Gone;
+        state.receiver_state = ReceiverState::Dropped;
         // Drop the messages outside the lock, because dropping a reply channel wakes the task that
         // waits on it.
-        let unread = std::mem::take(&mut state.waiting);
+        let unread = std::mem::take(&mut state.queue);
         let reader = state.reader.take();
         drop(state);
         drop((unread, reader));
-        self.gone.notify_waiters();
+        self.on_close.notify_waiters();
     }
 }
 
@@ -211,7 +211,7 @@ impl<T> Permit<'_, T> {
 impl<T> Drop for Permit<'_, T> {
     fn drop(&mut self) {
         if !self.filled {
-            self.shared.leave();
+            self.shared.release_slot();
         }
     }
 }
@@ -219,8 +219,8 @@ impl<T> Drop for Permit<'_, T> {
 impl<T> Sender<T> {
     /// Sends `message` without waiting. Fails if the mailbox is full or closed.
     pub fn try_send(&self, message: T) -> Result<(), SendError<T>> {
-        match self.shared.room.try_acquire() {
-            Ok(place) => place.forget(),
+        match self.shared.permits.try_acquire() {
+            Ok(permit) => permit.forget(),
             Err(TryAcquireError::NoPermits) => return Err(SendError::Full(message)),
             Err(TryAcquireError::Closed) => return Err(SendError::Closed(message)),
         }
@@ -229,8 +229,8 @@ impl<T> Sender<T> {
 
     /// Sends `message`, waiting for capacity. Fails only with [`SendError::Closed`].
     pub async fn send(&self, message: T) -> Result<(), SendError<T>> {
-        match self.shared.room.acquire().await {
-            Ok(place) => place.forget(),
+        match self.shared.permits.acquire().await {
+            Ok(permit) => permit.forget(),
             Err(_) => return Err(SendError::Closed(message)),
         }
         self.shared.fill(message).map_err(SendError::Closed)
@@ -240,8 +240,8 @@ impl<T> Sender<T> {
     /// sent.
     pub async fn reserve(&self) -> Result<Permit<'_, T>, Closed> {
         let name = self.shared.name;
-        let place = self.shared.room.acquire().await;
-        place.map_err(|_| Closed { name })?.forget();
+        let permit = self.shared.permits.acquire().await;
+        permit.map_err(|_| Closed { name })?.forget();
         Ok(Permit {
             shared: &self.shared,
             filled: false,
@@ -250,7 +250,7 @@ impl<T> Sender<T> {
 
     /// Returns the number of queued messages plus reserved slots.
     pub fn len(&self) -> usize {
-        self.shared.bound - self.shared.room.available_permits()
+        self.shared.bound - self.shared.permits.available_permits()
     }
 
     /// Returns true if no messages are queued and no slots are reserved.
@@ -260,15 +260,15 @@ impl<T> Sender<T> {
 
     /// Returns true if the receiver was closed or dropped.
     pub fn is_closed(&self) -> bool {
-        self.shared.room.is_closed()
+        self.shared.permits.is_closed()
     }
 
     /// Waits until the receiver is closed or dropped.
     pub async fn closed(&self) {
         // Register for the notification before checking, so that a concurrent close is not missed.
-        let gone = self.shared.gone.notified();
+        let on_close = self.shared.on_close.notified();
         if !self.is_closed() {
-            gone.await;
+            on_close.await;
         }
     }
 
@@ -293,25 +293,25 @@ impl<T> Receiver<T> {
 
     fn poll_recv(&mut self, context: &mut Context<'_>) -> Poll<Option<T>> {
         // Use Tokio's cooperative budget, so that a task with a busy mailbox still yields.
-        let turn = std::task::ready!(poll_proceed(context));
+        let budget = std::task::ready!(poll_proceed(context));
         let mut state = self.shared.state.lock();
         let message = state.take();
-        let is_over = message.is_none()
-            && match state.end {
-                End::Open => state.senders == 0,
+        let is_finished = message.is_none()
+            && match state.receiver_state {
+                ReceiverState::Open => state.senders == 0,
                 // An outstanding permit may still deliver a message.
-                End::Closed | End::Gone => {
-                    self.shared.room.available_permits() == self.shared.bound
+                ReceiverState::Closed | ReceiverState::Dropped => {
+                    self.shared.permits.available_permits() == self.shared.bound
                 }
             };
-        if message.is_none() && !is_over {
+        if message.is_none() && !is_finished {
             state.reader = Some(context.waker().clone());
             return Poll::Pending;
         }
         drop(state);
-        turn.made_progress();
+        budget.made_progress();
         if message.is_some() {
-            self.shared.room.add_permits(1);
+            self.shared.permits.add_permits(1);
         }
         Poll::Ready(message)
     }
@@ -328,7 +328,7 @@ impl<T> Receiver<T> {
 
     /// Returns the number of queued messages.
     pub fn len(&self) -> usize {
-        self.shared.state.lock().waiting.len()
+        self.shared.state.lock().queue.len()
     }
 
     /// Returns true if no messages are queued.
@@ -358,5 +358,4 @@ impl<T> Stream for Receiver<T> {
 }
 
 #[cfg(test)]
-#[path = "mailbox_test.rs"]
 mod mailbox_test;

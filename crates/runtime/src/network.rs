@@ -19,7 +19,7 @@ pub trait Conn: AsyncRead + AsyncWrite + Unpin + Send + 'static {
     ///
     /// # Errors
     /// Fails if the socket cannot be registered. The connection is then closed.
-    fn moved_here(self: Box<Self>) -> io::Result<BoxConn>;
+    fn move_to_current_runtime(self: Box<Self>) -> io::Result<BoxConn>;
 }
 
 /// A type-erased connection.
@@ -27,7 +27,7 @@ pub type BoxConn = Box<dyn Conn>;
 
 /// An in-process pipe. Its two ends wake each other directly, so it is not tied to a runtime.
 impl Conn for DuplexStream {
-    fn moved_here(self: Box<Self>) -> io::Result<BoxConn> {
+    fn move_to_current_runtime(self: Box<Self>) -> io::Result<BoxConn> {
         Ok(self)
     }
 }

@@ -5,7 +5,7 @@
 
 /// Installs a process-wide panic hook that logs the location of a panic and omits its message. Like
 /// any other log event, it is attributed to the node whose task panicked.
-pub fn log_places() {
+pub fn install_hook() {
     std::panic::set_hook(Box::new(|panic| {
         let at = panic.location().map(ToString::to_string);
         let thread = std::thread::current();

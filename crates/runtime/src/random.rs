@@ -19,7 +19,7 @@ pub struct Random {
 impl Random {
     /// Creates a deterministic generator, for tests and the simulation.
     pub fn from_seed(seed: u64) -> Self {
-        Self::of(StdRng::seed_from_u64(seed))
+        Self::from_rng(StdRng::seed_from_u64(seed))
     }
 
     /// Creates a generator seeded by the operating system, for production.
@@ -28,7 +28,7 @@ impl Random {
         reason = "the only place where a production node obtains a seed"
     )]
     pub fn from_os() -> Self {
-        Self::of(StdRng::from_os_rng())
+        Self::from_rng(StdRng::from_os_rng())
     }
 
     /// Returns a uniformly distributed 64-bit number.
@@ -79,10 +79,10 @@ impl Random {
     pub fn fork(&self) -> Self {
         let mut seed = <StdRng as SeedableRng>::Seed::default();
         self.fill(&mut seed);
-        Self::of(StdRng::from_seed(seed))
+        Self::from_rng(StdRng::from_seed(seed))
     }
 
-    fn of(generator: StdRng) -> Self {
+    fn from_rng(generator: StdRng) -> Self {
         Self {
             generator: Arc::new(Mutex::new(generator)),
         }

@@ -8,25 +8,25 @@ use std::panic::AssertUnwindSafe;
 
 use futures::FutureExt;
 
-use crate::lane::{Lane, Task};
+use crate::executor::{Executor, Task};
 
 /// Spawns `future` on `executor`. If it panics, logs the panic and calls `on_panic`.
-pub fn supervise<F, P>(lane: &Lane, name: &'static str, future: F, on_panic: P) -> Task<()>
+pub fn supervise<F, P>(executor: &Executor, name: &'static str, future: F, on_panic: P) -> Task<()>
 where
     F: Future<Output = ()> + Send + 'static,
     P: FnOnce() + Send + 'static,
 {
-    let lane_name = lane.name();
+    let executor_name = executor.name();
     // Avoid an `async` block, which would store the future twice: once as a capture and once while
     // awaiting it.
     let supervised = AssertUnwindSafe(future).catch_unwind().map(move |ended| {
         // Discard the panic message, because it may contain customer data.
         if ended.is_err() {
-            tracing::error!(lane = lane_name, task = name, "a supervised task panicked");
+            tracing::error!(executor = executor_name, task = name, "a supervised task panicked");
             on_panic();
         }
     });
-    lane.spawn(name, supervised)
+    executor.spawn(name, supervised)
 }
 
 #[cfg(test)]
@@ -36,12 +36,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_panic_reaches_the_callback() {
-        let (told, heard) = tokio::sync::oneshot::channel();
-        let lane = Lane::new("test", Handle::current());
-        let task = supervise(&lane, "broken", async { panic!("gone") }, || {
-            let _ = told.send(());
+        let (sender, receiver) = tokio::sync::oneshot::channel();
+        let executor = Executor::new("test", Handle::current());
+        let task = supervise(&executor, "broken", async { panic!("gone") }, || {
+            let _ = sender.send(());
         });
-        assert_eq!(heard.await, Ok(()));
+        assert_eq!(receiver.await, Ok(()));
         assert_eq!(task.await, Ok(()));
     }
 }

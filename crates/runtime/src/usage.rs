@@ -4,7 +4,7 @@
 //! system does not provide it.
 
 /// Reports the resource usage of this process. Nodes that share a process report the same values.
-pub trait Usage: Send + Sync + 'static {
+pub trait ResourceUsage: Send + Sync + 'static {
     /// Returns the user plus system CPU time in seconds.
     fn cpu_seconds(&self) -> Option<f64>;
 

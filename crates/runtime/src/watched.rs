@@ -20,10 +20,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn changed_stays_pending_after_the_sender_is_dropped() {
-        let (tell, mut watched) = watch::channel(1);
-        tell.send_replace(2);
+        let (sender, mut watched) = watch::channel(1);
+        sender.send_replace(2);
         changed(&mut watched).await;
-        drop(tell);
+        drop(sender);
         let more = timeout(Duration::from_secs(1), changed(&mut watched)).await;
         assert!(more.is_err(), "completing here would make the caller spin");
     }

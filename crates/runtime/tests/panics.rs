@@ -5,9 +5,9 @@ use std::panic::catch_unwind;
 use std::sync::{Arc, Mutex};
 
 #[derive(Clone, Default)]
-struct Memory(Arc<Mutex<Vec<u8>>>);
+struct LogBuffer(Arc<Mutex<Vec<u8>>>);
 
-impl io::Write for Memory {
+impl io::Write for LogBuffer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0
             .lock()
@@ -23,12 +23,12 @@ impl io::Write for Memory {
 
 #[test]
 fn panic_log_has_the_location_but_not_the_message() {
-    let memory = Memory::default();
+    let memory = LogBuffer::default();
     let out = memory.clone();
     let subscriber = tracing_subscriber::fmt()
         .with_writer(move || out.clone())
         .finish();
-    runtime::panics::log_places();
+    runtime::panics::install_hook();
     let said = "what a customer wrote";
     let line = line!() + 2;
     let caught = tracing::subscriber::with_default(subscriber, || {

@@ -41,8 +41,8 @@ fn offer(criterion: &mut Criterion) {
     criterion.bench_function("shift check for one of 1,000 agents", |bencher| {
         bencher.iter(|| {
             roster
-                .duty(&black_box(700), WEDNESDAY_MS)
-                .has_room(WEDNESDAY_MS, 300_000)
+                .shift_status(&black_box(700), WEDNESDAY_MS)
+                .has_time_for(WEDNESDAY_MS, 300_000)
         });
     });
 }

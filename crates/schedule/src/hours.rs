@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use jiff::civil::Date;
 
-use crate::text::{DAYS, Day, Fault, HoursError, Period, parse};
-use crate::zone::{DAY_MIN, Zone};
+use crate::parser::{DAYS, Day, RuleParseError, HoursError, Period, parse};
+use crate::zone::{MINUTES_PER_DAY, Zone};
 
 /// Maximum number of rules in one `Hours`: enough for seven weekdays and several years of holidays.
 const RULES_MAX: usize = 128;
@@ -17,7 +17,7 @@ const RULES_MAX: usize = 128;
 const DATES_MAX: usize = 732;
 /// Number of days to search for the next opening or closing. It is just over a year, so that annual
 /// events are found.
-const AHEAD_DAYS: u32 = 367;
+const LOOKAHEAD_DAYS: u32 = 367;
 
 /// The opening hours of a queue or the shifts of a shift pattern.
 ///
@@ -34,7 +34,7 @@ pub struct Hours {
 
 /// Whether an instant is inside the opening hours, and when that next changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Opening {
+pub enum OpeningState {
     /// The instant is inside the opening hours.
     Open {
         /// The closing time in Unix milliseconds, or `None` if it is more than a year away.
@@ -47,7 +47,7 @@ pub enum Opening {
     },
 }
 
-impl Opening {
+impl OpeningState {
     /// Returns true for `Open`.
     pub fn is_open(self) -> bool {
         matches!(self, Self::Open { .. })
@@ -84,7 +84,7 @@ impl Hours {
         for (at, text) in rules.into_iter().enumerate() {
             if at == RULES_MAX {
                 let fault = format!("more than {RULES_MAX} rules");
-                return Err(Fault::at(1, fault, "remove dates that are in the past").in_rule(at));
+                return Err(RuleParseError::at(1, fault, "remove dates that are in the past").in_rule(at));
             }
             hours
                 .add(text, at, &mut weekly)
@@ -97,16 +97,16 @@ impl Hours {
             .chain(hours.dates.values())
             .all(Vec::is_empty);
         if never {
-            let instead = "add an open period, such as \"daily 00:00-24:00\"";
-            return Err(Fault::at(1, "never open", instead).in_rule(count.saturating_sub(1)));
+            let hint = "add an open period, such as \"daily 00:00-24:00\"";
+            return Err(RuleParseError::at(1, "never open", hint).in_rule(count.saturating_sub(1)));
         }
         Ok(hours)
     }
 
-    fn add(&mut self, text: &str, at: usize, weekly: &mut [Option<usize>; 7]) -> Result<(), Fault> {
+    fn add(&mut self, text: &str, at: usize, weekly: &mut [Option<usize>; 7]) -> Result<(), RuleParseError> {
         let rule = parse(text)?;
         for (day, column) in rule.days {
-            let twice = match day {
+            let duplicate = match day {
                 Day::Weekly(day) => {
                     let before = weekly[day].replace(at);
                     self.week[day].clone_from(&rule.periods);
@@ -117,18 +117,18 @@ impl Hours {
                     before.map(|_| date.to_string())
                 }
             };
-            if let Some(day) = twice {
-                let instead =
+            if let Some(day) = duplicate {
+                let hint =
                     "put all periods of a day in one rule, such as \"mon 08:00-12:00, 13:00-17:00\"";
-                return Err(Fault::at(
+                return Err(RuleParseError::at(
                     column,
                     format!("{day} is listed more than once"),
-                    instead,
+                    hint,
                 ));
             }
             if self.dates.len() > DATES_MAX {
                 let fault = format!("more than {DATES_MAX} dates");
-                return Err(Fault::at(column, fault, "remove dates that are in the past"));
+                return Err(RuleParseError::at(column, fault, "remove dates that are in the past"));
             }
         }
         Ok(())
@@ -145,17 +145,17 @@ impl Hours {
     /// Does not allocate. Hours that stay open for most of a year are scanned day by day, which
     /// takes about 10 µs, so frequent callers should cache the result until the time of the next
     /// change.
-    pub fn at(&self, at_ms: u64) -> Opening {
+    pub fn at(&self, at_ms: u64) -> OpeningState {
         let mut until = None;
-        for (from_ms, until_ms) in self.open_from(at_ms) {
+        for (from_ms, until_ms) in self.open_periods_from(at_ms) {
             match until {
                 None if from_ms > at_ms => {
-                    return Opening::Closed {
+                    return OpeningState::Closed {
                         opens_ms: Some(from_ms),
                     };
                 }
                 Some(Some(end)) if from_ms > end => {
-                    return Opening::Open {
+                    return OpeningState::Open {
                         until_ms: Some(end),
                     };
                 }
@@ -166,8 +166,8 @@ impl Hours {
             }
         }
         match until {
-            None => Opening::Closed { opens_ms: None },
-            Some(until_ms) => Opening::Open { until_ms },
+            None => OpeningState::Closed { opens_ms: None },
+            Some(until_ms) => OpeningState::Open { until_ms },
         }
     }
 
@@ -177,18 +177,18 @@ impl Hours {
     /// Periods that are adjacent in local time are merged. Periods that are adjacent only because a
     /// DST change skips the gap between them stay separate. The last period has no end if it
     /// outlasts the search window.
-    fn open_from(&self, at_ms: u64) -> impl Iterator<Item = (u64, Option<u64>)> {
+    fn open_periods_from(&self, at_ms: u64) -> impl Iterator<Item = (u64, Option<u64>)> {
         // Start one day early, because an overnight period from the previous day may still be open.
         // Also, a clock that is set back across midnight shows yesterday's date after today's
         // periods have started.
         let first = self.zone.date(at_ms).yesterday().ok();
-        let walls = first.map(|first| Walls::new(self, first));
-        walls.into_iter().flatten().filter_map(move |wall| {
+        let local_periods = first.map(|first| LocalPeriods::new(self, first));
+        local_periods.into_iter().flatten().filter_map(move |local_period| {
             let first = first?;
-            let from_ms = self.zone.instant(first, wall.from)?;
-            let ends = wall.until <= AHEAD_DAYS * DAY_MIN;
+            let from_ms = self.zone.instant(first, local_period.from)?;
+            let ends = local_period.until <= LOOKAHEAD_DAYS * MINUTES_PER_DAY;
             let until_ms = if ends {
-                Some(self.zone.instant(first, wall.until)?)
+                Some(self.zone.instant(first, local_period.until)?)
             } else {
                 None
             };
@@ -198,7 +198,7 @@ impl Hours {
 
     /// Returns the periods that start on `date`, as Unix milliseconds. Omits periods that a DST
     /// change skips entirely.
-    pub(crate) fn on(&self, date: Date) -> impl Iterator<Item = (u64, u64)> {
+    pub(crate) fn periods_on(&self, date: Date) -> impl Iterator<Item = (u64, u64)> {
         let periods = self.periods(date).iter();
         periods.filter_map(move |period| {
             let from_ms = self.zone.instant(date, period.from)?;
@@ -223,30 +223,30 @@ impl Hours {
 ///
 /// Merging in local time means that only real openings and closings need a time zone lookup, rather
 /// than every midnight of 24/7 hours.
-struct Walls<'a> {
+struct LocalPeriods<'a> {
     hours: &'a Hours,
     date: Date,
     /// Number of days since the start date.
     day: u32,
     /// Number of the current day's periods that have been consumed.
-    done: usize,
+    consumed: usize,
 }
 
-impl<'a> Walls<'a> {
+impl<'a> LocalPeriods<'a> {
     fn new(hours: &'a Hours, first: Date) -> Self {
         Self {
             hours,
             date: first,
             day: 0,
-            done: 0,
+            consumed: 0,
         }
     }
 
     /// Returns the next unmerged period without consuming it.
     fn peek(&mut self) -> Option<Period> {
-        while self.day <= AHEAD_DAYS {
-            if let Some(period) = self.hours.periods(self.date).get(self.done) {
-                let midnight = self.day * DAY_MIN;
+        while self.day <= LOOKAHEAD_DAYS {
+            if let Some(period) = self.hours.periods(self.date).get(self.consumed) {
+                let midnight = self.day * MINUTES_PER_DAY;
                 return Some(Period {
                     from: midnight + period.from,
                     until: midnight + period.until,
@@ -254,24 +254,24 @@ impl<'a> Walls<'a> {
             }
             self.date = self.date.tomorrow().ok()?;
             self.day += 1;
-            self.done = 0;
+            self.consumed = 0;
         }
         None
     }
 }
 
-impl Iterator for Walls<'_> {
+impl Iterator for LocalPeriods<'_> {
     type Item = Period;
 
     fn next(&mut self) -> Option<Period> {
-        let mut joined = self.peek()?;
-        self.done += 1;
+        let mut merged = self.peek()?;
+        self.consumed += 1;
         while let Some(next) = self.peek()
-            && next.from <= joined.until
+            && next.from <= merged.until
         {
-            joined.until = joined.until.max(next.until);
-            self.done += 1;
+            merged.until = merged.until.max(next.until);
+            self.consumed += 1;
         }
-        Some(joined)
+        Some(merged)
     }
 }

@@ -5,7 +5,7 @@
 
 use proptest::prelude::*;
 
-use crate::{Hours, Opening, Zone};
+use crate::{Hours, OpeningState, Zone};
 
 /// Parses a timestamp such as `2026-11-23T10:00+01` into Unix milliseconds.
 pub(crate) fn at(text: &str) -> u64 {
@@ -17,14 +17,14 @@ pub(crate) fn hours(zone: &str, rules: &[&str]) -> Hours {
     Hours::parse(Zone::named(zone).unwrap(), rules.iter().copied()).unwrap()
 }
 
-fn open(until: &str) -> Opening {
-    Opening::Open {
+fn open(until: &str) -> OpeningState {
+    OpeningState::Open {
         until_ms: Some(at(until)),
     }
 }
 
-fn closed(opens: &str) -> Opening {
-    Opening::Closed {
+fn closed(opens: &str) -> OpeningState {
+    OpeningState::Closed {
         opens_ms: Some(at(opens)),
     }
 }
@@ -83,7 +83,7 @@ fn date_exception_does_not_affect_previous_overnight_period() {
         closed("2026-12-27T18:00+01")
     );
 
-    fn open_from_ten() -> Opening {
+    fn open_from_ten() -> OpeningState {
         closed("2026-12-24T10:00+01")
     }
 }
@@ -93,12 +93,12 @@ fn no_next_change_is_reported_beyond_one_year() {
     let always = hours("America/New_York", &["daily 00:00-24:00"]);
     assert_eq!(
         always.at(at("2026-03-08T02:00Z")),
-        Opening::Open { until_ms: None }
+        OpeningState::Open { until_ms: None }
     );
     let past = hours("UTC", &["2020-01-01 08:00-09:00"]);
     assert_eq!(
         past.at(at("2020-01-01T09:00Z")),
-        Opening::Closed { opens_ms: None }
+        OpeningState::Closed { opens_ms: None }
     );
     let holiday = hours("UTC", &["daily 00:00-24:00", "2026-12-25 closed"]);
     assert_eq!(
@@ -158,7 +158,7 @@ fn skipped_day_has_no_hours_and_repeated_day_has_them_once() {
 
 #[test]
 fn parse_error_reports_position_and_hint() {
-    let told = |rules: &[&str]| {
+    let error_message = |rules: &[&str]| {
         let zone = Zone::named("UTC").unwrap();
         Hours::parse(zone, rules.iter().copied())
             .unwrap_err()
@@ -221,7 +221,7 @@ fn parse_error_reports_position_and_hint() {
             "rule 1, column 1: never open; add an open period, such as \"daily 00:00-24:00\"",
         ),
     ] {
-        assert_eq!(told(rules), fault);
+        assert_eq!(error_message(rules), fault);
     }
 }
 
@@ -245,10 +245,10 @@ proptest! {
         if let Ok(hours) = Hours::parse(zone, rules.iter().map(String::as_str)) {
             hours.at(at_ms);
             // The next change is in the future, and the state does change at that instant.
-            if let Opening::Open { until_ms: Some(edge) } = hours.at(near_ms) {
+            if let OpeningState::Open { until_ms: Some(edge) } = hours.at(near_ms) {
                 prop_assert!(edge > near_ms && !hours.at(edge).is_open());
             }
-            if let Opening::Closed { opens_ms: Some(edge) } = hours.at(near_ms) {
+            if let OpeningState::Closed { opens_ms: Some(edge) } = hours.at(near_ms) {
                 prop_assert!(edge > near_ms && hours.at(edge).is_open());
             }
         }

@@ -22,7 +22,7 @@
 
 mod hours;
 mod roster;
-mod text;
+mod parser;
 mod zone;
 
 #[cfg(test)]
@@ -30,7 +30,7 @@ mod hours_test;
 #[cfg(test)]
 mod roster_test;
 
-pub use hours::{Hours, Opening};
-pub use roster::{Duty, Limits, Mark, Roster, RosterFull};
-pub use text::HoursError;
+pub use hours::{Hours, OpeningState};
+pub use roster::{ShiftStatus, WorkingTimeLimits, ScheduleWarning, Roster, RosterFull};
+pub use parser::HoursError;
 pub use zone::{LocalTime, UnknownZone, Zone};

@@ -9,12 +9,12 @@ use std::sync::Arc;
 use proptest::prelude::*;
 
 use crate::hours_test::{at, hours};
-use crate::{Duty, Limits, Mark, Roster, Zone};
+use crate::{ShiftStatus, WorkingTimeLimits, ScheduleWarning, Roster, Zone};
 
 const HOUR_MS: u64 = 3_600_000;
 
-fn on(until: &str) -> Duty {
-    Duty::On {
+fn on(until: &str) -> ShiftStatus {
+    ShiftStatus::On {
         until_ms: Some(at(until)),
     }
 }
@@ -30,17 +30,17 @@ fn around_the_clock(zone: &str, shifts: &[String]) -> Roster<usize> {
 
 /// Steps from one shift change to the next and asserts that exactly one agent is on shift at all
 /// times. Returns the length of each shift.
-fn follow(roster: &Roster<usize>, from_ms: u64, until_ms: u64) -> Vec<u64> {
+fn assert_continuous_coverage(roster: &Roster<usize>, from_ms: u64, until_ms: u64) -> Vec<u64> {
     let mut lengths = Vec::new();
     let mut at_ms = from_ms;
     while at_ms < until_ms {
         let mut ends = Vec::new();
         let mut next_ms = None;
-        for (_, duty) in roster.duties(at_ms) {
+        for (_, duty) in roster.shift_statuses(at_ms) {
             match duty {
-                Duty::On { until_ms } => ends.extend(until_ms),
-                Duty::Off { next_ms: next } => next_ms = next_ms.into_iter().chain(next).min(),
-                Duty::Unplanned => {}
+                ShiftStatus::On { until_ms } => ends.extend(until_ms),
+                ShiftStatus::Off { next_ms: next } => next_ms = next_ms.into_iter().chain(next).min(),
+                ShiftStatus::Unscheduled => {}
             }
         }
         assert_eq!(ends.len(), 1, "{} agents on shift at {at_ms}", ends.len());
@@ -62,7 +62,7 @@ fn three_eight_hour_shifts_have_no_gap_or_overlap_in_any_zone() {
         // In 2011, Samoa skipped a day and Newfoundland changed its clocks at 00:01. 2026 covers
         // the current rules.
         for year in [2011, 2026] {
-            let lengths = follow(
+            let lengths = assert_continuous_coverage(
                 &roster,
                 at(&format!("{year}-01-01T00:00Z")),
                 at(&format!("{}-01-01T00:00Z", year + 1)),
@@ -84,11 +84,11 @@ fn night_shift_lasts_seven_or_nine_hours_across_dst_change() {
     let shifts = ["06:00-14:00", "14:00-22:00", "22:00-06:00"].map(|time| format!("daily {time}"));
     let roster = around_the_clock("Europe/Berlin", &shifts);
     assert_eq!(
-        roster.duty(&2, at("2026-03-28T22:00+01")),
+        roster.shift_status(&2, at("2026-03-28T22:00+01")),
         on("2026-03-29T06:00+02")
     );
     assert_eq!(
-        roster.duty(&2, at("2026-10-24T22:00+02")),
+        roster.shift_status(&2, at("2026-10-24T22:00+02")),
         on("2026-10-25T06:00+01")
     );
 }
@@ -113,7 +113,7 @@ proptest! {
             .map(|(from, until)| format!("daily {}-{}", time(from), time(until)))
             .collect();
         let roster = around_the_clock(zone.get::<String>(&zones), &shifts);
-        follow(&roster, at(&format!("{year}-01-01T00:00Z")), at(&format!("{year}-12-31T00:00Z")));
+        assert_continuous_coverage(&roster, at(&format!("{year}-01-01T00:00Z")), at(&format!("{year}-12-31T00:00Z")));
     }
 }
 
@@ -123,18 +123,18 @@ fn work_fits_if_it_finishes_by_end_of_shift() {
     let early = Arc::new(hours("Europe/Berlin", &["mon-fri 06:00-14:00"]));
     roster.add("ana", Arc::clone(&early)).unwrap();
     let now_ms = at("2026-11-23T13:45+01");
-    let duty = roster.duty(&"ana", now_ms);
-    assert!(duty.has_room(now_ms, 15 * 60_000));
-    assert!(!duty.has_room(now_ms, 15 * 60_000 + 1));
-    assert!(!duty.has_room(now_ms, u64::MAX));
+    let duty = roster.shift_status(&"ana", now_ms);
+    assert!(duty.has_time_for(now_ms, 15 * 60_000));
+    assert!(!duty.has_time_for(now_ms, 15 * 60_000 + 1));
+    assert!(!duty.has_time_for(now_ms, u64::MAX));
     assert!(
         !roster
-            .duty(&"ana", at("2026-11-23T14:00+01"))
-            .has_room(now_ms, 0)
+            .shift_status(&"ana", at("2026-11-23T14:00+01"))
+            .has_time_for(now_ms, 0)
     );
     // An agent without shifts is not restricted.
-    assert_eq!(roster.duty(&"ben", now_ms), Duty::Unplanned);
-    assert!(Duty::Unplanned.has_room(now_ms, HOUR_MS));
+    assert_eq!(roster.shift_status(&"ben", now_ms), ShiftStatus::Unscheduled);
+    assert!(ShiftStatus::Unscheduled.has_time_for(now_ms, HOUR_MS));
     // Back-to-back shifts are merged.
     roster
         .add(
@@ -142,7 +142,7 @@ fn work_fits_if_it_finishes_by_end_of_shift() {
             Arc::new(hours("Europe/Berlin", &["mon 14:00-18:00"])),
         )
         .unwrap();
-    assert_eq!(roster.duty(&"ana", now_ms), on("2026-11-23T18:00+01"));
+    assert_eq!(roster.shift_status(&"ana", now_ms), on("2026-11-23T18:00+01"));
 }
 
 #[test]
@@ -158,23 +158,23 @@ fn warns_about_short_rest_and_overtime_but_not_breaks() {
         ],
     );
     roster.add("ana", Arc::new(shifts)).unwrap();
-    let marks = roster.marks(&"ana", at("2026-11-26T00:00+01"), 1, Limits::default());
+    let marks = roster.warnings(&"ana", at("2026-11-26T00:00+01"), 1, WorkingTimeLimits::default());
     let expected = [
-        Mark::Overtime {
+        ScheduleWarning::Overtime {
             begins_ms: at("2026-11-23T14:00+01"),
-            over_ms: HOUR_MS,
+            excess_ms: HOUR_MS,
         },
-        Mark::ShortRest {
+        ScheduleWarning::ShortRest {
             begins_ms: at("2026-11-24T06:00+01"),
             rest_ms: 8 * HOUR_MS,
         },
     ];
     assert_eq!(marks, expected);
-    let lax = Limits {
-        rest_ms: 8 * HOUR_MS,
-        week_ms: 41 * HOUR_MS,
+    let lax = WorkingTimeLimits {
+        min_rest_ms: 8 * HOUR_MS,
+        max_week_ms: 41 * HOUR_MS,
     };
-    assert_eq!(roster.marks(&"ana", at("2026-11-26T00:00+01"), 13, lax), []);
+    assert_eq!(roster.warnings(&"ana", at("2026-11-26T00:00+01"), 13, lax), []);
 }
 
 #[test]
@@ -182,8 +182,8 @@ fn rest_before_monday_shift_accounts_for_sunday_shift() {
     let mut roster = Roster::new();
     let shifts = hours("Europe/Berlin", &["sun 22:00-06:00", "mon 14:00-22:00"]);
     roster.add("ana", Arc::new(shifts)).unwrap();
-    let marks = roster.marks(&"ana", at("2026-11-23T12:00+01"), 1, Limits::default());
-    let short = Mark::ShortRest {
+    let marks = roster.warnings(&"ana", at("2026-11-23T12:00+01"), 1, WorkingTimeLimits::default());
+    let short = ScheduleWarning::ShortRest {
         begins_ms: at("2026-11-23T14:00+01"),
         rest_ms: 8 * HOUR_MS,
     };
@@ -195,7 +195,7 @@ fn rest_is_measured_from_end_of_last_shift() {
     let mut roster = Roster::new();
     let early = Arc::new(hours("Europe/Berlin", &["mon-fri 06:00-14:00"]));
     roster.add("ana", early).unwrap();
-    let rested = |time| roster.rested_ms(&"ana", at(time));
+    let rested = |time| roster.ms_since_last_shift(&"ana", at(time));
     assert_eq!(rested("2026-11-23T20:00+01"), Some(6 * HOUR_MS));
     assert_eq!(rested("2026-11-23T14:00+01"), Some(0));
     assert_eq!(
@@ -203,5 +203,5 @@ fn rest_is_measured_from_end_of_last_shift() {
         Some(63 * HOUR_MS),
         "a weekend"
     );
-    assert_eq!(roster.rested_ms(&"cem", at("2026-11-23T20:00+01")), None);
+    assert_eq!(roster.ms_since_last_shift(&"cem", at("2026-11-23T20:00+01")), None);
 }

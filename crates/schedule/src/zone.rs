@@ -10,11 +10,11 @@ use jiff::tz::{AmbiguousOffset, TimeZone, TimeZoneDatabase};
 use jiff::{Span, Timestamp, Unit};
 
 /// Number of minutes in a day of local time.
-pub(crate) const DAY_MIN: u32 = 1_440;
+pub(crate) const MINUTES_PER_DAY: u32 = 1_440;
 
 /// Maximum number of zone transitions to search for the one that skips a local time. Some
 /// transitions change only the abbreviation and not the offset.
-const CHANGES_MAX: usize = 4;
+const TRANSITIONS_MAX: usize = 4;
 
 /// A time zone from the bundled tz database. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,12 +22,12 @@ pub struct Zone(TimeZone);
 
 /// The time zone name is not in the tz database.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("unknown time zone {name:?}; use {instead}")]
+#[error("unknown time zone {name:?}; use {suggestion}")]
 pub struct UnknownZone {
     /// The name that was not found.
     pub name: String,
     /// A suggested replacement: a zone with the same city name, or a generic example.
-    pub instead: String,
+    pub suggestion: String,
 }
 
 /// A local date and time for display, formatted as `2026-11-23 08:00 +08:00`.
@@ -56,7 +56,7 @@ impl Zone {
         let known = zone.filter(|zone| !zone.is_unknown());
         known.map(Self).ok_or_else(|| UnknownZone {
             name: name.to_owned(),
-            instead: same_city(name).unwrap_or_else(|| "an IANA name such as \"Europe/Berlin\"".into()),
+            suggestion: suggest_by_city(name).unwrap_or_else(|| "an IANA name such as \"Europe/Berlin\"".into()),
         })
     }
 
@@ -103,15 +103,15 @@ impl Zone {
     /// A local time that a DST change skips maps to the instant of the change, and one that occurs
     /// twice maps to its first occurrence. Returns `None` before 1970 or after the year 9999.
     pub(crate) fn instant(&self, date: Date, minute: u32) -> Option<u64> {
-        let date = day_after(date, minute / DAY_MIN)?;
-        let (hour, minute) = (minute % DAY_MIN / 60, minute % 60);
+        let date = add_days_to(date, minute / MINUTES_PER_DAY)?;
+        let (hour, minute) = (minute % MINUTES_PER_DAY / 60, minute % 60);
         let wall = date.at(i8::try_from(hour).ok()?, i8::try_from(minute).ok()?, 0, 0);
         let found = self.0.to_ambiguous_timestamp(wall);
         let offset = found.offset();
         let earlier = found.earlier().ok()?;
         let at = match offset {
             AmbiguousOffset::Gap { after, .. } => {
-                let mut changes = self.0.following(earlier).take(CHANGES_MAX);
+                let mut changes = self.0.following(earlier).take(TRANSITIONS_MAX);
                 changes.find(|change| change.offset() == after)?.timestamp()
             }
             AmbiguousOffset::Unambiguous { .. } | AmbiguousOffset::Fold { .. } => earlier,
@@ -139,7 +139,7 @@ impl fmt::Display for LocalTime {
 }
 
 /// Returns the date `days` days after `date`, or `None` on overflow.
-pub(crate) fn day_after(date: Date, days: u32) -> Option<Date> {
+pub(crate) fn add_days_to(date: Date, days: u32) -> Option<Date> {
     match days {
         0 => Some(date),
         1 => date.tomorrow().ok(),
@@ -168,7 +168,7 @@ fn timestamp(at_ms: u64) -> Timestamp {
 
 /// Returns the quoted name of a zone whose city matches the last segment of `name`. This catches
 /// common mistakes such as `Berlin` and `CN/Shanghai`.
-fn same_city(name: &str) -> Option<String> {
+fn suggest_by_city(name: &str) -> Option<String> {
     let last = |name: &str| {
         let part = name.rsplit('/').next().unwrap_or_default();
         part.replace([' ', '-'], "_").to_ascii_lowercase()
@@ -185,17 +185,17 @@ mod tests {
 
     #[test]
     fn unknown_zone_error_suggests_zone_with_same_city() {
-        let told = |name| Zone::named(name).unwrap_err().to_string();
+        let error_message = |name| Zone::named(name).unwrap_err().to_string();
         assert_eq!(
-            told("Shanghai"),
+            error_message("Shanghai"),
             "unknown time zone \"Shanghai\"; use \"Asia/Shanghai\""
         );
         assert_eq!(
-            told("USA/New York"),
+            error_message("USA/New York"),
             "unknown time zone \"USA/New York\"; use \"America/New_York\""
         );
         assert_eq!(
-            told("+08:00"),
+            error_message("+08:00"),
             "unknown time zone \"+08:00\"; use an IANA name such as \"Europe/Berlin\""
         );
         assert!(Zone::named("Etc/Unknown").is_err());

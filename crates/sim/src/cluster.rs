@@ -13,17 +13,17 @@ use std::time::Duration;
 use domain::control::placement::{cells_of_node, control_voters};
 use domain::ids::NodeId;
 use node::config::Config;
-use node::{InitOptions, Inside, NodeError, init};
+use node::{InitOptions, NodeInspector, NodeError, init};
 use parking_lot::Mutex;
 use runtime::Env;
 use runtime::memory::{Faults, MemoryDisk, Unsynced};
 use tokio::time::sleep;
 
-use crate::invariants::gives_up;
-use crate::judge::{Judge, Violation};
-use crate::params::Params;
-use crate::world::{End, HostId, World, address};
-use crate::{again, late};
+use crate::invariants::fatal_errors;
+use crate::checker::{Checker, ViolationReport};
+use crate::params::RunParams;
+use crate::world::{Termination, HostId, World, address};
+use crate::{duplicates, stale_proposals};
 
 /// Port on which every node serves the client API.
 const API_PORT: u16 = 7400;
@@ -33,7 +33,7 @@ const CONTROL: u32 = 0;
 /// Raft group ID of the first cell.
 const FIRST_CELL: u32 = 1;
 /// Delay before retrying a node that failed to start.
-const START_AGAIN: Duration = Duration::from_secs(1);
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 
 /// A node together with its simulated host and disk.
 pub struct NodeHost {
@@ -44,43 +44,43 @@ pub struct NodeHost {
     /// The node's current disk.
     pub disk: MemoryDisk,
     config: Config,
-    founder: bool,
+    bootstraps: bool,
     /// True if the node left permanently and must not be restarted.
-    gone: bool,
+    has_left: bool,
     /// True if the node lost its disk but kept its name, which the cluster still assigns to the old
     /// node.
-    nameless: bool,
+    name_conflict: bool,
     /// Names that this host used before losing its disk. Those nodes never return.
-    lost: Vec<String>,
-    seen: Arc<Seen>,
+    former_names: Vec<String>,
+    state: Arc<ProcessState>,
 }
 
 /// State of a running node process, shared with the simulation driver.
 #[derive(Default)]
-struct Seen {
-    inside: Mutex<Option<Inside>>,
+struct ProcessState {
+    inspector: Mutex<Option<NodeInspector>>,
     ready: Mutex<bool>,
-    ended: Mutex<Option<Ended>>,
+    exit: Mutex<Option<ExitReason>>,
     /// True if the node hit a fatal error, or failed to start for a reason other than a failed
     /// join.
-    gave_up: Mutex<bool>,
+    failed: Mutex<bool>,
     stop: tokio::sync::Notify,
 }
 
 /// The reason why a node process exited without being killed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Ended {
+pub enum ExitReason {
     /// The process shut down gracefully on request.
-    Asked,
+    Shutdown,
     /// The process stopped with the given fatal error.
-    GaveUp(String),
+    Fatal(String),
 }
 
-impl fmt::Display for Ended {
+impl fmt::Display for ExitReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Asked => f.write_str("graceful shutdown"),
-            Self::GaveUp(why) => f.write_str(why),
+            Self::Shutdown => f.write_str("graceful shutdown"),
+            Self::Fatal(reason) => f.write_str(reason),
         }
     }
 }
@@ -89,24 +89,24 @@ impl fmt::Display for Ended {
 pub struct Cluster {
     nodes: Vec<NodeHost>,
     /// Index of the node that joins after bootstrap. Cleared once that node starts.
-    late: Option<usize>,
-    judge: Judge,
-    sync: Duration,
+    late_joiner: Option<usize>,
+    checker: Checker,
+    sync_latency: Duration,
 }
 
 impl Cluster {
     /// Creates the nodes described by `params`, each on its own host, without starting them.
-    pub fn new(world: &mut World, params: &Params, judge: &Judge) -> Self {
+    pub fn new(world: &mut World, params: &RunParams, checker: &Checker) -> Self {
         let mut nodes: Vec<NodeHost> = Vec::new();
         for (site, count) in params.sites.iter().enumerate() {
             for number in 1..=*count {
                 let name = format!("s{}-n{number}", site + 1);
                 let host = world.add_host(&name);
-                let off_ms = params.clocks_ms.get(nodes.len()).copied();
+                let off_ms = params.clock_offsets_ms.get(nodes.len()).copied();
                 world.clock(host).set_offset_ms(off_ms.unwrap_or(0));
                 let drift_ppm = params.drifts_ppm.get(nodes.len()).copied();
                 world.set_drift_ppm(host, drift_ppm.unwrap_or(0));
-                let founder = nodes.is_empty();
+                let bootstraps = nodes.is_empty();
                 let mut config = config(site, &name, host, nodes.first());
                 config.raft.snapshot_threshold_mib = params.snapshot_log_mib;
                 config.raft.trailing_entries = params.keep_entries;
@@ -115,19 +115,19 @@ impl Cluster {
                     site,
                     disk: MemoryDisk::default(),
                     config,
-                    founder,
-                    gone: false,
-                    nameless: false,
-                    lost: Vec::new(),
-                    seen: Arc::default(),
+                    bootstraps,
+                    has_left: false,
+                    name_conflict: false,
+                    former_names: Vec::new(),
+                    state: Arc::default(),
                 });
             }
         }
         Self {
-            late: params.joins_late.then(|| nodes.len() - 1),
+            late_joiner: params.joins_late.then(|| nodes.len() - 1),
             nodes,
-            judge: judge.clone(),
-            sync: Duration::from_millis(params.sync_ms),
+            checker: checker.clone(),
+            sync_latency: Duration::from_millis(params.sync_ms),
         }
     }
 
@@ -152,16 +152,16 @@ impl Cluster {
     }
 
     /// Returns the indexes of the nodes that bootstrap the cluster.
-    pub fn first(&self) -> Vec<usize> {
+    pub fn initial_nodes(&self) -> Vec<usize> {
         let all = 0..self.nodes.len();
-        all.filter(|at| self.late != Some(*at)).collect()
+        all.filter(|index| self.late_joiner != Some(*index)).collect()
     }
 
     /// Starts the late-joining node. Returns false if there is none or it has already started.
-    pub fn join_late(&mut self, world: &mut World, params: &Params) -> bool {
-        let late = self.late;
-        if let Some(at) = late {
-            self.start(world, at, params);
+    pub fn join_late(&mut self, world: &mut World, params: &RunParams) -> bool {
+        let late = self.late_joiner;
+        if let Some(index) = late {
+            self.start(world, index, params);
         }
         late.is_some()
     }
@@ -169,35 +169,35 @@ impl Cluster {
     /// Returns the node that claims to lead the first cell. If several do, returns the one with the
     /// highest term.
     pub fn leader(&self) -> Option<usize> {
-        let term = |at: usize| {
-            let leadership = self.inside(at)?.leadership(FIRST_CELL)?;
-            leadership.is_self.then_some((leadership.term, at))
+        let term = |index: usize| {
+            let leadership = self.inspector(index)?.leadership(FIRST_CELL)?;
+            leadership.is_self.then_some((leadership.term, index))
         };
         let leading = (0..self.nodes.len()).filter_map(term).max();
-        leading.map(|(_, at)| at)
+        leading.map(|(_, index)| index)
     }
 
     /// Returns the voter that normally campaigns first if `leader` fails in the first cell.
     ///
     /// This is a voter in the same site, or else the one with the next node ID. Returns `None` if
     /// `leader` does not lead the first cell.
-    pub fn heir(&self, leader: usize) -> Option<usize> {
-        let id = |at: usize| self.inside(at).map(|inside| inside.node_id());
+    pub fn successor(&self, leader: usize) -> Option<usize> {
+        let id = |index: usize| self.inspector(index).map(|inspector| inspector.node_id());
         let leading = self
-            .inside(leader)
+            .inspector(leader)
             .filter(|_| self.leader() == Some(leader))?;
         let (us, voters) = (leading.node_id(), leading.status(FIRST_CELL)?.voters);
         let site = self.nodes[leader].site;
-        let others = (0..self.nodes.len()).filter(|at| *at != leader);
-        let voting = others.filter_map(|at| Some((at, id(at)?)));
+        let others = (0..self.nodes.len()).filter(|index| *index != leader);
+        let voting = others.filter_map(|index| Some((index, id(index)?)));
         let voting = voting.filter(|(_, id)| voters.contains(id));
-        let heir = voting.min_by_key(|(at, id)| (self.nodes[*at].site != site, *id < us, *id));
-        heir.map(|(at, _)| at)
+        let successor = voting.min_by_key(|(index, id)| (self.nodes[*index].site != site, *id < us, *id));
+        successor.map(|(index, _)| index)
     }
 
     /// Returns true if `leader` leads the first cell and has committed an entry that `other` lacks.
     pub fn has_committed_beyond(&self, leader: usize, other: usize) -> bool {
-        let status = |at: usize| self.inside(at)?.status(FIRST_CELL);
+        let status = |index: usize| self.inspector(index)?.status(FIRST_CELL);
         let (Some(ours), Some(theirs)) = (status(leader), status(other)) else {
             return false;
         };
@@ -205,106 +205,106 @@ impl Cluster {
     }
 
     /// Shuts a node down gracefully and permanently.
-    pub fn leave(&mut self, at: usize) {
-        self.nodes[at].gone = true;
-        self.stop(at);
+    pub fn leave(&mut self, index: usize) {
+        self.nodes[index].has_left = true;
+        self.stop(index);
     }
 
     /// Cuts a node's power and wipes its disk. When restarted, the node rejoins under its old name
     /// if `same_name` is set, or else under a new name.
-    pub fn empty(&mut self, world: &mut World, at: usize, same_name: bool) {
-        self.end(world, at, End::PowerCut, &Unsynced::Lost);
-        self.judge.replicas(|replicas| replicas.lost_disk(at));
-        let join = self.peers_of(at);
-        let node = &mut self.nodes[at];
+    pub fn wipe_disk(&mut self, world: &mut World, index: usize, same_name: bool) {
+        self.terminate(world, index, Termination::PowerCut, &Unsynced::Lost);
+        self.checker.replicas(|replicas| replicas.record_disk_loss(index));
+        let join = self.peers_of(index);
+        let node = &mut self.nodes[index];
         node.disk = MemoryDisk::default();
-        node.founder = false;
+        node.bootstraps = false;
         node.config.cluster.join = join;
-        node.nameless = same_name;
+        node.name_conflict = same_name;
         if !same_name {
-            node.lost.push(node.config.node.name.clone());
-            let number = node.lost.len() + 1;
-            node.config.node.name = format!("{}-{number}", node.lost[0]);
+            node.former_names.push(node.config.node.name.clone());
+            let number = node.former_names.len() + 1;
+            node.config.node.name = format!("{}-{number}", node.former_names[0]);
         }
     }
 
     /// Replaces every node that left permanently or that cannot rejoin under its old name.
-    pub fn replace_lost(&mut self, world: &mut World, params: &Params) {
-        for at in 0..self.nodes.len() {
-            if self.nodes[at].gone || self.nodes[at].nameless {
-                self.replace(world, at, params);
+    pub fn replace_lost(&mut self, world: &mut World, params: &RunParams) {
+        for index in 0..self.nodes.len() {
+            if self.nodes[index].has_left || self.nodes[index].name_conflict {
+                self.replace(world, index, params);
             }
         }
     }
 
     /// Restarts a node with an empty disk and a new name.
-    pub fn replace(&mut self, world: &mut World, at: usize, params: &Params) {
-        self.empty(world, at, false);
-        self.nodes[at].gone = false;
-        self.start(world, at, params);
+    pub fn replace(&mut self, world: &mut World, index: usize, params: &RunParams) {
+        self.wipe_disk(world, index, false);
+        self.nodes[index].has_left = false;
+        self.start(world, index, params);
     }
 
     /// Clears the record of fatal errors, because the faults that caused them may have ended.
-    pub fn forgive(&self) {
+    pub fn clear_failures(&self) {
         for node in &self.nodes {
-            *node.seen.gave_up.lock() = false;
+            *node.state.failed.lock() = false;
         }
     }
 
     /// Returns a node that has hit a fatal error since the record was last cleared.
-    pub fn gave_up(&self) -> Option<usize> {
+    pub fn failed_node(&self) -> Option<usize> {
         let mut nodes = self.nodes.iter();
-        nodes.position(|node| *node.seen.gave_up.lock())
+        nodes.position(|node| *node.state.failed.lock())
     }
 
     /// Returns true if the node is running but its log has failed. Only an operator can recover
     /// from this.
-    pub fn has_failed_log(&self, at: usize) -> bool {
-        let inside = self.inside(at);
-        inside.is_some_and(|inside| inside.log_failure().is_some())
+    pub fn has_failed_log(&self, index: usize) -> bool {
+        let inspector = self.inspector(index);
+        inspector.is_some_and(|inspector| inspector.log_failure().is_some())
     }
 
     /// Returns the name of each permanently lost node, paired with the name of its replacement.
-    pub fn lost(&self) -> Vec<(String, String)> {
+    pub fn lost_nodes(&self) -> Vec<(String, String)> {
         let lost = self.nodes.iter().flat_map(|node| {
             let now = &node.config.node.name;
-            node.lost.iter().map(|name| (name.clone(), now.clone()))
+            node.former_names.iter().map(|name| (name.clone(), now.clone()))
         });
         lost.collect()
     }
 
     /// Returns true if the node runs a voting replica for every cell that the control group assigns
     /// to it.
-    pub fn holds_its_votes(&self, at: usize) -> bool {
-        let Some(inside) = self.inside(at) else {
+    pub fn runs_assigned_voters(&self, index: usize) -> bool {
+        let Some(inspector) = self.inspector(index) else {
             return false;
         };
-        let us = inside.node_id();
-        let control = inside.control();
+        let us = inspector.node_id();
+        let control = inspector.control();
         let mut cells = cells_of_node(&control, NodeId(us));
         cells.all(|cell| {
-            let status = inside.status(cell.0).unwrap_or_default();
+            let status = inspector.status(cell.0).unwrap_or_default();
             status.applied > 0 && status.voters.contains(&us)
         })
     }
 
     /// Returns true if, in this node's view, no removed node is still a member of the control
     /// group.
-    pub fn has_forgotten_removed(&self, at: usize) -> bool {
-        self.inside(at).is_some_and(|inside| {
-            let control = inside.control();
-            let is_living = |id: &u64| control.living_nodes().any(|(node, _)| node.0 == *id);
-            let status = inside.status(CONTROL).unwrap_or_default();
+    pub fn has_forgotten_removed(&self, index: usize) -> bool {
+        self.inspector(index).is_some_and(|inspector| {
+            let control = inspector.control();
+            let is_living = |id: &u64| control.member_nodes().any(|(node, _)| node.0 == *id);
+            let status = inspector.status(CONTROL).unwrap_or_default();
             status.voters.iter().chain(&status.learners).all(is_living)
         })
     }
 
     /// Returns true if every group has its intended voters and each voter's log holds every applied
     /// entry. In that state, losing all disks of one site loses no data.
-    pub fn is_whole(&self) -> bool {
-        let all = (0..self.nodes.len()).filter_map(|at| self.inside(at));
-        let all: Vec<Inside> = all.collect();
-        let states = all.iter().map(Inside::control);
+    pub fn is_fully_replicated(&self) -> bool {
+        let all = (0..self.nodes.len()).filter_map(|index| self.inspector(index));
+        let all: Vec<NodeInspector> = all.collect();
+        let states = all.iter().map(NodeInspector::control);
         let Some(control) = states.max_by_key(|state| state.applied) else {
             return false;
         };
@@ -313,118 +313,118 @@ impl Cluster {
         let of_control: BTreeSet<NodeId> = control_voters(&control).into_values().collect();
         let mut groups = std::iter::once((CONTROL, of_control)).chain(cells);
         groups.all(|(group, members)| {
-            let status = |inside: &Inside| inside.status(group);
+            let status = |inspector: &NodeInspector| inspector.status(group);
             let applied = all.iter().filter_map(status).map(|status| status.applied);
             let applied = applied.max().unwrap_or(u64::MAX);
-            let votes = |inside: &Inside, id: u64| {
-                let status = inside.status(group).unwrap_or_default();
+            let votes = |inspector: &NodeInspector, id: u64| {
+                let status = inspector.status(group).unwrap_or_default();
                 let is_member = |voter: &u64| members.contains(&NodeId(*voter));
-                inside.node_id() == id
+                inspector.node_id() == id
                     && status.voters.len() == members.len()
                     && status.voters.iter().all(is_member)
-                    && inside.last_log(group) >= applied
+                    && inspector.last_log(group) >= applied
             };
             let mut ids = members.iter().map(|member| member.0);
-            ids.all(|id| all.iter().any(|inside| votes(inside, id)))
+            ids.all(|id| all.iter().any(|inspector| votes(inspector, id)))
         })
     }
 
     /// Returns the peer addresses of all other nodes.
-    fn peers_of(&self, at: usize) -> Vec<String> {
+    fn peers_of(&self, index: usize) -> Vec<String> {
         let others = self
             .nodes
             .iter()
             .enumerate()
-            .filter(|(other, _)| *other != at);
+            .filter(|(other, _)| *other != index);
         others
             .map(|(_, node)| address(node.host, PEER_PORT).to_string())
             .collect()
     }
 
     /// Starts a node's process, unless the node has left permanently.
-    pub fn start(&mut self, world: &mut World, at: usize, params: &Params) {
-        if self.nodes[at].gone {
+    pub fn start(&mut self, world: &mut World, index: usize, params: &RunParams) {
+        if self.nodes[index].has_left {
             return;
         }
-        if self.late == Some(at) {
+        if self.late_joiner == Some(index) {
             // The original seed node may have left by now, so try all peers.
-            self.nodes[at].config.cluster.join = self.peers_of(at);
-            self.late = None;
+            self.nodes[index].config.cluster.join = self.peers_of(index);
+            self.late_joiner = None;
         }
-        let node = &mut self.nodes[at];
-        node.seen = Arc::default();
-        let sync = self.sync;
+        let node = &mut self.nodes[index];
+        node.state = Arc::default();
+        let sync = self.sync_latency;
         node.disk
             .faults(|faults: &mut Faults| faults.sync_delay = sync);
         let process = Process {
-            at,
+            index,
             config: node.config.clone(),
-            founder: node.founder.then(|| InitOptions {
+            bootstrap: node.bootstraps.then(|| InitOptions {
                 profile: Some(params.profile),
-                floor: Some(crate::load::floor(params)),
+                routing_config: Some(crate::load::initial_routing_config(params)),
                 one_cell: params.one_cell,
             }),
-            seen: node.seen.clone(),
-            judge: self.judge.clone(),
+            state: node.state.clone(),
+            checker: self.checker.clone(),
             disk: node.disk.clone(),
-            look_every: Duration::from_millis(params.look_ms),
+            poll_interval: Duration::from_millis(params.poll_ms),
         };
         world.start(node.host, node.disk.clone(), |env| process.run(env));
     }
 
     /// Terminates a node's process. `unsynced` decides what happens to writes that were not yet
     /// synced.
-    pub fn end(&mut self, world: &mut World, at: usize, end: End, unsynced: &Unsynced) {
-        self.judge.replicas(|replicas| replicas.ends(at));
-        let node = &mut self.nodes[at];
-        world.end(node.host, end);
+    pub fn terminate(&mut self, world: &mut World, index: usize, end: Termination, unsynced: &Unsynced) {
+        self.checker.replicas(|replicas| replicas.unregister(index));
+        let node = &mut self.nodes[index];
+        world.terminate(node.host, end);
         node.disk = node.disk.crash(unsynced);
         if !matches!(unsynced, Unsynced::Kept) {
-            self.judge.groups(|groups| groups.lost_power(at));
+            self.checker.groups(|groups| groups.record_power_loss(index));
         }
-        *node.seen.inside.lock() = None;
-        *node.seen.ready.lock() = false;
+        *node.state.inspector.lock() = None;
+        *node.state.ready.lock() = false;
     }
 
     /// Requests a graceful shutdown of a node's process.
-    pub fn stop(&self, at: usize) {
-        self.nodes[at].seen.stop.notify_one();
+    pub fn stop(&self, index: usize) {
+        self.nodes[index].state.stop.notify_one();
     }
 
     /// Returns the sync latency of a healthy disk.
-    pub fn sync(&self) -> Duration {
-        self.sync
+    pub fn sync_latency(&self) -> Duration {
+        self.sync_latency
     }
 
     /// Returns the introspection handle of a node, or `None` if it is not running.
-    pub fn inside(&self, at: usize) -> Option<Inside> {
-        self.nodes[at].seen.inside.lock().clone()
+    pub fn inspector(&self, index: usize) -> Option<NodeInspector> {
+        self.nodes[index].state.inspector.lock().clone()
     }
 
     /// Returns true if the node is ready to serve clients.
-    pub fn is_ready(&self, at: usize) -> bool {
-        *self.nodes[at].seen.ready.lock()
+    pub fn is_ready(&self, index: usize) -> bool {
+        *self.nodes[index].state.ready.lock()
     }
 
     /// Returns true if every log on the node is compacted to within its configured limits.
-    pub fn logs_are_bounded(&self, at: usize) -> bool {
-        let raft_config = &self.nodes[at].config.raft;
+    pub fn logs_are_bounded(&self, index: usize) -> bool {
+        let raft_config = &self.nodes[index].config.raft;
         let found = self
-            .judge
-            .replicas(|replicas| replicas.check_logs(at, raft_config));
+            .checker
+            .replicas(|replicas| replicas.check_compaction(index, raft_config));
         found.is_ok()
     }
 
     /// Returns the reason why the node's process exited, if it did so without being killed.
-    pub fn ended(&self, at: usize) -> Option<Ended> {
-        self.nodes[at].seen.ended.lock().clone()
+    pub fn exit_reason(&self, index: usize) -> Option<ExitReason> {
+        self.nodes[index].state.exit.lock().clone()
     }
 }
 
 /// Checks that a node's fatal error is explained by a failure of its disk.
-pub fn blames_disk(at: usize, disk: &MemoryDisk, why: impl fmt::Display) -> Result<(), Violation> {
-    let found = gives_up::check(disk.has_failed(), why);
-    found.map_err(|(rule, seen)| Violation::new(rule, format!("node {at}"), seen))
+pub fn check_fatal_error(index: usize, disk: &MemoryDisk, reason: impl fmt::Display) -> Result<(), ViolationReport> {
+    let found = fatal_errors::check(disk.has_failed(), reason);
+    found.map_err(|(rule, seen)| ViolationReport::new(rule, format!("node {index}"), seen))
 }
 
 fn config(site: usize, name: &str, host: HostId, first: Option<&NodeHost>) -> Config {
@@ -452,13 +452,13 @@ fn config(site: usize, name: &str, host: HostId, first: Option<&NodeHost>) -> Co
 
 /// One node process, including the loop that retries a failed start.
 struct Process {
-    at: usize,
+    index: usize,
     config: Config,
-    founder: Option<InitOptions>,
-    seen: Arc<Seen>,
-    judge: Judge,
+    bootstrap: Option<InitOptions>,
+    state: Arc<ProcessState>,
+    checker: Checker,
     disk: MemoryDisk,
-    look_every: Duration,
+    poll_interval: Duration,
 }
 
 impl Process {
@@ -467,43 +467,43 @@ impl Process {
             match self.start(&env).await {
                 Ok(node) => {
                     let mut ready = node.ready();
-                    let inside = node.inside();
-                    *self.seen.inside.lock() = Some(inside.clone());
-                    self.begins(&inside);
+                    let inspector = node.inspector();
+                    *self.state.inspector.lock() = Some(inspector.clone());
+                    self.register(&inspector);
                     let random = env.random.fork();
-                    let hearing = again::say(&self.judge, &inside, &random);
-                    let waking = late::propose(&self.judge, &inside);
-                    let telling = self.tell(inside.clone(), &mut ready);
+                    let duplicates = duplicates::redeliver(&self.checker, &inspector, &random);
+                    let stale_proposals = stale_proposals::propose(&self.checker, &inspector);
+                    let observing = self.observe(inspector.clone(), &mut ready);
                     tokio::select! {
                         biased;
-                        why = node.failure() => {
-                            *self.seen.gave_up.lock() = true;
-                            *self.seen.ended.lock() = Some(Ended::GaveUp(why.to_string()));
+                        reason = node.failure() => {
+                            *self.state.failed.lock() = true;
+                            *self.state.exit.lock() = Some(ExitReason::Fatal(reason.to_string()));
                         }
-                        () = self.seen.stop.notified() => {
+                        () = self.state.stop.notified() => {
                             node.shutdown().await;
-                            *self.seen.ended.lock() = Some(Ended::Asked);
+                            *self.state.exit.lock() = Some(ExitReason::Shutdown);
                         }
-                        () = telling => {}
-                        () = hearing => {}
-                        () = waking => {}
+                        () = observing => {}
+                        () = duplicates => {}
+                        () = stale_proposals => {}
                     }
-                    *self.seen.ready.lock() = false;
+                    *self.state.ready.lock() = false;
                     return;
                 }
                 Err(error) => {
                     tracing::info!(%error, "node failed to start");
-                    self.refuses(&error);
-                    sleep(START_AGAIN).await;
+                    self.report_start_failure(&error);
+                    sleep(RESTART_DELAY).await;
                 }
             }
         }
     }
 
     async fn start(&self, env: &Env) -> Result<node::Node, NodeError> {
-        if let Some(options) = self.founder.clone() {
+        if let Some(options) = self.bootstrap.clone() {
             match init(&self.config, env, options).await {
-                Ok(_) | Err(NodeError::AlreadyInitialised { .. }) => {}
+                Ok(_) | Err(NodeError::AlreadyInitialized { .. }) => {}
                 Err(error) => return Err(error),
             }
         }
@@ -512,33 +512,33 @@ impl Process {
 
     /// Reports a startup failure to the checker. A refused or unanswered join request is expected
     /// and is ignored.
-    fn refuses(&self, error: &NodeError) {
-        use NodeError::{JoinRefused, JoinUnanswered};
-        if matches!(error, JoinRefused { .. } | JoinUnanswered { .. }) {
+    fn report_start_failure(&self, error: &NodeError) {
+        use NodeError::{JoinRefused, JoinTimedOut};
+        if matches!(error, JoinRefused { .. } | JoinTimedOut { .. }) {
             return;
         }
-        *self.seen.gave_up.lock() = true;
-        self.judge.check(blames_disk(self.at, &self.disk, error));
+        *self.state.failed.lock() = true;
+        self.checker.check(check_fatal_error(self.index, &self.disk, error));
     }
 
     /// Registers the process with the checker. Must be called before any fault can terminate it.
-    fn begins(&self, inside: &Inside) {
+    fn register(&self, inspector: &NodeInspector) {
         let segment_bytes = self.config.limits.log_segment_bytes();
         let started = self
-            .judge
-            .replicas(|replicas| replicas.starts(self.at, inside, &self.disk, segment_bytes));
-        let subject = || format!("node {}", self.at);
-        self.judge
-            .check(started.map_err(|(rule, seen)| Violation::new(rule, subject(), seen)));
+            .checker
+            .replicas(|replicas| replicas.register(self.index, inspector, &self.disk, segment_bytes));
+        let subject = || format!("node {}", self.index);
+        self.checker
+            .check(started.map_err(|(rule, seen)| ViolationReport::new(rule, subject(), seen)));
     }
 
     /// Periodically reports the node's readiness and replica state. Never returns.
-    async fn tell(&self, inside: Inside, ready: &mut tokio::sync::watch::Receiver<bool>) {
-        let mut witness = self.judge.witness(self.at);
+    async fn observe(&self, inspector: NodeInspector, ready: &mut tokio::sync::watch::Receiver<bool>) {
+        let mut observer = self.checker.observer(self.index);
         loop {
-            *self.seen.ready.lock() = *ready.borrow_and_update();
-            witness.look(&inside).await;
-            sleep(self.look_every).await;
+            *self.state.ready.lock() = *ready.borrow_and_update();
+            observer.poll(&inspector).await;
+            sleep(self.poll_interval).await;
         }
     }
 }

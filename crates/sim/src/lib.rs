@@ -1,7 +1,7 @@
 //! Deterministic simulation: runs a production cluster on one thread, driven by a single seed.
 //!
 //! The simulation runs the real `node::run` and client SDK, replacing only the dependencies
-//! injected through `runtime::Env` and `client::Seams`. With a given build, a seed always produces
+//! injected through `runtime::Env` and `client::ClientDeps`. With a given build, a seed always produces
 //! the same run.
 //!
 //! `params` derives the cluster layout and workload from the seed. `world` simulates hosts, clocks
@@ -12,12 +12,12 @@
 //!
 //! Fault testing with real processes is in the `chaos` crate.
 
-pub mod again;
+pub mod duplicates;
 pub mod cluster;
 pub mod faults;
 pub mod invariants;
-pub mod judge;
-pub mod late;
+pub mod checker;
+pub mod stale_proposals;
 pub mod load;
 pub mod params;
 pub mod run;

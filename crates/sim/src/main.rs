@@ -12,12 +12,12 @@ use anyhow::Context as _;
 use clap::Parser;
 use mutants::Mutant;
 use rand::SeedableRng as _;
-use sim::faults::{self, Fault, KINDS, Kind};
-use sim::judge::conversation::{self, Extent, Judgement};
-use sim::judge::history::History;
-use sim::params::{Options, Params};
-use sim::run::{Report, Run};
-use sim::shrink::{broken, shrink};
+use sim::faults::{self, Fault, KINDS, FaultKind};
+use sim::checker::conversation::{self, Completeness, HistoryReport};
+use sim::checker::history::History;
+use sim::params::{RunOptions, RunParams};
+use sim::run::{RunReport, Simulation};
+use sim::shrink::{first_violation, shrink};
 use sim::trace::Trace;
 
 /// The same allocator as `antiphon`. Its use of the system clock and randomness does not affect the
@@ -80,7 +80,7 @@ fn main() -> anyhow::Result<ExitCode> {
     // instead.
     mad_turmoil::rand::set_rng(rand::rngs::StdRng::seed_from_u64(seed));
     if let Some(mutant) = args.mutant {
-        plant(mutant)?;
+        enable_mutant(mutant)?;
     }
     let trace = match &args.trace {
         Some(path) if !args.shrink => {
@@ -92,14 +92,14 @@ fn main() -> anyhow::Result<ExitCode> {
     // Always install the subscriber. Its hash maps consume random numbers, so omitting it would
     // change the run.
     log_to(&trace, filter.unwrap_or("off"))?;
-    let options = Options {
+    let options = RunOptions {
         seed,
         hours: args.hours,
     };
-    let params = Params::draw(&options);
+    let params = RunParams::draw(&options);
     println!("{params}");
-    let plan = faults::plan(&params, &kinds(&args.faults)?);
-    let plan: Vec<_> = plan
+    let schedule = faults::schedule(&params, &parse_kinds(&args.faults)?);
+    let schedule: Vec<_> = schedule
         .into_iter()
         .filter(|fault| {
             args.only
@@ -108,41 +108,41 @@ fn main() -> anyhow::Result<ExitCode> {
         })
         .collect();
     if args.shrink {
-        return fewest(&args, seed, &plan);
+        return run_shrink(&args, seed, &schedule);
     }
-    let run = Run::new(&params, trace.clone());
-    let judge = run.judge();
-    judge.hear_panics();
+    let run = Simulation::new(&params, trace.clone());
+    let checker = run.checker();
+    checker.install_panic_hook();
     let began = uptime_s();
-    let report = run.play(&plan);
+    let report = run.execute(&schedule);
     let took = uptime_s() - began;
     trace.flush()?;
     if let Some(path) = &args.history {
         let mut file = std::io::BufWriter::new(std::fs::File::create(path)?);
-        judge.history(|history| history.write(&mut file))?;
+        checker.history(|history| history.write(&mut file))?;
         file.flush()?;
     }
-    tell(&report, took);
+    print_report(&report, took);
     if args.log.is_some() {
-        println!("logged {}", trace.logged_hash());
+        println!("logged {}", trace.log_hash());
     }
-    Ok(conclude((&args, seed), &report, &trace.hash()))
+    Ok(print_summary((&args, seed), &report, &trace.hash()))
 }
 
 fn list_mutants() {
-    for bug in mutants::ALL {
-        let (name, minutes, faults) = (bug.name, bug.minutes(), bug.faults());
-        println!("{name}\t{minutes}\t{}\t{faults}", bug.breaks);
+    for mutant in mutants::ALL {
+        let (name, minutes, faults) = (mutant.name, mutant.fault_minutes(), mutant.required_faults());
+        println!("{name}\t{minutes}\t{}\t{faults}", mutant.breaks);
     }
 }
 
 #[cfg(feature = "mutants")]
-fn plant(mutant: Mutant) -> anyhow::Result<()> {
+fn enable_mutant(mutant: Mutant) -> anyhow::Result<()> {
     Ok(mutants::plant(mutant)?)
 }
 
 #[cfg(not(feature = "mutants"))]
-fn plant(mutant: Mutant) -> anyhow::Result<()> {
+fn enable_mutant(mutant: Mutant) -> anyhow::Result<()> {
     anyhow::bail!("cannot enable mutant {mutant} in this build; rebuild with `--features mutants`")
 }
 
@@ -151,47 +151,47 @@ fn check(path: &Path) -> anyhow::Result<ExitCode> {
     let file = std::fs::File::open(path);
     let read = file.and_then(|file| History::read(std::io::BufReader::new(file)));
     let history = read.with_context(|| format!("cannot read {}", path.display()))?;
-    let judged = conversation::judge(history.calls(), Extent::Whole);
-    for violation in &judged.violations {
+    let result = conversation::check_history(history.calls(), Completeness::Complete);
+    for violation in &result.violations {
         print!("{violation}");
     }
-    tell_order(&judged);
+    print_linearizability(&result);
     println!(
         "history {} calls {} violations {}",
         path.display(),
         history.calls().len(),
-        judged.violations.len()
+        result.violations.len()
     );
-    match judged.violations.len() {
+    match result.violations.len() {
         0 => Ok(ExitCode::SUCCESS),
         _ => Ok(ExitCode::FAILURE),
     }
 }
 
-fn tell_order(judged: &Judgement) {
+fn print_linearizability(result: &HistoryReport) {
     println!(
         "linearizability: checked {} calls to {} conversations ({} concurrent calls, {} \
          conversations undecided) and {} agents",
-        judged.calls,
-        judged.conversations,
-        judged.side_by_side,
-        judged.not_decided.len(),
-        judged.agents
+        result.calls,
+        result.conversations,
+        result.concurrent_calls,
+        result.undecided.len(),
+        result.agents
     );
-    for id in &judged.not_decided {
+    for id in &result.undecided {
         println!("undecided: linearizability of conversation {id}");
     }
 }
 
 /// Prints any violations with a replay command, then the summary line, and returns the exit code.
-fn conclude((args, seed): (&Args, u64), report: &Report, hash: &str) -> ExitCode {
+fn print_summary((args, seed): (&Args, u64), report: &RunReport, hash: &str) -> ExitCode {
     let hours = report.ran_ms as f64 / 3_600_000.0;
     for violation in &report.violations {
         print!("{violation}");
     }
     let violations = report.violations.len();
     if violations > 0 {
-        println!("replay: {}", replay(args, seed));
+        println!("replay: {}", replay_command(args, seed));
     }
     println!("seed {seed} hours {hours:.3} violations {violations} trace {hash}");
     match violations {
@@ -203,7 +203,7 @@ fn conclude((args, seed): (&Args, u64), report: &Report, hash: &str) -> ExitCode
 /// Returns the command that reproduces this run. It uses the same build profile, because another
 /// profile may produce a different run. Features enabled only by other crates' tests
 /// (`domain/defects`) are inactive here and have no effect.
-fn replay(args: &Args, seed: u64) -> String {
+fn replay_command(args: &Args, seed: u64) -> String {
     let profile = match cfg!(debug_assertions) {
         true => "",
         false => " --release",
@@ -212,10 +212,10 @@ fn replay(args: &Args, seed: u64) -> String {
         let only: Vec<String> = only.iter().map(ToString::to_string).collect();
         format!(" --only {}", only.join(","))
     });
-    let planted = args
+    let mutant_args = args
         .mutant
         .map(|mutant| (" --features mutants", format!(" --mutant {mutant}")));
-    let (features, mutant) = planted.unwrap_or_default();
+    let (features, mutant) = mutant_args.unwrap_or_default();
     format!(
         "cargo run{profile} -p sim{features} -- --seed {seed} --hours {} --faults {}{}{mutant}",
         args.hours,
@@ -226,16 +226,16 @@ fn replay(args: &Args, seed: u64) -> String {
 
 /// Runs the full fault schedule, shrinks it while the same invariant is violated, and runs the
 /// result.
-fn fewest(args: &Args, seed: u64, plan: &[Fault]) -> anyhow::Result<ExitCode> {
+fn run_shrink(args: &Args, seed: u64, schedule: &[Fault]) -> anyhow::Result<ExitCode> {
     let program = std::env::current_exe()?;
     let play = |numbers: &[usize]| {
         let mut command = std::process::Command::new(&program);
-        command.args(again(args, seed, numbers));
+        command.args(child_args(args, seed, numbers));
         command
     };
-    let all: Vec<usize> = plan.iter().map(|fault| fault.number).collect();
+    let all: Vec<usize> = schedule.iter().map(|fault| fault.number).collect();
     let whole = play(&all).output()?;
-    let Some(sought) = broken(&String::from_utf8_lossy(&whole.stdout)) else {
+    let Some(target) = first_violation(&String::from_utf8_lossy(&whole.stdout)) else {
         anyhow::ensure!(
             whole.status.success(),
             "the run with the full fault schedule failed with {}",
@@ -250,24 +250,24 @@ fn fewest(args: &Args, seed: u64, plan: &[Fault]) -> anyhow::Result<ExitCode> {
         println!("{}", printed.lines().last().unwrap_or_default());
         return Ok(ExitCode::SUCCESS);
     };
-    println!("all {} faults: {sought}", all.len());
+    println!("all {} faults: {target}", all.len());
     let fails = |numbers: &[usize]| {
         let output = play(numbers).output().ok();
-        let found = output.and_then(|output| broken(&String::from_utf8_lossy(&output.stdout)));
-        let same = found.as_ref() == Some(&sought);
-        let told = match found {
+        let found = output.and_then(|output| first_violation(&String::from_utf8_lossy(&output.stdout)));
+        let same = found.as_ref() == Some(&target);
+        let outcome = match found {
             Some(other) if !same => format!("different violation: {other}"),
             Some(_) => "same violation".to_owned(),
             None => "passed".to_owned(),
         };
-        println!("{} of {} faults: {told}", numbers.len(), all.len());
+        println!("{} of {} faults: {outcome}", numbers.len(), all.len());
         same
     };
     let needed = shrink(&all, fails);
-    for fault in plan.iter().filter(|fault| needed.contains(&fault.number)) {
+    for fault in schedule.iter().filter(|fault| needed.contains(&fault.number)) {
         println!("{fault}");
     }
-    let ended = play(&needed).args(written(args)).status()?;
+    let ended = play(&needed).args(output_args(args)).status()?;
     Ok(if ended.success() {
         ExitCode::SUCCESS
     } else {
@@ -276,42 +276,42 @@ fn fewest(args: &Args, seed: u64, plan: &[Fault]) -> anyhow::Result<ExitCode> {
 }
 
 /// Returns the arguments for a run that injects only the faults in `numbers`.
-fn again(args: &Args, seed: u64, numbers: &[usize]) -> Vec<String> {
+fn child_args(args: &Args, seed: u64, numbers: &[usize]) -> Vec<String> {
     let (seed, hours) = (seed.to_string(), args.hours.to_string());
-    let mut words = vec!["--seed".to_owned(), seed, "--hours".to_owned(), hours];
+    let mut argv = vec!["--seed".to_owned(), seed, "--hours".to_owned(), hours];
     if let Some(mutant) = args.mutant {
-        words.extend(["--mutant".to_owned(), mutant.to_string()]);
+        argv.extend(["--mutant".to_owned(), mutant.to_string()]);
     }
     let only: Vec<String> = numbers.iter().map(ToString::to_string).collect();
     match only.is_empty() {
-        true => words.extend(["--faults", "none"].map(str::to_owned)),
+        true => argv.extend(["--faults", "none"].map(str::to_owned)),
         false => {
-            words.extend(["--faults".to_owned(), args.faults.clone()]);
-            words.extend(["--only".to_owned(), only.join(",")]);
+            argv.extend(["--faults".to_owned(), args.faults.clone()]);
+            argv.extend(["--only".to_owned(), only.join(",")]);
         }
     }
-    words
+    argv
 }
 
 /// Returns the `--trace`, `--history` and `--log` arguments to forward to a child run.
-fn written(args: &Args) -> Vec<OsString> {
+fn output_args(args: &Args) -> Vec<OsString> {
     let files = [("--trace", &args.trace), ("--history", &args.history)];
-    let mut words = Vec::new();
+    let mut argv = Vec::new();
     for (flag, path) in files {
         if let Some(path) = path {
-            words.push(OsString::from(flag));
-            words.push(OsString::from(path));
+            argv.push(OsString::from(flag));
+            argv.push(OsString::from(path));
         }
     }
     if let Some(filter) = &args.log {
-        words.push(OsString::from("--log"));
-        words.push(OsString::from(filter));
+        argv.push(OsString::from("--log"));
+        argv.push(OsString::from(filter));
     }
-    words
+    argv
 }
 
-fn kinds(asked: &str) -> anyhow::Result<Vec<Kind>> {
-    match asked {
+fn parse_kinds(requested: &str) -> anyhow::Result<Vec<FaultKind>> {
+    match requested {
         "all" => Ok(KINDS.iter().map(|(kind, _)| *kind).collect()),
         "none" => Ok(Vec::new()),
         names => names
@@ -321,38 +321,38 @@ fn kinds(asked: &str) -> anyhow::Result<Vec<Kind>> {
     }
 }
 
-fn tell(report: &Report, took_s: f64) {
+fn print_report(report: &RunReport, took_s: f64) {
     let s = report.ran_ms as f64 / 1_000.0;
-    let an_hour = |count: u64| count as f64 * 3_600.0 / s.max(0.001);
+    let per_hour = |count: u64| count as f64 * 3_600.0 / s.max(0.001);
     println!(
         "ran {s:.0} s at {:.0} x real time: {} entries ({:.1}/s), {} elections ({:.1}/h), {} conversations, {} messages",
         s / took_s.max(0.01),
         report.entries,
         report.entries as f64 / s.max(0.001),
         report.elections,
-        an_hour(report.elections),
+        per_hour(report.elections),
         report.conversations,
         report.messages
     );
     let [done, refused, unknown] = report.calls;
     println!("calls: {done} succeeded, {refused} refused, {unknown} unknown");
-    tell_order(&report.judged);
-    let carried = report.carried;
+    print_linearizability(&report.linearizability);
+    let network = report.network;
     println!(
         "network: {} packets, {} MiB, {} retransmissions, {} connections",
-        carried.pieces,
-        carried.bytes >> 20,
-        carried.again,
-        carried.connections
+        network.packets,
+        network.bytes >> 20,
+        network.retransmissions,
+        network.connections
     );
     let faults: Vec<String> = report
         .faults
         .iter()
-        .map(|(kind, count)| format!("{count} {kind} ({:.1}/h)", an_hour(*count)))
+        .map(|(kind, count)| format!("{count} {kind} ({:.1}/h)", per_hour(*count)))
         .collect();
     println!("faults: {}", faults.join(", "));
-    for (why, count) in &report.failures {
-        println!("{count} processes exited: {why}");
+    for (reason, count) in &report.exits {
+        println!("{count} processes exited: {reason}");
     }
 }
 
@@ -363,7 +363,7 @@ fn log_to(trace: &Trace, filter: &str) -> anyhow::Result<()> {
     let lines = tracing_subscriber::fmt::layer()
         .without_time()
         .with_ansi(false)
-        .with_writer(move || Lines(trace.clone()));
+        .with_writer(move || TraceWriter(trace.clone()));
     let filter = tracing_subscriber::EnvFilter::try_new(filter)?;
     tracing_subscriber::registry()
         .with(filter)
@@ -372,11 +372,11 @@ fn log_to(trace: &Trace, filter: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-struct Lines(Trace);
+struct TraceWriter(Trace);
 
-impl Write for Lines {
+impl Write for TraceWriter {
     fn write(&mut self, line: &[u8]) -> std::io::Result<usize> {
-        self.0.logged(line)?;
+        self.0.record_log(line)?;
         Ok(line.len())
     }
 
@@ -401,31 +401,31 @@ mod tests {
 
     #[test]
     fn faults_required_by_mutants_exist() {
-        for bug in mutants::ALL {
-            let known = kinds(bug.faults()).is_ok_and(|kinds| !kinds.is_empty());
-            assert!(known, "{} needs {}", bug.name, bug.faults());
+        for mutant in mutants::ALL {
+            let known = parse_kinds(mutant.required_faults()).is_ok_and(|kinds| !kinds.is_empty());
+            assert!(known, "{} needs {}", mutant.name, mutant.required_faults());
         }
     }
 
     #[test]
     fn minimized_run_receives_output_arguments() {
-        let asked = ["--trace", "t.txt", "--history", "h.jsonl", "--log", "info"];
-        let words = ["sim", "--seed", "7", "--shrink"].into_iter().chain(asked);
-        assert_eq!(written(&Args::parse_from(words)), asked);
+        let requested = ["--trace", "t.txt", "--history", "h.jsonl", "--log", "info"];
+        let argv = ["sim", "--seed", "7", "--shrink"].into_iter().chain(requested);
+        assert_eq!(output_args(&Args::parse_from(argv)), requested);
         let plain = Args::parse_from(["sim", "--seed", "7", "--shrink"]);
-        assert!(written(&plain).is_empty());
+        assert!(output_args(&plain).is_empty());
     }
 
     #[test]
     fn replay_command_uses_same_build_profile() {
-        let words = ["sim", "--seed", "7", "--hours", "0.02", "--only", "3,5"];
+        let argv = ["sim", "--seed", "7", "--hours", "0.02", "--only", "3,5"];
         let profile = if cfg!(debug_assertions) {
             ""
         } else {
             " --release"
         };
         assert_eq!(
-            replay(&Args::parse_from(words), 7),
+            replay_command(&Args::parse_from(argv), 7),
             format!("cargo run{profile} -p sim -- --seed 7 --hours 0.02 --faults all --only 3,5")
         );
     }

@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use node::Profile;
+use node::TimingProfile;
 use runtime::Random;
 
 /// Milliseconds per simulated hour.
@@ -16,7 +16,7 @@ const HOUR_MS: f64 = 3_600_000.0;
 const NIGHT_HOURS: f64 = 2.0;
 
 /// Maximum offset of an unsynchronized wall clock, in milliseconds.
-pub const CLOCK_OFF_MS_MAX: u64 = 600_000;
+pub const CLOCK_OFFSET_MS_MAX: u64 = 600_000;
 /// Maximum clock drift, in parts per million. This is the most that a system time service corrects.
 pub const DRIFT_PPM_MAX: u64 = 500;
 
@@ -24,13 +24,13 @@ pub const DRIFT_PPM_MAX: u64 = 500;
 const CROWDED_ONE_IN: u64 = 16;
 /// Customers per site in a crowded run. When all are queued, one agent's login yields more matches
 /// than fit in one log entry.
-const CROWD: usize = 150;
+const CROWD_CUSTOMERS: usize = 150;
 /// Minimum mean pause between a customer's actions in a crowded run, in milliseconds.
 const CROWD_PACE_MS: u64 = 20_000;
 
 /// The user's inputs, from which all other parameters are derived.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Options {
+pub struct RunOptions {
     /// The random seed.
     pub seed: u64,
     /// Length of the fault phase, in simulated hours.
@@ -39,11 +39,11 @@ pub struct Options {
 
 /// The parameters of one run.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Params {
+pub struct RunParams {
     /// The random seed.
     pub seed: u64,
     /// Length of the fault phase, in simulated milliseconds.
-    pub safety_ms: u64,
+    pub fault_phase_ms: u64,
     /// Number of nodes in each site.
     pub sites: Vec<usize>,
     /// If true, all sites share one cell. Otherwise each site has its own, and conversations are
@@ -56,7 +56,7 @@ pub struct Params {
     /// Length of one simulation tick, in milliseconds.
     pub tick_ms: u64,
     /// The cluster's timing profile.
-    pub profile: Profile,
+    pub profile: TimingProfile,
     /// Range of the one-way latency between sites, in microseconds. Each pair of sites gets a value
     /// in this range.
     pub delay_us: (u64, u64),
@@ -81,19 +81,19 @@ pub struct Params {
     /// Mean interval between faults, in milliseconds.
     pub fault_every_ms: u64,
     /// Interval at which the checker polls the nodes, in milliseconds.
-    pub look_ms: u64,
+    pub poll_ms: u64,
     /// Each node's wall clock offset when no fault overrides it, in milliseconds.
-    pub clocks_ms: Vec<i64>,
+    pub clock_offsets_ms: Vec<i64>,
     /// Each node's clock drift when no fault overrides it, in parts per million.
     pub drifts_ppm: Vec<i64>,
 }
 
-impl Params {
+impl RunParams {
     /// Derives the parameters from the seed and run length in `options`.
     #[must_use]
-    pub fn draw(options: &Options) -> Self {
+    pub fn draw(options: &RunOptions) -> Self {
         let random = Random::from_seed(options.seed ^ 0x5eed);
-        let between = |least: u64, most: u64| least + random.below(most - least + 1);
+        let between = |min: u64, most: u64| min + random.below(max - min + 1);
         let night = options.hours >= NIGHT_HOURS;
         let far = random.below(4) == 0 || night;
         let sites = between(3, 4 + u64::from(random.below(4) == 0)) as usize;
@@ -107,8 +107,8 @@ impl Params {
         let snapshot_log_mib = u32::from(random.below(3) == 0);
         let keep_entries = [0, 20, 1_000][random.below(3) as usize];
         let nodes = sites.iter().sum();
-        let clocks_ms = each(options.seed ^ 0xc10c, nodes, CLOCK_OFF_MS_MAX);
-        let drifts_ppm = each(options.seed ^ 0xd41f, nodes, DRIFT_PPM_MAX);
+        let clock_offsets_ms = draw_clock_errors(options.seed ^ 0xc10c, nodes, CLOCK_OFFSET_MS_MAX);
+        let drifts_ppm = draw_clock_errors(options.seed ^ 0xd41f, nodes, DRIFT_PPM_MAX);
         let one_cell = Random::from_seed(options.seed ^ 0xce11).below(2) == 0;
         let closed = Random::from_seed(options.seed ^ 0xab5e).below(2 * sites.len() as u64);
         let is_crowded =
@@ -116,7 +116,7 @@ impl Params {
         let unstaffed = Some(closed as usize).filter(|site| !one_cell && *site < sites.len());
         Self {
             seed: options.seed,
-            safety_ms: (options.hours * HOUR_MS) as u64,
+            fault_phase_ms: (options.hours * HOUR_MS) as u64,
             sites,
             one_cell,
             unstaffed,
@@ -127,7 +127,7 @@ impl Params {
                 (false, true) => between(2, 5),
                 (false, false) => between(1, 5),
             },
-            profile: if far { Profile::Global } else { Profile::Lan },
+            profile: if far { TimingProfile::Global } else { TimingProfile::Lan },
             delay_us: if far { (20_000, 110_000) } else { (200, 2_000) },
             jitter_us: if far {
                 between(0, 20_000)
@@ -136,7 +136,7 @@ impl Params {
             },
             window: 1 << between(14, 19),
             customers: match between(2, 6) as usize {
-                _ if is_crowded => CROWD,
+                _ if is_crowded => CROWD_CUSTOMERS,
                 few => few,
             },
             is_crowded,
@@ -158,8 +158,8 @@ impl Params {
             fault_every_ms: (between(4_000, 40_000) * if night { 10 } else { 1 })
                 .min((options.hours * HOUR_MS) as u64 / 4)
                 .max(1),
-            look_ms: if night { 200 } else { 20 },
-            clocks_ms,
+            poll_ms: if night { 200 } else { 20 },
+            clock_offsets_ms,
             drifts_ppm,
         }
     }
@@ -173,14 +173,14 @@ impl Params {
 
 /// Returns a clock error for each node. All are zero for half of the seeds, and otherwise each is
 /// drawn from `-max..=max`.
-fn each(seed: u64, nodes: usize, most: u64) -> Vec<i64> {
+fn draw_clock_errors(seed: u64, nodes: usize, max: u64) -> Vec<i64> {
     let random = Random::from_seed(seed);
     let off = random.below(2) == 0;
-    let one = || random.below(2 * most + 1) as i64 - most as i64;
+    let one = || random.below(2 * max + 1) as i64 - max as i64;
     (0..nodes).map(|_| if off { one() } else { 0 }).collect()
 }
 
-impl fmt::Display for Params {
+impl fmt::Display for RunParams {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -209,8 +209,8 @@ impl fmt::Display for Params {
             self.sync_ms,
             self.keep_entries,
             self.fault_every_ms,
-            self.safety_ms / 1_000,
-            self.clocks_ms,
+            self.fault_phase_ms / 1_000,
+            self.clock_offsets_ms,
             self.drifts_ppm
         )
     }
@@ -223,27 +223,27 @@ mod tests {
     /// Maximum number of matches in one log entry.
     const MATCHES_MAX: usize = 64;
 
-    fn of(seed: u64) -> Params {
-        Params::draw(&Options { seed, hours: 0.1 })
+    fn params_for(seed: u64) -> RunParams {
+        RunParams::draw(&RunOptions { seed, hours: 0.1 })
     }
 
     #[test]
     fn long_run_has_little_traffic_and_infrequent_faults() {
         for seed in 1..=40 {
-            let night = Params::draw(&Options { seed, hours: 4.0 });
+            let night = RunParams::draw(&RunOptions { seed, hours: 4.0 });
             assert!(
                 night.pace_ms >= 20_000 && night.fault_every_ms >= 40_000,
                 "{night}"
             );
-            assert!(of(seed).pace_ms <= 20_000);
+            assert!(params_for(seed).pace_ms <= 20_000);
         }
     }
 
     #[test]
     fn few_seeds_are_crowded_and_those_have_slow_pace() {
-        let all: Vec<Params> = (1..=200).map(of).collect();
+        let all: Vec<RunParams> = (1..=200).map(params_for).collect();
         let crowded = all.iter().filter(|params| params.is_crowded);
-        let crowded: Vec<&Params> = crowded.collect();
+        let crowded: Vec<&RunParams> = crowded.collect();
         assert!((5..=25).contains(&crowded.len()), "{}", crowded.len());
         for params in crowded {
             assert!(params.customers > 2 * MATCHES_MAX, "{params}");
@@ -253,32 +253,32 @@ mod tests {
 
     #[test]
     fn about_half_of_seeds_have_bounded_clock_offsets() {
-        let all: Vec<Params> = (1..=40).map(of).collect();
-        let most = CLOCK_OFF_MS_MAX as i64;
+        let all: Vec<RunParams> = (1..=40).map(params_for).collect();
+        let max = CLOCK_OFFSET_MS_MAX as i64;
         for params in &all {
-            assert_eq!(params.clocks_ms.len(), params.nodes());
-            let within = |off: &i64| (-most..=most).contains(off);
-            assert!(params.clocks_ms.iter().all(within), "{params}");
+            assert_eq!(params.clock_offsets_ms.len(), params.nodes());
+            let within = |off: &i64| (-max..=max).contains(off);
+            assert!(params.clock_offsets_ms.iter().all(within), "{params}");
         }
-        let right = |params: &&Params| params.clocks_ms.iter().all(|off| *off == 0);
+        let right = |params: &&RunParams| params.clock_offsets_ms.iter().all(|off| *off == 0);
         let right = all.iter().filter(right).count();
         assert!(
             (10..=30).contains(&right),
             "{right} seeds have exact clocks"
         );
-        assert_eq!(of(7), of(7));
+        assert_eq!(params_for(7), params_for(7));
     }
 
     #[test]
     fn about_half_of_seeds_have_bounded_clock_drift() {
-        let all: Vec<Params> = (1..=40).map(of).collect();
-        let most = DRIFT_PPM_MAX as i64;
+        let all: Vec<RunParams> = (1..=40).map(params_for).collect();
+        let max = DRIFT_PPM_MAX as i64;
         for params in &all {
             assert_eq!(params.drifts_ppm.len(), params.nodes());
-            let within = |drift: &i64| (-most..=most).contains(drift);
+            let within = |drift: &i64| (-max..=max).contains(drift);
             assert!(params.drifts_ppm.iter().all(within), "{params}");
         }
-        let wrong = |params: &&Params| params.drifts_ppm.iter().any(|drift| *drift != 0);
+        let wrong = |params: &&RunParams| params.drifts_ppm.iter().any(|drift| *drift != 0);
         let wrong = all.iter().filter(wrong).count();
         assert!((10..=30).contains(&wrong), "{wrong} seeds have clock drift");
     }

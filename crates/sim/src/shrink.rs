@@ -13,7 +13,7 @@ pub const RUNS_MAX: usize = 200;
 
 /// Parses a run's output and returns the first violated invariant, or `None` if the run passed. For
 /// state machine and liveness violations, the result includes the specific rule.
-pub fn broken(printed: &str) -> Option<String> {
+pub fn first_violation(printed: &str) -> Option<String> {
     let mut lines = printed.lines();
     let rule = lines.find_map(|line| line.strip_prefix("violation: "))?;
     let more = lines.take_while(|line| line.starts_with(' '));
@@ -26,13 +26,13 @@ pub fn broken(printed: &str) -> Option<String> {
 /// removed.
 pub fn shrink(numbers: &[usize], mut fails: impl FnMut(&[usize]) -> bool) -> Vec<usize> {
     let mut needed = numbers.to_vec();
-    let mut part = needed.len().div_ceil(2);
+    let mut chunk = needed.len().div_ceil(2);
     let mut runs = 0;
-    while part > 0 && !needed.is_empty() {
+    while chunk > 0 && !needed.is_empty() {
         let mut from = 0;
         let mut left_out = false;
         while from < needed.len() && runs < RUNS_MAX {
-            let to = (from + part).min(needed.len());
+            let to = (from + chunk).min(needed.len());
             let without: Vec<usize> = [&needed[..from], &needed[to..]].concat();
             runs += 1;
             if fails(&without) {
@@ -45,10 +45,10 @@ pub fn shrink(numbers: &[usize], mut fails: impl FnMut(&[usize]) -> bool) -> Vec
         if runs >= RUNS_MAX {
             break;
         }
-        part = match (part, left_out) {
+        chunk = match (chunk, left_out) {
             (1, true) => 1,
             (1, false) => 0,
-            (part, _) => part.div_ceil(2),
+            (chunk, _) => chunk.div_ceil(2),
         };
     }
     needed
@@ -72,16 +72,16 @@ mod tests {
 
     #[test]
     fn parses_first_violation_and_its_rule() {
-        let held = "sites [1, 1, 1]\nseed 7 hours 0.1 violations 0 trace ab\n";
-        assert_eq!(broken(held), None);
+        let passed = "sites [1, 1, 1]\nseed 7 hours 0.1 violations 0 trace ab\n";
+        assert_eq!(first_violation(passed), None);
         let one = "ran 5 s\nviolation: state machine invariants\n  group 1: x\n    rule: deadlines\n    \
          entry 5\nviolation: liveness\n  the cluster: y\n    rule: it forms\n";
         assert_eq!(
-            broken(one).as_deref(),
+            first_violation(one).as_deref(),
             Some("state machine invariants, deadlines")
         );
         let plain = "violation: log matching\n  entry 5: z\nreplay: cargo run\n";
-        assert_eq!(broken(plain).as_deref(), Some("log matching"));
+        assert_eq!(first_violation(plain).as_deref(), Some("log matching"));
     }
 
     #[test]

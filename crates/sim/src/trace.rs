@@ -24,7 +24,7 @@ pub struct Trace {
 struct Inner {
     hasher: blake3::Hasher,
     file: Option<BufWriter<File>>,
-    logged: blake3::Hasher,
+    log_hasher: blake3::Hasher,
 }
 
 impl Trace {
@@ -38,13 +38,13 @@ impl Trace {
             inner: Arc::new(Mutex::new(Inner {
                 hasher: blake3::Hasher::new(),
                 file: Some(file),
-                logged: blake3::Hasher::new(),
+                log_hasher: blake3::Hasher::new(),
             })),
         })
     }
 
     /// Records an event at simulated time `now_us`.
-    pub fn note(&self, now_us: u64, what: impl FnOnce() -> String) {
+    pub fn record(&self, now_us: u64, what: impl FnOnce() -> String) {
         let what = what();
         let mut inner = self.inner.lock();
         inner.hasher.update(&now_us.to_le_bytes());
@@ -53,7 +53,7 @@ impl Trace {
     }
 
     /// Records the delivery of a packet from one host to another.
-    pub(crate) fn piece(&self, now_us: u64, (from, to): (usize, usize), bytes: &[u8]) {
+    pub(crate) fn record_packet(&self, now_us: u64, (from, to): (usize, usize), bytes: &[u8]) {
         let mut inner = self.inner.lock();
         for number in [now_us, from as u64, to as u64, bytes.len() as u64] {
             inner.hasher.update(&number.to_le_bytes());
@@ -79,9 +79,9 @@ impl Trace {
     ///
     /// # Errors
     /// Fails if the file cannot be written.
-    pub fn logged(&self, line: &[u8]) -> io::Result<()> {
+    pub fn record_log(&self, line: &[u8]) -> io::Result<()> {
         let mut inner = self.inner.lock();
-        inner.logged.update(line);
+        inner.log_hasher.update(line);
         match &mut inner.file {
             Some(file) => file.write_all(line),
             None => Ok(()),
@@ -89,8 +89,8 @@ impl Trace {
     }
 
     /// Returns the hash of all log output, as 16 hex digits.
-    pub fn logged_hash(&self) -> String {
-        let hash = self.inner.lock().logged.finalize().to_hex();
+    pub fn log_hash(&self) -> String {
+        let hash = self.inner.lock().log_hasher.finalize().to_hex();
         hash[..16].to_owned()
     }
 

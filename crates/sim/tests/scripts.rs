@@ -5,11 +5,11 @@ use std::process::Command;
 
 /// Runs a script with the given arguments and environment variables. Returns whether it succeeded
 /// and its standard output.
-fn run(script: &str, words: &[&str], variables: &[(&str, &str)]) -> (bool, String) {
+fn run(script: &str, args: &[&str], variables: &[(&str, &str)]) -> (bool, String) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut command = Command::new(folder.join(script));
     command
-        .args(words)
+        .args(args)
         .envs(variables.iter().copied())
         .env("SIM", folder.join("tests/fake_sim.sh"));
     let output = command.output().expect("bash should be installed");
@@ -25,68 +25,68 @@ fn three_seeds(seconds_max: &str, dies: &str, seeds_min: &str) -> (bool, String)
         ("DIES", dies),
         ("SEEDS_MIN", seeds_min),
     ];
-    let (content, printed) = run("seeds.sh", &["1", "3", "0.1"], &variables);
+    let (succeeded, printed) = run("seeds.sh", &["1", "3", "0.1"], &variables);
     let last = printed.lines().last().unwrap_or_default().to_owned();
-    (content, last)
+    (succeeded, last)
 }
 
 #[test]
 fn every_started_seed_must_finish() {
-    let (content, last) = three_seeds("600", "", "3");
-    assert!(content && last.starts_with("3 of 3 seeds,"), "{last}");
-    let (content, last) = three_seeds("600", "2", "1");
-    assert!(!content && last.starts_with("2 of 3 seeds,"), "{last}");
+    let (succeeded, last) = three_seeds("600", "", "3");
+    assert!(succeeded && last.starts_with("3 of 3 seeds,"), "{last}");
+    let (succeeded, last) = three_seeds("600", "2", "1");
+    assert!(!succeeded && last.starts_with("2 of 3 seeds,"), "{last}");
     assert!(last.contains(" 1 DID NOT FINISH"), "{last}");
 }
 
 #[test]
 fn hanging_seed_times_out_and_fails() {
     let variables = [("HANGS", "2"), ("SEED_SECONDS_MAX", "0.1")];
-    let (content, printed) = run("seeds.sh", &["2", "1", "0.1"], &variables);
+    let (succeeded, printed) = run("seeds.sh", &["2", "1", "0.1"], &variables);
     assert!(
-        !content && printed.contains("seed 2 did not finish, exit code 124"),
+        !succeeded && printed.contains("seed 2 did not finish, exit code 124"),
         "{printed}"
     );
 }
 
 #[test]
 fn failed_seed_shows_first_violation_and_replay_command() {
-    let (content, printed) = run("seeds.sh", &["1", "3", "0.1"], &[("SICK", "2")]);
+    let (succeeded, printed) = run("seeds.sh", &["1", "3", "0.1"], &[("SICK", "2")]);
     let shown = "seed 2 failed: violation: a rule\nreplay: sim --seed 2\n";
-    assert!(!content && printed.contains(shown), "{printed}");
+    assert!(!succeeded && printed.contains(shown), "{printed}");
 }
 
 #[test]
 fn skipped_seeds_are_reported_and_running_none_fails() {
-    let (content, last) = three_seeds("0", "", "1");
+    let (succeeded, last) = three_seeds("0", "", "1");
     assert!(
-        !content && last.contains(" 3 not started within 0 s"),
+        !succeeded && last.contains(" 3 not started within 0 s"),
         "{last}"
     );
 }
 
 #[test]
 fn running_fewer_than_minimum_seeds_fails() {
-    let (content, last) = three_seeds("600", "", "4");
-    assert!(!content && last.contains(", FEWER THAN 4,"), "{last}");
+    let (succeeded, last) = three_seeds("600", "", "4");
+    assert!(!succeeded && last.contains(", FEWER THAN 4,"), "{last}");
 }
 
 #[test]
 fn seed_that_fails_without_mutant_does_not_count_as_detection() {
-    let planted = |variables: &[(&str, &str)]| run("mutants.sh", &["--seeds", "3"], variables);
-    let (content, printed) = planted(&[("FOUND", "2")]);
+    let run_mutants = |variables: &[(&str, &str)]| run("mutants.sh", &["--seeds", "3"], variables);
+    let (succeeded, printed) = run_mutants(&[("FOUND", "2")]);
     assert!(
-        content && printed.contains("a-bug found by seed 2 after 2 seeds: a rule"),
+        succeeded && printed.contains("a-bug found by seed 2 after 2 seeds: a rule"),
         "{printed}"
     );
-    let (content, printed) = planted(&[("FOUND", "1"), ("SICK", "1")]);
+    let (succeeded, printed) = run_mutants(&[("FOUND", "1"), ("SICK", "1")]);
     assert!(
-        content && printed.contains("a-bug found by seed 2 after 2 seeds"),
+        succeeded && printed.contains("a-bug found by seed 2 after 2 seeds"),
         "{printed}"
     );
-    let (content, printed) = planted(&[("FOUND", "3"), ("SICK", "3")]);
+    let (succeeded, printed) = run_mutants(&[("FOUND", "3"), ("SICK", "3")]);
     assert!(
-        !content && printed.contains("a-bug NOT FOUND in 3 seeds"),
+        !succeeded && printed.contains("a-bug NOT FOUND in 3 seeds"),
         "{printed}"
     );
 }

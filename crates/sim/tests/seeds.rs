@@ -23,15 +23,15 @@ fn last_line(printed: &str) -> &str {
 fn seed_is_deterministic_across_processes() {
     // TRACE output from all libraries is about a gigabyte, so compare its hash.
     let traced = |seed: u64| {
-        let (held, printed) = run(seed, &["--hours", "0.002", "--log", "trace"]);
-        assert!(held, "{printed}");
+        let (passed, printed) = run(seed, &["--hours", "0.002", "--log", "trace"]);
+        assert!(passed, "{printed}");
         let lines = printed.lines().filter(|line| !line.starts_with("ran "));
-        let told: Vec<String> = lines.map(str::to_owned).collect();
+        let output: Vec<String> = lines.map(str::to_owned).collect();
         assert!(
-            told.iter().any(|line| line.starts_with("logged ")),
+            output.iter().any(|line| line.starts_with("logged ")),
             "{printed}"
         );
-        told
+        output
     };
     // Seed 14 finishes quickly. `twice.sh` compares any seeds, and CI runs it on several more.
     let (first, again) = std::thread::scope(|scope| {
@@ -47,9 +47,9 @@ fn writing_trace_and_history_does_not_change_the_run() {
     let file = |name| format!("{}/same-course-{name}", env!("CARGO_TARGET_TMPDIR"));
     let (trace, history) = (file("trace.txt"), file("history.jsonl"));
     let (_, plain) = run(14, &["--hours", "0.002"]);
-    let asked = ["--hours", "0.002", "--trace", &trace, "--history", &history];
-    let (held, written) = run(14, &asked);
-    assert!(held, "{written}");
+    let args = ["--hours", "0.002", "--trace", &trace, "--history", &history];
+    let (passed, written) = run(14, &args);
+    assert!(passed, "{written}");
     assert_eq!(last_line(&plain), last_line(&written));
 }
 
@@ -64,21 +64,21 @@ fn different_seeds_give_different_runs() {
 
 #[test]
 fn leader_is_isolated_between_commit_and_its_propagation() {
-    let is_parted = |seed| {
-        let (held, printed) = run(seed, &["--hours", "0.003", "--faults", "half-heard"]);
-        assert!(held, "{printed}");
+    let is_isolated = |seed| {
+        let (passed, printed) = run(seed, &["--hours", "0.003", "--faults", "half-heard"]);
+        assert!(passed, "{printed}");
         printed.contains(" isolate")
     };
     // Try several seeds, because the leader is isolated only if a client writes during the fault.
-    assert!((1..=5).any(is_parted));
+    assert!((1..=5).any(is_isolated));
 }
 
 #[test]
 fn invariants_hold_under_faults() {
     // `seeds.sh` runs any number of seeds, and CI runs it on many more.
     for seed in 5..=6 {
-        let (held, printed) = run(seed, &["--hours", "0.003"]);
-        assert!(held, "{printed}");
+        let (passed, printed) = run(seed, &["--hours", "0.003"]);
+        assert!(passed, "{printed}");
         assert!(printed.contains("faults: "), "{printed}");
     }
 }

@@ -20,8 +20,8 @@ use bytes::Bytes;
 use runtime::real::Threads;
 use runtime::{Env, Random};
 use store::archive::{
-    Archive, ArchiveError, ArchiveOptions, Dimension, Facts, IndexState, Label, Page, Record,
-    SledIndexes, Within,
+    Archive, ArchiveError, ArchiveOptions, Dimension, ReportFacts, IndexState, ReportLabel, PageRequest, ArchiveRecord,
+    SledIndexes, SearchScope,
 };
 use tokio::time::{Duration, Instant};
 
@@ -54,14 +54,14 @@ const WORDS: &str = "i you the to a my is it for and me can please that of on in
     within purchase bought store online credit debit bank transaction statement balance limit increase available \
     restaurant table people seven eight nine hundred street avenue london berlin paris madrid reservation confirm";
 
-struct Texts {
+struct ConversationGenerator {
     /// Single words, or complete real messages if `are_lines` is set.
     parts: Vec<String>,
     are_lines: bool,
     random: Random,
 }
 
-impl Texts {
+impl ConversationGenerator {
     fn new(file: Option<&Path>) -> Self {
         let parts = match file {
             Some(file) => fs::read_to_string(file)
@@ -95,26 +95,26 @@ impl Texts {
         text.into_bytes()[..MESSAGE_BYTES].to_vec()
     }
 
-    fn conversation(&self, n: u64, all: u64) -> Record {
+    fn conversation(&self, n: u64, all: u64) -> ArchiveRecord {
         let closed_wall_ms = START_MS + n * DAYS * DAY_MS / all;
         let customer = format!("web-de/customer-{:08}", self.random.below(all / 5 + 1));
         let agent = format!("agent-{:03}", self.random.below(AGENTS));
         let conversation = n * 30 + self.random.below(30);
         let handle_ms = self.random.below(600_000);
-        Record {
+        ArchiveRecord {
             cell: CELL,
             sealed: (n + 1) * 30,
             conversation,
             agents: vec![agent.clone()],
             labels: vec![
-                Label::new(Dimension::Queue, format!("queue-{}", n % 20), handle_ms),
-                Label::new(Dimension::Site, format!("site-{}", n % 4), handle_ms),
-                Label::new(Dimension::Channel, "web", handle_ms),
-                Label::new(Dimension::Agent, agent.clone(), handle_ms),
+                ReportLabel::new(Dimension::Queue, format!("queue-{}", n % 20), handle_ms),
+                ReportLabel::new(Dimension::Site, format!("site-{}", n % 4), handle_ms),
+                ReportLabel::new(Dimension::Channel, "web", handle_ms),
+                ReportLabel::new(Dimension::Agent, agent.clone(), handle_ms),
             ],
             opened_wall_ms: closed_wall_ms.saturating_sub(600_000),
             closed_wall_ms,
-            facts: Facts {
+            facts: ReportFacts {
                 answered: true,
                 abandoned: false,
                 abandoned_short: false,
@@ -196,15 +196,15 @@ fn resident_mib() -> u64 {
     (pages * 4_096) >> 20
 }
 
-fn bytes_below(dir: &Path) -> u64 {
+fn directory_bytes(dir: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt;
     let entries = fs::read_dir(dir).expect("the directory should exist");
     let sizes = entries.map(|entry| {
         let entry = entry.expect("the directory entry should be readable");
-        let about = entry.metadata().expect("the entry's metadata should be readable");
-        match about.is_dir() {
-            true => bytes_below(&entry.path()),
-            false => about.blocks() * 512,
+        let metadata = entry.metadata().expect("the entry's metadata should be readable");
+        match metadata.is_dir() {
+            true => directory_bytes(&entry.path()),
+            false => metadata.blocks() * 512,
         }
     });
     sizes.sum()
@@ -215,21 +215,21 @@ async fn open(env: &Env, dir: &Path) -> Archive {
     opened.unwrap_or_else(|error| panic!("{error}")).0
 }
 
-async fn append(archive: &Archive, texts: &Texts, all: u64) -> Vec<(u64, Bytes)> {
+async fn append(archive: &Archive, texts: &ConversationGenerator, all: u64) -> Vec<(u64, Bytes)> {
     let mut known = Vec::new();
-    let (mut spent, mut told) = (Duration::ZERO, 0);
+    let (mut spent, mut reported_percent) = (Duration::ZERO, 0);
     for from in (0..all).step_by(BATCH as usize) {
-        let batch: Vec<Record> = (from..(from + BATCH).min(all))
+        let batch: Vec<ArchiveRecord> = (from..(from + BATCH).min(all))
             .map(|n| texts.conversation(n, all))
             .collect();
         known.extend(batch.first().map(|r| (r.conversation, r.customer.clone())));
-        let began = Instant::now();
+        let started = Instant::now();
         archive.append(batch).await.expect("the append should succeed");
-        spent += began.elapsed();
+        spent += started.elapsed();
         let done = (from + BATCH).min(all);
         for percent in [10, 50, 100] {
-            if told < percent && done * 100 >= all * percent {
-                told = percent;
+            if reported_percent < percent && done * 100 >= all * percent {
+                reported_percent = percent;
                 let rate = done as f64 / spent.as_secs_f64();
                 println!(
                     "{percent:>3}%: {done} conversations, {rate:.0} per second, resident {} MiB",
@@ -241,22 +241,22 @@ async fn append(archive: &Archive, texts: &Texts, all: u64) -> Vec<(u64, Bytes)>
     known
 }
 
-async fn lookups(archive: &Archive, texts: &Texts, known: &[(u64, Bytes)]) {
+async fn lookups(archive: &Archive, texts: &ConversationGenerator, known: &[(u64, Bytes)]) {
     let draw = || &known[texts.random.below(known.len() as u64) as usize];
     let (mut by_id, mut by_customer) = (Vec::new(), Vec::new());
     for _ in 0..LOOKUPS {
         let (conversation, customer) = draw();
-        let began = Instant::now();
+        let started = Instant::now();
         let found = archive.get(CELL, *conversation).await;
-        by_id.push(began.elapsed());
+        by_id.push(started.elapsed());
         assert!(matches!(found, Ok(Some(_))), "{found:?}");
-        let page = Page {
+        let page = PageRequest {
             after: None,
             records_max: 20,
         };
-        let began = Instant::now();
-        let found = archive.by_customer(customer, Within::default(), page).await;
-        by_customer.push(began.elapsed());
+        let started = Instant::now();
+        let found = archive.by_customer(customer, SearchScope::default(), page).await;
+        by_customer.push(started.elapsed());
         assert!(found.is_ok_and(|found| !found.records.is_empty()));
     }
     for (what, mut times) in [("id", by_id), ("customer", by_customer)] {
@@ -270,7 +270,7 @@ async fn lookups(archive: &Archive, texts: &Texts, known: &[(u64, Bytes)]) {
     }
 }
 
-async fn until_whole(archive: &Archive) {
+async fn wait_for_index(archive: &Archive) {
     loop {
         match archive.get(CELL, 0).await {
             Err(ArchiveError::Rebuilding { .. }) => {}
@@ -279,13 +279,13 @@ async fn until_whole(archive: &Archive) {
     }
 }
 
-async fn measure(env: &Env, dir: &Path, all: u64, texts: &Texts) {
+async fn measure(env: &Env, dir: &Path, all: u64, texts: &ConversationGenerator) {
     let archive = open(env, dir).await;
     let known = append(&archive, texts, all).await;
     archive.close().await;
     drop(archive);
-    let (disk, text) = (bytes_below(dir) / all, MESSAGES * MESSAGE_BYTES as u64);
-    let index = bytes_below(&dir.join("index")) / all;
+    let (disk, text) = (directory_bytes(dir) / all, MESSAGES * MESSAGE_BYTES as u64);
+    let index = directory_bytes(&dir.join("index")) / all;
     println!(
         "on disk: {disk} bytes per conversation (index {index}); text {text}, target {}",
         text * 13 / 10 + 300
@@ -293,24 +293,24 @@ async fn measure(env: &Env, dir: &Path, all: u64, texts: &Texts) {
 
     let archive = open(env, dir).await;
     lookups(&archive, texts, &known).await;
-    let began = Instant::now();
+    let started = Instant::now();
     let chained = archive.chain(CELL, 0, u64::MAX, [0; 16]).await;
     let chained = chained.expect("every record should be intact");
     assert_eq!(chained.count, all);
     println!(
         "range digest: {:.0} records per second",
-        all as f64 / began.elapsed().as_secs_f64()
+        all as f64 / started.elapsed().as_secs_f64()
     );
     archive.close().await;
     drop(archive);
 
     fs::remove_dir_all(dir.join("index")).expect("the index directory should exist");
-    let began = Instant::now();
+    let started = Instant::now();
     let archive = open(env, dir).await;
-    until_whole(&archive).await;
-    let took = began.elapsed().as_secs_f64();
+    wait_for_index(&archive).await;
+    let took = started.elapsed().as_secs_f64();
     let status = archive.status().await;
-    assert_eq!((status.index, status.records), (IndexState::Whole, all));
+    assert_eq!((status.index, status.records), (IndexState::Ready, all));
     println!(
         "index rebuild: {:.0} conversations per second, resident {} MiB",
         all as f64 / took,
@@ -328,7 +328,7 @@ fn main() {
         all.parse()
             .expect("the first argument should be the number of conversations")
     });
-    let texts = Texts::new(arguments.get(1).map(Path::new));
+    let texts = ConversationGenerator::new(arguments.get(1).map(Path::new));
     let dir = tempfile::tempdir().expect("failed to create a temporary directory");
     let production =
         Env::production(Threads::default(), Arc::new(SledIndexes)).expect("failed to start threads");

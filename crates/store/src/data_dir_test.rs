@@ -7,15 +7,15 @@ fn dir() -> &'static Path {
     Path::new("/data")
 }
 
-fn on(disk: &MemoryDisk) -> Env {
+fn env_with_disk(disk: &MemoryDisk) -> Env {
     Env {
         disk: Arc::new(disk.clone()),
         ..memory::env(1)
     }
 }
 
-fn ana() -> Identity {
-    Identity {
+fn test_identity() -> NodeIdentity {
+    NodeIdentity {
         cluster_id: "c-1".to_owned(),
         node_id: 3,
         node_name: "fra-n1".to_owned(),
@@ -25,49 +25,49 @@ fn ana() -> Identity {
     }
 }
 
-async fn claimed(disk: &MemoryDisk) {
-    DataDir::open(&on(disk), dir())
+async fn claim_directory(disk: &MemoryDisk) {
+    DataDir::open(&env_with_disk(disk), dir())
         .await
         .unwrap()
-        .claim(ana())
+        .claim(test_identity())
         .await
         .unwrap();
 }
 
-async fn refused(disk: &MemoryDisk, identity: Identity) -> String {
-    let mut opened = DataDir::open(&on(disk), dir()).await.unwrap();
+async fn claim_error(disk: &MemoryDisk, identity: NodeIdentity) -> String {
+    let mut opened = DataDir::open(&env_with_disk(disk), dir()).await.unwrap();
     opened.claim(identity).await.unwrap_err().to_string()
 }
 
 #[tokio::test]
 async fn identity_survives_a_crash() {
     let disk = MemoryDisk::default();
-    claimed(&disk).await;
+    claim_directory(&disk).await;
     let disk = disk.crash(&Unsynced::Lost);
-    let mut opened = DataDir::open(&on(&disk), dir()).await.unwrap();
-    assert_eq!(opened.identity(), Some(&ana()));
-    opened.claim(ana()).await.unwrap();
+    let mut opened = DataDir::open(&env_with_disk(&disk), dir()).await.unwrap();
+    assert_eq!(opened.identity(), Some(&test_identity()));
+    opened.claim(test_identity()).await.unwrap();
 }
 
 #[tokio::test]
 async fn second_process_is_rejected_while_the_lock_is_held() {
     let disk = MemoryDisk::default();
-    let first = DataDir::open(&on(&disk), dir()).await.unwrap();
-    let error = DataDir::open(&on(&disk), dir()).await.err().unwrap();
+    let first = DataDir::open(&env_with_disk(&disk), dir()).await.unwrap();
+    let error = DataDir::open(&env_with_disk(&disk), dir()).await.err().unwrap();
     assert!(matches!(error, DataDirError::InUse { .. }), "{error}");
     drop(first);
-    DataDir::open(&on(&disk), dir()).await.unwrap();
+    DataDir::open(&env_with_disk(&disk), dir()).await.unwrap();
 }
 
 #[tokio::test]
 async fn mismatched_cluster_or_node_is_named_in_the_error() {
     let disk = MemoryDisk::default();
-    claimed(&disk).await;
-    let other = refused(
+    claim_directory(&disk).await;
+    let other = claim_error(
         &disk,
-        Identity {
+        NodeIdentity {
             cluster_id: "c-2".to_owned(),
-            ..ana()
+            ..test_identity()
         },
     )
     .await;
@@ -75,12 +75,12 @@ async fn mismatched_cluster_or_node_is_named_in_the_error() {
         other.contains("cluster c-1") && other.contains("cluster c-2"),
         "{other}"
     );
-    let other = refused(
+    let other = claim_error(
         &disk,
-        Identity {
+        NodeIdentity {
             node_id: 4,
             node_name: "fra-n2".to_owned(),
-            ..ana()
+            ..test_identity()
         },
     )
     .await;
@@ -93,35 +93,35 @@ async fn mismatched_cluster_or_node_is_named_in_the_error() {
 #[tokio::test]
 async fn identity_can_be_replaced_only_within_the_same_cluster() {
     let disk = MemoryDisk::default();
-    claimed(&disk).await;
-    let next = Identity {
+    claim_directory(&disk).await;
+    let next = NodeIdentity {
         node_id: 4,
         node_name: "fra-n1-r3".to_owned(),
-        ..ana()
+        ..test_identity()
     };
-    let stranger = Identity {
+    let other_cluster = NodeIdentity {
         cluster_id: "c-2".to_owned(),
         ..next.clone()
     };
-    let mut opened = DataDir::open(&on(&disk), dir()).await.unwrap();
-    let error = opened.succeed(stranger).await.unwrap_err();
-    assert!(matches!(error, DataDirError::Foreign { .. }), "{error}");
-    assert_eq!(opened.identity(), Some(&ana()));
-    opened.succeed(next.clone()).await.unwrap();
+    let mut opened = DataDir::open(&env_with_disk(&disk), dir()).await.unwrap();
+    let error = opened.replace_identity(other_cluster).await.unwrap_err();
+    assert!(matches!(error, DataDirError::IdentityMismatch { .. }), "{error}");
+    assert_eq!(opened.identity(), Some(&test_identity()));
+    opened.replace_identity(next.clone()).await.unwrap();
     let disk = disk.crash(&Unsynced::Lost);
-    let opened = DataDir::open(&on(&disk), dir()).await.unwrap();
+    let opened = DataDir::open(&env_with_disk(&disk), dir()).await.unwrap();
     assert_eq!(opened.identity(), Some(&next));
 }
 
 #[tokio::test]
 async fn changed_profile_is_rejected() {
     let disk = MemoryDisk::default();
-    claimed(&disk).await;
-    let error = refused(
+    claim_directory(&disk).await;
+    let error = claim_error(
         &disk,
-        Identity {
+        NodeIdentity {
             profile: "global".to_owned(),
-            ..ana()
+            ..test_identity()
         },
     )
     .await;
@@ -134,9 +134,9 @@ async fn changed_profile_is_rejected() {
 #[tokio::test]
 async fn corrupt_identity_file_is_rejected() {
     let disk = MemoryDisk::default();
-    claimed(&disk).await;
-    disk.damage(&dir().join("identity"), 50, &[1]);
-    let error = DataDir::open(&on(&disk), dir()).await.err().unwrap();
+    claim_directory(&disk).await;
+    disk.corrupt(&dir().join("identity"), 50, &[1]);
+    let error = DataDir::open(&env_with_disk(&disk), dir()).await.err().unwrap();
     assert!(
         matches!(error, DataDirError::IdentityLost { .. }),
         "{error}"
@@ -146,14 +146,14 @@ async fn corrupt_identity_file_is_rejected() {
 #[tokio::test]
 async fn log_without_identity_is_rejected() {
     let disk = MemoryDisk::default();
-    let open = Open {
-        create: Create::New,
-        lane: DiskLane::Bulk,
+    let open = OpenFileOptions {
+        create: CreateMode::New,
+        queue: DiskQueue::Bulk,
     };
     disk.open(Path::new("/data/log/0000000001.wal"), open)
         .await
         .unwrap();
-    let error = DataDir::open(&on(&disk), dir()).await.err().unwrap();
+    let error = DataDir::open(&env_with_disk(&disk), dir()).await.err().unwrap();
     assert!(
         matches!(error, DataDirError::IdentityLost { .. }),
         "{error}"

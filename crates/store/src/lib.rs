@@ -26,12 +26,12 @@ mod wal;
 
 use std::{fmt, io};
 
-pub use data_dir::{DataDir, DataDirError, Identity, identity_of};
+pub use data_dir::{DataDir, DataDirError, NodeIdentity, read_identity_from};
 pub use snapshot::{Snapshot, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter};
 pub use wal::{
-    Chain, EntryId, Found, FoundAt, GroupLog, Health, Journal, JournalContent, JournalFault,
-    JournalGroup, JournalOptions, JournalProblem, JournalPruned, JournalRange, JournalStatus, Kept,
-    Laggard, LogScan, Notice, OpenError, PAYLOAD_BYTES_MAX, Record, Wal, WalError, WalOptions,
+    ChainHash, EntryId, ScannedRecord, FoundAt, GroupLog, WalHealth, Journal, JournalContent, JournalFault,
+    JournalGroup, JournalOptions, JournalProblem, JournalPruned, JournalRange, JournalStatus, EntryStorage,
+    LaggingGroup, LogScan, WalNotice, WalOpenError, PAYLOAD_BYTES_MAX, LogRecord, Wal, WalError, WalOptions,
     journal_dir, read_journal,
 };
 
@@ -46,7 +46,7 @@ impl fmt::Display for GroupId {
 }
 
 /// Returns true if `error` means that the disk is full or a quota is exceeded.
-fn is_full(error: &io::Error) -> bool {
+fn is_disk_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded

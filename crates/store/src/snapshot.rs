@@ -16,11 +16,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use mutants::{Mutant, planted};
+use mutants::{Mutant, mutant_enabled};
 use parking_lot::Mutex;
-use runtime::{Create, Disk, DiskFile, DiskLane, Env, Open};
+use runtime::{CreateMode, Disk, DiskFile, DiskQueue, Env, OpenFileOptions};
 
-use crate::{GroupId, OpenError};
+use crate::{GroupId, WalOpenError};
 
 /// Maximum size of a chunk in bytes. It is twice what a state machine produces, which leaves space
 /// for framing.
@@ -31,13 +31,13 @@ pub const META_BYTES_MAX: usize = 1 << 20;
 /// the write-ahead log's syncs.
 const SYNC_EVERY_BYTES: u64 = 16 << 20;
 const FORMAT: u8 = 1;
-const HEAD: &[u8; 8] = b"antisnap";
+const FILE_MAGIC: &[u8; 8] = b"antisnap";
 /// Size of the file header: `magic 8 | version u8 | 3 zeros | group u32`.
-const HEAD_BYTES: u64 = 16;
-const PART_HEAD_BYTES: u64 = 8;
+const HEADER_BYTES: u64 = 16;
+const PART_HEADER_BYTES: u64 = 8;
 /// Size of the footer: `chunks u64 | content bytes u64 | digest 32 | crc32c u32 | 4 zeros`.
-const FOOT_BYTES: u64 = 56;
-const UNFINISHED: &str = ".new";
+const FOOTER_BYTES: u64 = 56;
+const TEMP_SUFFIX: &str = ".new";
 
 /// An error from writing or reading a snapshot.
 #[derive(Debug, thiserror::Error)]
@@ -51,8 +51,8 @@ pub enum SnapshotError {
          a new snapshot. A node that cannot start has lost the entries that were compacted from \
          its log. {}. {}",
         file.display(),
-        OpenError::INSTEAD,
-        OpenError::BY_ITSELF
+        OpenError::MANUAL_REPLACEMENT_HELP,
+        OpenError::AUTO_REPLACEMENT_HELP
     )]
     Damaged {
         /// The path of the snapshot file.
@@ -95,11 +95,11 @@ struct Inner {
     dir: PathBuf,
     /// The next sequence number, taken whenever a snapshot is started or finished. A group's
     /// highest-numbered snapshot is its current one.
-    next: AtomicU64,
+    next_sequence: AtomicU64,
     /// Names of the temporary files that have an active writer.
     writing: Mutex<BTreeSet<String>>,
     /// Held while a snapshot is being made current.
-    ending: tokio::sync::Mutex<()>,
+    finish_lock: tokio::sync::Mutex<()>,
     /// The sequence number and metadata of the newest snapshot of each group that this process has
     /// written or read.
     newest: Mutex<BTreeMap<GroupId, (u64, Bytes)>>,
@@ -115,15 +115,15 @@ impl SnapshotStore {
             .list(dir)
             .await?
             .iter()
-            .filter_map(|name| numbers_of(name))
+            .filter_map(|name| parse_file_name(name))
             .map(|(_, n)| n)
             .max();
         let inner = Inner {
             disk: env.disk.clone(),
             dir: dir.to_owned(),
-            next: AtomicU64::new(newest.unwrap_or(0) + 1),
+            next_sequence: AtomicU64::new(newest.unwrap_or(0) + 1),
             writing: Mutex::default(),
-            ending: tokio::sync::Mutex::default(),
+            finish_lock: tokio::sync::Mutex::default(),
             newest: Mutex::default(),
         };
         inner.remove_unfinished().await?;
@@ -135,13 +135,13 @@ impl SnapshotStore {
     }
 
     /// Opens the snapshots in `dir` for reading only. Nothing is created, removed or synced.
-    pub fn as_they_stand(disk: Arc<dyn Disk>, dir: &Path) -> Self {
+    pub fn open_read_only(disk: Arc<dyn Disk>, dir: &Path) -> Self {
         let inner = Inner {
             disk,
             dir: dir.to_owned(),
-            next: AtomicU64::new(1),
+            next_sequence: AtomicU64::new(1),
             writing: Mutex::default(),
-            ending: tokio::sync::Mutex::default(),
+            finish_lock: tokio::sync::Mutex::default(),
             newest: Mutex::default(),
         };
         Self {
@@ -157,39 +157,39 @@ impl SnapshotStore {
         meta: Bytes,
     ) -> Result<SnapshotWriter, SnapshotError> {
         self.inner.remove_unfinished().await?;
-        let name = format!("{}{UNFINISHED}", name_of(group, self.inner.number()));
-        let living = Living {
+        let name = format!("{}{TEMP_SUFFIX}", file_name(group, self.inner.take_sequence()));
+        let guard = WriterGuard {
             inner: self.inner.clone(),
             name,
         };
-        self.inner.writing.lock().insert(living.name.clone());
-        let open = Open {
-            create: Create::New,
-            lane: DiskLane::Bulk,
+        self.inner.writing.lock().insert(guard.name.clone());
+        let open = OpenFileOptions {
+            create: CreateMode::New,
+            queue: DiskQueue::Bulk,
         };
         let file = self
             .inner
             .disk
-            .open(&self.inner.dir.join(&living.name), open)
+            .open(&self.inner.dir.join(&guard.name), open)
             .await?;
-        let mut head = BytesMut::with_capacity(HEAD_BYTES as usize);
-        head.put_slice(HEAD);
-        head.put_slice(&[FORMAT, 0, 0, 0]);
-        head.put_u32_le(group.0);
-        file.write_at(0, head.freeze()).await?;
+        let mut header = BytesMut::with_capacity(HEADER_BYTES as usize);
+        header.put_slice(FILE_MAGIC);
+        header.put_slice(&[FORMAT, 0, 0, 0]);
+        header.put_u32_le(group.0);
+        file.write_at(0, header.freeze()).await?;
         let mut writer = SnapshotWriter {
-            living,
+            guard,
             group,
             meta: meta.clone(),
             file,
-            offset: HEAD_BYTES,
+            offset: HEADER_BYTES,
             synced: 0,
             parts: 0,
             content_bytes: 0,
             hasher: blake3::Hasher::new(),
         };
         writer.hasher.update(&(meta.len() as u64).to_le_bytes());
-        writer.put(meta, META_BYTES_MAX).await?;
+        writer.write_part(meta, META_BYTES_MAX).await?;
         Ok(writer)
     }
 
@@ -202,7 +202,7 @@ impl SnapshotStore {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             names => names?,
         };
-        let found = names.iter().filter_map(|name| numbers_of(name));
+        let found = names.iter().filter_map(|name| parse_file_name(name));
         Ok(found.map(|(group, _)| group).collect())
     }
 
@@ -210,8 +210,8 @@ impl SnapshotStore {
     ///
     /// # Errors
     /// Fails if a disk operation fails. The next call removes the remaining files.
-    pub async fn forget(&self, group: GroupId) -> io::Result<()> {
-        let _ending = self.inner.ending.lock().await;
+    pub async fn remove_group(&self, group: GroupId) -> io::Result<()> {
+        let _finish_guard = self.inner.finish_lock.lock().await;
         self.inner.remove_older(group, u64::MAX).await
     }
 
@@ -219,7 +219,7 @@ impl SnapshotStore {
     ///
     /// # Errors
     /// Fails at the first damaged snapshot or disk error.
-    pub async fn check(&self) -> Result<(), SnapshotError> {
+    pub async fn verify_all(&self) -> Result<(), SnapshotError> {
         for group in self.groups().await? {
             if let Some(current) = self.current(group).await? {
                 let mut reader = current.reader();
@@ -241,20 +241,20 @@ impl Inner {
         let names = self.disk.list(&self.dir).await?;
         let found = names
             .iter()
-            .filter_map(|name| numbers_of(name))
+            .filter_map(|name| parse_file_name(name))
             .filter(|(of, _)| *of == group);
         match found.map(|(_, number)| number).max() {
-            Some(number) => Ok(Some(self.read_frame(group, number).await?)),
+            Some(number) => Ok(Some(self.open_snapshot(group, number).await?)),
             None => Ok(None),
         }
     }
 
-    fn number(&self) -> u64 {
-        self.next.fetch_add(1, Ordering::Relaxed)
+    fn take_sequence(&self) -> u64 {
+        self.next_sequence.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Caches the metadata of a group's current snapshot, for use when the file cannot be read.
-    fn note(&self, group: GroupId, number: u64, meta: &Bytes) {
+    fn cache_metadata(&self, group: GroupId, number: u64, meta: &Bytes) {
         let mut newest = self.newest.lock();
         let known = newest.entry(group).or_default();
         if known.0 <= number {
@@ -265,7 +265,7 @@ impl Inner {
     /// Removes temporary files left by writers that were dropped or were interrupted by a crash.
     async fn remove_unfinished(&self) -> io::Result<()> {
         for name in self.disk.list(&self.dir).await? {
-            if name.ends_with(UNFINISHED) && !self.writing.lock().contains(&name) {
+            if name.ends_with(TEMP_SUFFIX) && !self.writing.lock().contains(&name) {
                 match self.disk.remove(&self.dir.join(name)).await {
                     // Since the directory was listed, the file was either finished or removed by a
                     // concurrent `begin`.
@@ -279,7 +279,7 @@ impl Inner {
 
     async fn remove_older(&self, group: GroupId, newest: u64) -> io::Result<()> {
         for name in self.disk.list(&self.dir).await? {
-            if numbers_of(&name).is_some_and(|(of, number)| of == group && number < newest) {
+            if parse_file_name(&name).is_some_and(|(of, number)| of == group && number < newest) {
                 self.disk.remove(&self.dir.join(name)).await?;
             }
         }
@@ -287,15 +287,15 @@ impl Inner {
     }
 
     /// Opens a finished snapshot file and validates its header, metadata and footer.
-    async fn read_frame(&self, group: GroupId, number: u64) -> Result<Snapshot, SnapshotError> {
-        let path = self.dir.join(name_of(group, number));
+    async fn open_snapshot(&self, group: GroupId, number: u64) -> Result<Snapshot, SnapshotError> {
+        let path = self.dir.join(file_name(group, number));
         let file = self
             .disk
             .open(
                 &path,
-                Open {
-                    create: Create::Never,
-                    lane: DiskLane::Bulk,
+                OpenFileOptions {
+                    create: CreateMode::Never,
+                    queue: DiskQueue::Bulk,
                 },
             )
             .await?;
@@ -305,40 +305,40 @@ impl Inner {
             what,
         };
         let len = file.len().await?;
-        let foot_at = len
-            .checked_sub(FOOT_BYTES)
+        let footer_offset = len
+            .checked_sub(FOOTER_BYTES)
             .ok_or_else(|| damaged(0, "the file is too short"))?;
-        let mut head = file.read_at(0, HEAD_BYTES as usize).await?;
-        if head.len() < HEAD_BYTES as usize || !head.starts_with(HEAD) {
+        let mut header = file.read_at(0, HEADER_BYTES as usize).await?;
+        if header.len() < HEADER_BYTES as usize || !header.starts_with(FILE_MAGIC) {
             return Err(damaged(0, "the header is unreadable"));
         }
-        head.advance(HEAD.len());
-        let found = head.get_u8();
+        header.advance(FILE_MAGIC.len());
+        let found = header.get_u8();
         if found > FORMAT {
             return Err(SnapshotError::NewerFormat {
                 file: path.clone(),
                 found,
             });
         }
-        head.advance(3);
-        if head.get_u32_le() != group.0 {
+        header.advance(3);
+        if header.get_u32_le() != group.0 {
             return Err(damaged(0, "the file belongs to a different group"));
         }
-        let mut foot = file.read_at(foot_at, FOOT_BYTES as usize).await?;
-        let crc = crc32c::crc32c(&foot[..48]);
-        let (chunks, content_bytes) = (foot.get_u64_le(), foot.get_u64_le());
+        let mut footer = file.read_at(footer_offset, FOOTER_BYTES as usize).await?;
+        let crc = crc32c::crc32c(&footer[..48]);
+        let (chunks, content_bytes) = (footer.get_u64_le(), footer.get_u64_le());
         let mut digest = [0; 32];
-        foot.copy_to_slice(&mut digest);
-        if foot.get_u32_le() != crc {
-            return Err(damaged(foot_at, "the footer is unreadable"));
+        footer.copy_to_slice(&mut digest);
+        if footer.get_u32_le() != crc {
+            return Err(damaged(footer_offset, "the footer is unreadable"));
         }
-        let body = Contents {
+        let body = SnapshotFile {
             file,
             path: path.clone(),
-            foot_at,
+            footer_offset,
         };
-        let meta = body.part(HEAD_BYTES, 0).await?;
-        self.note(group, number, &meta);
+        let meta = body.read_part(HEADER_BYTES, 0).await?;
+        self.cache_metadata(group, number, &meta);
         Ok(Snapshot {
             contents: Arc::new(body),
             meta,
@@ -350,12 +350,12 @@ impl Inner {
 }
 
 /// Marks a temporary file as having an active writer until this guard is dropped.
-struct Living {
+struct WriterGuard {
     inner: Arc<Inner>,
     name: String,
 }
 
-impl Drop for Living {
+impl Drop for WriterGuard {
     fn drop(&mut self) {
         self.inner.writing.lock().remove(&self.name);
     }
@@ -364,7 +364,7 @@ impl Drop for Living {
 /// A snapshot that is being written. If it is dropped unfinished, its file is removed when the next
 /// snapshot starts.
 pub struct SnapshotWriter {
-    living: Living,
+    guard: WriterGuard,
     group: GroupId,
     meta: Bytes,
     file: Arc<dyn DiskFile>,
@@ -379,12 +379,12 @@ impl SnapshotWriter {
     /// Appends a chunk of at most [`CHUNK_BYTES_MAX`] bytes.
     pub async fn write(&mut self, chunk: Bytes) -> Result<(), SnapshotError> {
         self.content_bytes += chunk.len() as u64;
-        self.put(chunk, CHUNK_BYTES_MAX).await
+        self.write_part(chunk, CHUNK_BYTES_MAX).await
     }
 
     /// Makes the snapshot durable and current, and removes the group's older snapshots.
     pub async fn finish(self) -> Result<Snapshot, SnapshotError> {
-        self.end(None::<fn(&Bytes) -> bool>).await
+        self.finish_inner(None::<fn(&Bytes) -> bool>).await
     }
 
     /// Finishes the snapshot like `finish`, unless a more advanced one has become current in the
@@ -394,32 +394,32 @@ impl SnapshotWriter {
     /// is kept and returned instead.
     pub async fn finish_unless(
         self,
-        holds_more: impl Fn(&Bytes) -> bool + Send,
+        is_ahead: impl Fn(&Bytes) -> bool + Send,
     ) -> Result<Snapshot, SnapshotError> {
-        self.end(Some(holds_more)).await
+        self.finish_inner(Some(is_ahead)).await
     }
 
-    async fn end(
+    async fn finish_inner(
         self,
-        holds_more: Option<impl Fn(&Bytes) -> bool + Send>,
+        is_ahead: Option<impl Fn(&Bytes) -> bool + Send>,
     ) -> Result<Snapshot, SnapshotError> {
-        let inner = &self.living.inner;
+        let inner = &self.guard.inner;
         let (chunks, digest) = (
             u64::from(self.parts - 1),
             *self.hasher.finalize().as_bytes(),
         );
-        let mut foot = BytesMut::with_capacity(FOOT_BYTES as usize);
-        foot.put_u64_le(chunks);
-        foot.put_u64_le(self.content_bytes);
-        foot.put_slice(&digest);
-        foot.put_u32_le(crc32c::crc32c(&foot));
-        foot.put_u32_le(0);
-        self.file.write_at(self.offset, foot.freeze()).await?;
-        if !planted(Mutant::SnapshotNotSynced) {
+        let mut footer = BytesMut::with_capacity(FOOTER_BYTES as usize);
+        footer.put_u64_le(chunks);
+        footer.put_u64_le(self.content_bytes);
+        footer.put_slice(&digest);
+        footer.put_u32_le(crc32c::crc32c(&footer));
+        footer.put_u32_le(0);
+        self.file.write_at(self.offset, footer.freeze()).await?;
+        if !mutant_enabled(Mutant::SnapshotNotSynced) {
             self.file.sync().await?;
         }
-        let _ending = inner.ending.lock().await;
-        if let Some(holds_more) = holds_more {
+        let _finish_guard = inner.finish_lock.lock().await;
+        if let Some(is_ahead) = is_ahead {
             let current = match inner.current(self.group).await {
                 // The read error may be transient, and the log may already be purged up to that
                 // snapshot. Replace it only if its cached metadata shows that it is not ahead.
@@ -427,7 +427,7 @@ impl SnapshotWriter {
                 // ones.
                 Err(SnapshotError::Io(error)) => {
                     let known = inner.newest.lock().get(&self.group).cloned();
-                    if known.is_none_or(|(_, meta)| holds_more(&meta)) {
+                    if known.is_none_or(|(_, meta)| is_ahead(&meta)) {
                         return Err(error.into());
                     }
                     None
@@ -435,25 +435,25 @@ impl SnapshotWriter {
                 // A damaged snapshot is treated as absent.
                 current => current.ok().flatten(),
             };
-            if let Some(current) = current.filter(|current| holds_more(current.meta())) {
+            if let Some(current) = current.filter(|current| is_ahead(current.meta())) {
                 return Ok(current);
             }
         }
-        let number = inner.number();
-        let path = inner.dir.join(name_of(self.group, number));
+        let number = inner.take_sequence();
+        let path = inner.dir.join(file_name(self.group, number));
         inner
             .disk
-            .rename(&inner.dir.join(&self.living.name), &path)
+            .rename(&inner.dir.join(&self.guard.name), &path)
             .await?;
         inner.disk.sync_dir(&inner.dir).await?;
-        inner.note(self.group, number, &self.meta);
+        inner.cache_metadata(self.group, number, &self.meta);
         inner.remove_older(self.group, number).await?;
         // Build the result without reading the file, so that finishing succeeds even when disk
         // reads fail.
-        let contents = Contents {
+        let contents = SnapshotFile {
             file: self.file.clone(),
             path,
-            foot_at: self.offset,
+            footer_offset: self.offset,
         };
         Ok(Snapshot {
             contents: Arc::new(contents),
@@ -464,7 +464,7 @@ impl SnapshotWriter {
         })
     }
 
-    async fn put(&mut self, part: Bytes, bytes_max: usize) -> Result<(), SnapshotError> {
+    async fn write_part(&mut self, part: Bytes, bytes_max: usize) -> Result<(), SnapshotError> {
         if part.len() > bytes_max {
             return Err(SnapshotError::TooLarge {
                 bytes: part.len(),
@@ -472,7 +472,7 @@ impl SnapshotWriter {
             });
         }
         self.hasher.update(&part);
-        let mut framed = BytesMut::with_capacity(part.len() + PART_HEAD_BYTES as usize);
+        let mut framed = BytesMut::with_capacity(part.len() + PART_HEADER_BYTES as usize);
         framed.put_u32_le(part.len() as u32);
         framed.put_u32_le(crc32c::crc32c_append(self.parts, &part));
         framed.put_slice(&part);
@@ -492,7 +492,7 @@ impl SnapshotWriter {
 /// snapshot replaces it.
 #[derive(Clone)]
 pub struct Snapshot {
-    contents: Arc<Contents>,
+    contents: Arc<SnapshotFile>,
     meta: Bytes,
     chunks: u64,
     content_bytes: u64,
@@ -526,7 +526,7 @@ impl Snapshot {
         hasher
             .update(&(self.meta.len() as u64).to_le_bytes())
             .update(&self.meta);
-        let offset = HEAD_BYTES + PART_HEAD_BYTES + self.meta.len() as u64;
+        let offset = HEADER_BYTES + PART_HEADER_BYTES + self.meta.len() as u64;
         SnapshotReader {
             snapshot: self.clone(),
             offset,
@@ -550,36 +550,36 @@ impl SnapshotReader {
     pub async fn next_chunk(&mut self) -> Result<Option<Bytes>, SnapshotError> {
         let contents = &self.snapshot.contents;
         if self.read == self.snapshot.chunks {
-            let fits = self.offset == contents.foot_at
+            let matches_digest = self.offset == contents.footer_offset
                 && *self.hasher.finalize().as_bytes() == self.snapshot.digest;
-            return match fits {
+            return match matches_digest {
                 true => Ok(None),
                 false => Err(contents.damaged(self.offset, "the chunks do not match the digest")),
             };
         }
-        let chunk = contents.part(self.offset, self.read as u32 + 1).await?;
+        let chunk = contents.read_part(self.offset, self.read as u32 + 1).await?;
         self.hasher.update(&chunk);
-        self.offset += PART_HEAD_BYTES + chunk.len() as u64;
+        self.offset += PART_HEADER_BYTES + chunk.len() as u64;
         self.read += 1;
         Ok(Some(chunk))
     }
 }
 
-struct Contents {
+struct SnapshotFile {
     file: Arc<dyn DiskFile>,
     path: PathBuf,
-    foot_at: u64,
+    footer_offset: u64,
 }
 
-impl Contents {
-    async fn part(&self, offset: u64, number: u32) -> Result<Bytes, SnapshotError> {
-        let mut head = self.file.read_at(offset, PART_HEAD_BYTES as usize).await?;
-        let start = offset + PART_HEAD_BYTES;
-        if start > self.foot_at || head.len() < PART_HEAD_BYTES as usize {
+impl SnapshotFile {
+    async fn read_part(&self, offset: u64, number: u32) -> Result<Bytes, SnapshotError> {
+        let mut header = self.file.read_at(offset, PART_HEADER_BYTES as usize).await?;
+        let start = offset + PART_HEADER_BYTES;
+        if start > self.footer_offset || header.len() < PART_HEADER_BYTES as usize {
             return Err(self.damaged(offset, "a part is missing"));
         }
-        let (len, crc) = (head.get_u32_le(), head.get_u32_le());
-        if start + u64::from(len) > self.foot_at {
+        let (len, crc) = (header.get_u32_le(), header.get_u32_le());
+        if start + u64::from(len) > self.footer_offset {
             return Err(self.damaged(offset, "the length of a part is unreadable"));
         }
         let part = self.file.read_at(start, len as usize).await?;
@@ -598,11 +598,11 @@ impl Contents {
     }
 }
 
-fn name_of(group: GroupId, number: u64) -> String {
+fn file_name(group: GroupId, number: u64) -> String {
     format!("{:010}-{number:016}.snap", group.0)
 }
 
-fn numbers_of(name: &str) -> Option<(GroupId, u64)> {
+fn parse_file_name(name: &str) -> Option<(GroupId, u64)> {
     let (group, number) = name.strip_suffix(".snap")?.split_once('-')?;
     Some((GroupId(group.parse().ok()?), number.parse().ok()?))
 }

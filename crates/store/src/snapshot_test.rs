@@ -9,14 +9,14 @@ fn dir() -> &'static Path {
     Path::new("/data/snapshots")
 }
 
-fn on(disk: &MemoryDisk) -> Env {
+fn env_with_disk(disk: &MemoryDisk) -> Env {
     Env {
         disk: Arc::new(disk.clone()),
         ..memory::env(1)
     }
 }
 
-async fn written(store: &SnapshotStore, meta: &'static str, chunks: &[&'static str]) -> Snapshot {
+async fn write_snapshot(store: &SnapshotStore, meta: &'static str, chunks: &[&'static str]) -> Snapshot {
     let mut writer = store.begin(GROUP, Bytes::from(meta)).await.unwrap();
     for chunk in chunks {
         writer.write(Bytes::from(*chunk)).await.unwrap();
@@ -35,10 +35,10 @@ async fn read(snapshot: &Snapshot) -> Result<Vec<Bytes>, SnapshotError> {
 #[tokio::test]
 async fn finished_snapshot_survives_a_crash() {
     let disk = MemoryDisk::default();
-    let store = SnapshotStore::open(&on(&disk), dir()).await.unwrap();
-    let taken = written(&store, "at 7", &["one", "", "three"]).await;
+    let store = SnapshotStore::open(&env_with_disk(&disk), dir()).await.unwrap();
+    let taken = write_snapshot(&store, "at 7", &["one", "", "three"]).await;
     let disk = disk.crash(&Unsynced::Lost);
-    let store = SnapshotStore::open(&on(&disk), dir()).await.unwrap();
+    let store = SnapshotStore::open(&env_with_disk(&disk), dir()).await.unwrap();
     let found = store.current(GROUP).await.unwrap().unwrap();
     assert_eq!(found.meta(), "at 7");
     assert_eq!((found.chunks(), found.content_bytes()), (3, 8));
@@ -50,7 +50,7 @@ async fn finished_snapshot_survives_a_crash() {
 #[tokio::test]
 async fn unfinished_snapshot_is_not_current_and_is_cleaned_up() {
     let disk = MemoryDisk::default();
-    let store = SnapshotStore::open(&on(&disk), dir()).await.unwrap();
+    let store = SnapshotStore::open(&env_with_disk(&disk), dir()).await.unwrap();
     let mut writer = store.begin(GROUP, Bytes::new()).await.unwrap();
     writer.write(Bytes::from("half")).await.unwrap();
     drop(writer);
@@ -79,9 +79,9 @@ async fn concurrent_begins_do_not_conflict_during_cleanup() {
 #[tokio::test]
 async fn replaced_snapshot_stays_readable_through_open_handles() {
     let disk = MemoryDisk::default();
-    let store = SnapshotStore::open(&on(&disk), dir()).await.unwrap();
-    let old = written(&store, "old", &["a"]).await;
-    written(&store, "new", &["b"]).await;
+    let store = SnapshotStore::open(&env_with_disk(&disk), dir()).await.unwrap();
+    let old = write_snapshot(&store, "old", &["a"]).await;
+    write_snapshot(&store, "new", &["b"]).await;
     assert_eq!(disk.paths().len(), 1);
     assert_eq!(store.current(GROUP).await.unwrap().unwrap().meta(), "new");
     assert_eq!(read(&old).await.unwrap(), ["a"]);
@@ -90,11 +90,11 @@ async fn replaced_snapshot_stays_readable_through_open_handles() {
 #[tokio::test]
 async fn removing_a_group_deletes_only_its_snapshots() {
     let disk = MemoryDisk::default();
-    let store = SnapshotStore::open(&on(&disk), dir()).await.unwrap();
-    written(&store, "gone", &["a"]).await;
+    let store = SnapshotStore::open(&env_with_disk(&disk), dir()).await.unwrap();
+    write_snapshot(&store, "gone", &["a"]).await;
     let other = store.begin(GroupId(4), Bytes::from("here")).await.unwrap();
     other.finish().await.unwrap();
-    store.forget(GROUP).await.unwrap();
+    store.remove_group(GROUP).await.unwrap();
     assert!(store.current(GROUP).await.unwrap().is_none());
     assert!(store.current(GroupId(4)).await.unwrap().is_some());
     assert_eq!(disk.paths().len(), 1);
@@ -103,11 +103,11 @@ async fn removing_a_group_deletes_only_its_snapshots() {
 #[tokio::test]
 async fn stale_snapshot_does_not_replace_the_current_one() {
     let disk = MemoryDisk::default();
-    let store = SnapshotStore::open(&on(&disk), dir()).await.unwrap();
+    let store = SnapshotStore::open(&env_with_disk(&disk), dir()).await.unwrap();
     let slow = store.begin(GROUP, Bytes::from("1")).await.unwrap();
-    written(&store, "2", &["received"]).await;
-    let holds_more = |current: &Bytes| current > &Bytes::from("1");
-    let kept = slow.finish_unless(holds_more).await.unwrap();
+    write_snapshot(&store, "2", &["received"]).await;
+    let is_ahead = |current: &Bytes| current > &Bytes::from("1");
+    let kept = slow.finish_unless(is_ahead).await.unwrap();
     assert_eq!(kept.meta(), "2");
     let current = store.current(GROUP).await.unwrap().unwrap();
     assert_eq!(read(&current).await.unwrap(), ["received"]);
@@ -116,30 +116,30 @@ async fn stale_snapshot_does_not_replace_the_current_one() {
 #[tokio::test]
 async fn every_flipped_bit_is_detected() {
     let disk = MemoryDisk::default();
-    let store = SnapshotStore::open(&on(&disk), dir()).await.unwrap();
-    written(&store, "meta", &["first chunk", "second chunk"]).await;
+    let store = SnapshotStore::open(&env_with_disk(&disk), dir()).await.unwrap();
+    write_snapshot(&store, "meta", &["first chunk", "second chunk"]).await;
     let path = disk.paths().remove(0);
     let bytes = disk.content(&path).unwrap().len() as u64;
     // The three bytes after the version and the four bytes of footer padding are unused.
-    let silent = |at: u64| (9..12).contains(&at) || at >= bytes - 4;
-    for at in (0..bytes).filter(|at| !silent(*at)) {
-        disk.damage(&path, at, &[0x10]);
-        assert!(store.check().await.is_err(), "byte {at}");
-        disk.damage(&path, at, &[0x10]);
+    let is_padding = |at: u64| (9..12).contains(&at) || at >= bytes - 4;
+    for at in (0..bytes).filter(|at| !is_padding(*at)) {
+        disk.corrupt(&path, at, &[0x10]);
+        assert!(store.verify_all().await.is_err(), "byte {at}");
+        disk.corrupt(&path, at, &[0x10]);
     }
-    store.check().await.unwrap();
+    store.verify_all().await.unwrap();
 }
 
 #[tokio::test]
 async fn snapshot_can_be_finished_while_disk_reads_fail() {
     let disk = MemoryDisk::default();
-    let store = SnapshotStore::open(&on(&disk), dir()).await.unwrap();
+    let store = SnapshotStore::open(&env_with_disk(&disk), dir()).await.unwrap();
     let mut writer = store.begin(GROUP, Bytes::from("meta")).await.unwrap();
     writer.write(Bytes::from("chunk")).await.unwrap();
-    disk.faults(|faults| faults.reads_fail_each = 1);
+    disk.faults(|faults| faults.fail_every_nth_read = 1);
     let snapshot = writer.finish().await.unwrap();
     assert!(matches!(read(&snapshot).await, Err(SnapshotError::Io(_))));
-    disk.faults(|faults| faults.reads_fail_each = 0);
+    disk.faults(|faults| faults.fail_every_nth_read = 0);
     assert_eq!(read(&snapshot).await.unwrap(), ["chunk"]);
     let current = store.current(GROUP).await.unwrap().unwrap();
     assert_eq!(current.meta(), snapshot.meta());
@@ -156,13 +156,13 @@ async fn snapshot_can_be_finished_while_disk_reads_fail() {
 #[tokio::test]
 async fn unreadable_snapshot_is_not_replaced_by_a_stale_one() {
     let disk = MemoryDisk::default();
-    let store = SnapshotStore::open(&on(&disk), dir()).await.unwrap();
+    let store = SnapshotStore::open(&env_with_disk(&disk), dir()).await.unwrap();
     let slow = store.begin(GROUP, Bytes::from("at 5")).await.unwrap();
-    written(&store, "at 7", &["seven"]).await;
-    disk.faults(|faults| faults.reads_fail_each = 1);
+    write_snapshot(&store, "at 7", &["seven"]).await;
+    disk.faults(|faults| faults.fail_every_nth_read = 1);
     let ended = slow.finish_unless(|current| current == "at 7").await;
     assert!(matches!(ended, Err(SnapshotError::Io(_))));
-    disk.faults(|faults| faults.reads_fail_each = 0);
+    disk.faults(|faults| faults.fail_every_nth_read = 0);
     let current = store.current(GROUP).await.unwrap().unwrap();
     assert_eq!(current.meta(), "at 7");
 }
@@ -170,12 +170,12 @@ async fn unreadable_snapshot_is_not_replaced_by_a_stale_one() {
 #[tokio::test]
 async fn unreadable_snapshot_is_replaced_by_a_newer_one() {
     let disk = MemoryDisk::default();
-    let store = SnapshotStore::open(&on(&disk), dir()).await.unwrap();
-    written(&store, "at 5", &["five"]).await;
+    let store = SnapshotStore::open(&env_with_disk(&disk), dir()).await.unwrap();
+    write_snapshot(&store, "at 5", &["five"]).await;
     let disk = disk.crash(&Unsynced::Lost);
-    let store = SnapshotStore::open(&on(&disk), dir()).await.unwrap();
+    let store = SnapshotStore::open(&env_with_disk(&disk), dir()).await.unwrap();
     store.current(GROUP).await.unwrap();
-    disk.faults(|faults| faults.reads_fail_each = 1);
+    disk.faults(|faults| faults.fail_every_nth_read = 1);
     let next = store.begin(GROUP, Bytes::from("at 7")).await.unwrap();
     let ended = next.finish_unless(|current| current == "at 9").await;
     assert_eq!(ended.unwrap().meta(), "at 7");
@@ -185,8 +185,8 @@ async fn unreadable_snapshot_is_replaced_by_a_newer_one() {
 #[tokio::test]
 async fn full_disk_fails_the_new_snapshot_and_keeps_the_old_one() {
     let disk = MemoryDisk::default();
-    let store = SnapshotStore::open(&on(&disk), dir()).await.unwrap();
-    written(&store, "old", &["a"]).await;
+    let store = SnapshotStore::open(&env_with_disk(&disk), dir()).await.unwrap();
+    write_snapshot(&store, "old", &["a"]).await;
     disk.faults(|faults| faults.capacity_bytes = Some(300));
     let mut writer = store.begin(GROUP, Bytes::from("new")).await.unwrap();
     assert!(writer.write(Bytes::from(vec![1; 1_000])).await.is_err());

@@ -17,7 +17,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use triage::{Assessment, Contact, Intents, Rule, Rules, Share, Text, labelled};
+use triage::{Evaluation, Contact, IntentModel, Rule, RuleSet, Accuracy, NormalizedText, training_csv};
 
 const GROUPS: &str = include_str!("../tests/data/banking77-groups.txt");
 const SLICE: &str = include_str!("../tests/data/banking77-slice.txt");
@@ -29,7 +29,7 @@ fn main() {
     let questions = match &file {
         Some(path) => {
             let table = std::fs::read_to_string(path).expect("the file is readable");
-            labelled(&table).expect("every row has a question and an intent")
+            parse_training_csv(&table).expect("every row has a question and an intent")
         }
         None => pairs(SLICE),
     };
@@ -38,38 +38,38 @@ fn main() {
         .iter()
         .filter_map(|(intent, question)| Some((teams.get(intent)?.as_str(), question.as_str())))
         .collect();
-    println!("{} questions, {} teams", phrases.len(), teams_of(&phrases));
+    println!("{} questions, {} teams", phrases.len(), team_count(&phrases));
     quality(&phrases);
     speed(&phrases);
 }
 
-fn teams_of(phrases: &[(&str, &str)]) -> usize {
+fn team_count(phrases: &[(&str, &str)]) -> usize {
     let teams: std::collections::BTreeSet<&str> = phrases.iter().map(|(team, _)| *team).collect();
     teams.len()
 }
 
 fn quality(phrases: &[(&str, &str)]) {
-    let held_out = |fifth| {
-        Assessment::held_out(phrases.iter().copied(), fifth).expect("the phrases are valid")
+    let held_out = |fold| {
+        Evaluation::held_out(phrases.iter().copied(), fold).expect("the phrases are valid")
     };
     let first = held_out(0);
     println!("\nteam     accuracy    total");
-    for (team, share) in first.intents() {
-        println!("{team:<10} {} {:>8}", percent(share.permille()), share.of);
+    for (team, share) in first.accuracy_by_intent() {
+        println!("{team:<10} {} {:>8}", percent(share.permille()), share.total);
     }
-    let all = first.confident(0..=1_000);
-    println!("{:<10} {} {:>8}", "all", percent(all.permille()), all.of);
+    let all = first.accuracy_by_confidence(0..=1_000);
+    println!("{:<10} {} {:>8}", "all", percent(all.permille()), all.total);
     print!("each fold ");
-    for fifth in 0..5 {
+    for fold in 0..5 {
         print!(
             " {}",
-            percent(held_out(fifth).confident(0..=1_000).permille())
+            percent(held_out(fold).accuracy_by_confidence(0..=1_000).permille())
         );
     }
     println!("\n\nthreshold accuracy coverage");
     for threshold in [0, 500, 600, 700, 800, 900, 950, 990] {
-        let share = first.confident(threshold..=1_000);
-        let answered = percent(share.of * 1_000 / all.of);
+        let share = first.accuracy_by_confidence(threshold..=1_000);
+        let answered = percent(share.total * 1_000 / all.total);
         println!(
             "{} {} {answered:>9}",
             percent(threshold.into()),
@@ -77,48 +77,48 @@ fn quality(phrases: &[(&str, &str)]) {
         );
     }
     println!("\nconfidence accuracy  total");
-    let mut off = 0;
+    let mut calibration_error = 0;
     for low in (0..1_000).step_by(100) {
         let high = if low == 900 { 1_000 } else { low + 99 };
-        let share = first.confident(low..=high);
-        off += share.of * share.permille().abs_diff(share.confidence_permille.into());
-        if share != Share::default() {
-            let says = percent(share.confidence_permille.into());
-            println!("{says} {} {:>8}", percent(share.permille()), share.of);
+        let share = first.accuracy_by_confidence(low..=high);
+        calibration_error += share.total * share.permille().abs_diff(share.confidence_permille.into());
+        if share != Accuracy::default() {
+            let confidence = percent(share.confidence_permille.into());
+            println!("{confidence} {} {:>8}", percent(share.permille()), share.total);
         }
     }
-    println!("mean calibration error: {}", percent(off / all.of));
+    println!("mean calibration error: {}", percent(calibration_error / all.total));
 }
 
 fn speed(phrases: &[(&str, &str)]) {
-    let began = Instant::now();
-    let intents = Intents::train(phrases.iter().copied()).expect("the phrases are valid");
-    println!("\ntrained in {:.2} s", began.elapsed().as_secs_f64());
-    let each = |name: &str, ask: &dyn Fn(&str)| {
-        let began = Instant::now();
+    let started = Instant::now();
+    let intents = IntentModel::train(phrases.iter().copied()).expect("the phrases are valid");
+    println!("\ntrained in {:.2} s", started.elapsed().as_secs_f64());
+    let each = |name: &str, classify: &dyn Fn(&str)| {
+        let started = Instant::now();
         phrases.iter().for_each(|(_, question)| ask(question));
-        let us = began.elapsed().as_secs_f64() * 1e6 / phrases.len() as f64;
+        let us = started.elapsed().as_secs_f64() * 1e6 / phrases.len() as f64;
         println!("{name}: {us:.1} us per question");
     };
     each("normalize", &|question| {
-        std::hint::black_box(Text::read(question));
+        std::hint::black_box(NormalizedText::new(question));
     });
     each("normalize and predict", &|question| {
-        std::hint::black_box(intents.guess(&Text::read(question)));
+        std::hint::black_box(intents.predict(&NormalizedText::new(question)));
     });
     // None of the 100 rules matches, so every keyword and pattern is evaluated.
-    let rules = Rules::compile((0..100).map(|number| Rule {
+    let rules = RuleSet::compile((0..100).map(|number| Rule {
         keywords: (0..10).map(|word| format!("word{number}x{word}")).collect(),
         ..Rule::default()
     }));
-    let patterns = Rules::compile((0..100).map(|number| Rule {
+    let patterns = RuleSet::compile((0..100).map(|number| Rule {
         pattern: Some(format!(r"\b(order|订单)\s*(number)?\s*{number}\d{{6}}\b")),
         ..Rule::default()
     }));
     for (name, rules) in [("1,000 keywords", rules), ("100 patterns", patterns)] {
         let rules = rules.expect("the rules are valid");
         each(name, &|question| {
-            std::hint::black_box(rules.first_fit(&Contact::new(&Text::read(question))));
+            std::hint::black_box(rules.first_match(&Contact::new(&NormalizedText::new(question))));
         });
     }
 }

@@ -10,7 +10,7 @@
 //! `evaluate` measures accuracy, and `rules` matches on the predicted intent.
 
 use crate::features::{BUCKETS, count};
-use crate::text::Text;
+use crate::normalize::NormalizedText;
 
 /// Maximum number of intents. A model takes 256 KiB per intent, and twice that during training, for
 /// at most 64 MiB.
@@ -21,25 +21,25 @@ const PHRASES_MAX: usize = 20_000;
 const PHRASE_CHARS_MAX: usize = 500;
 
 /// Number of training epochs. With fewer, a model trained on a small data set is underconfident.
-const ROUNDS: usize = 20;
+const EPOCHS: usize = 20;
 /// The initial learning rate. AdaGrad reduces it per weight according to the accumulated gradients.
-const STEP: f32 = 0.5;
+const LEARNING_RATE: f32 = 0.5;
 /// The seed for shuffling the training examples.
 const SEED: u64 = 0x9E37_79B9_7F4A_7C15;
 
 /// A trained intent classifier.
 #[derive(Clone)]
-pub struct Intents {
+pub struct IntentModel {
     names: Vec<String>,
     /// The inverse document frequency of each bucket. Rarer features have higher values.
-    rarity: Vec<f32>,
+    idf: Vec<f32>,
     /// One weight per bucket and intent, grouped by bucket.
     weights: Vec<f32>,
 }
 
 /// The most likely intent of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Guess<'a> {
+pub struct IntentPrediction<'a> {
     /// The name of the predicted intent.
     pub intent: &'a str,
     /// The estimated probability that the prediction is correct, in thousandths.
@@ -51,7 +51,7 @@ pub struct Guess<'a> {
 pub enum TrainError {
     /// There are fewer than two intents, or more than the maximum.
     #[error("found {intents} intents, expected 2 to {INTENTS_MAX}")]
-    Intents {
+    IntentCount {
         /// The number of distinct intents.
         intents: usize,
     },
@@ -63,7 +63,7 @@ pub enum TrainError {
         "phrase {phrase} has {chars} characters, expected at least one word and at most \
          {PHRASE_CHARS_MAX} characters"
     )]
-    Phrase {
+    InvalidPhrase {
         /// The 1-based index of the phrase.
         phrase: usize,
         /// The length of the phrase in characters, after normalization.
@@ -73,17 +73,17 @@ pub enum TrainError {
 
 /// Training phrases in a canonical order that is independent of the input order, each with the
 /// index of its intent.
-pub(crate) struct Phrases {
+pub(crate) struct TrainingSet {
     pub names: Vec<String>,
-    pub texts: Vec<(usize, Text)>,
+    pub texts: Vec<(usize, NormalizedText)>,
 }
 
 /// A training example: the intent index and the weighted features.
 type Example = (usize, Vec<(u32, f32)>);
 
-impl Phrases {
+impl TrainingSet {
     /// Validates, sorts and deduplicates `(intent, phrase)` pairs.
-    pub(crate) fn read<'a>(
+    pub(crate) fn from_pairs<'a>(
         phrases: impl IntoIterator<Item = (&'a str, &'a str)>,
     ) -> Result<Self, TrainError> {
         let mut named = Vec::new();
@@ -91,11 +91,11 @@ impl Phrases {
             if index == PHRASES_MAX {
                 return Err(TrainError::TooManyPhrases);
             }
-            let text = Text::read(phrase);
+            let text = NormalizedText::new(phrase);
             let chars = text.as_str().chars().count();
             if chars > PHRASE_CHARS_MAX || count(&text).is_empty() {
                 let phrase = index + 1;
-                return Err(TrainError::Phrase { phrase, chars });
+                return Err(TrainError::InvalidPhrase { phrase, chars });
             }
             named.push((intent, text));
         }
@@ -107,7 +107,7 @@ impl Phrases {
         names.dedup();
         if !(2..=INTENTS_MAX).contains(&names.len()) {
             let intents = names.len();
-            return Err(TrainError::Intents { intents });
+            return Err(TrainError::IntentCount { intents });
         }
         let index = |name: &str| names.partition_point(|known| known.as_str() < name);
         let texts = named
@@ -118,7 +118,7 @@ impl Phrases {
     }
 }
 
-impl Intents {
+impl IntentModel {
     /// Trains a model on `(intent, phrase)` pairs. Takes about one second for 10,000 phrases.
     ///
     /// Thirty phrases per intent are enough to start, and a few hundred give good results. It helps
@@ -126,39 +126,39 @@ impl Intents {
     pub fn train<'a>(
         phrases: impl IntoIterator<Item = (&'a str, &'a str)>,
     ) -> Result<Self, TrainError> {
-        let phrases = Phrases::read(phrases)?;
-        Ok(Self::learn(phrases.names, &phrases.texts))
+        let phrases = TrainingSet::from_pairs(phrases)?;
+        Ok(Self::fit(phrases.names, &phrases.texts))
     }
 
     /// Validates training pairs without training, which is much faster.
     ///
     /// # Errors
     /// Returns the same errors as `train`.
-    pub fn check<'a>(
+    pub fn validate<'a>(
         phrases: impl IntoIterator<Item = (&'a str, &'a str)>,
     ) -> Result<(), TrainError> {
-        Phrases::read(phrases).map(drop)
+        TrainingSet::from_pairs(phrases).map(drop)
     }
 
-    pub(crate) fn learn(names: Vec<String>, texts: &[(usize, Text)]) -> Self {
+    pub(crate) fn fit(names: Vec<String>, texts: &[(usize, NormalizedText)]) -> Self {
         let counted = texts.iter().map(|(intent, text)| (*intent, count(text)));
         let mut examples: Vec<Example> = counted.collect();
-        let rarity = rarity(&examples);
+        let rarity = idf(&examples);
         for (_, features) in &mut examples {
-            weigh(features, &rarity);
+            apply_tf_idf(features, &rarity);
         }
-        let weights = descend(&mut examples, names.len());
+        let weights = gradient_descent(&mut examples, names.len());
         Self {
             names,
-            rarity,
+            idf: rarity,
             weights,
         }
     }
 
     /// Predicts the most likely intent of `text`. Returns `None` if the text contains no words.
-    pub fn guess(&self, text: &Text) -> Option<Guess<'_>> {
-        let (intent, confidence_permille) = self.likeliest(text)?;
-        Some(Guess {
+    pub fn predict(&self, text: &NormalizedText) -> Option<IntentPrediction<'_>> {
+        let (intent, confidence_permille) = self.predict_index(text)?;
+        Some(IntentPrediction {
             intent: &self.names[intent],
             confidence_permille,
         })
@@ -171,26 +171,26 @@ impl Intents {
 
     /// Returns the index of the most likely intent and its probability in thousandths. Ties go to
     /// the lowest index.
-    pub(crate) fn likeliest(&self, text: &Text) -> Option<(usize, u16)> {
+    pub(crate) fn predict_index(&self, text: &NormalizedText) -> Option<(usize, u16)> {
         let mut features = count(text);
         if features.is_empty() {
             return None;
         }
-        weigh(&mut features, &self.rarity);
-        let mut shares = vec![0.0; self.names.len()];
-        score(&self.weights, &features, &mut shares);
+        apply_tf_idf(&mut features, &self.idf);
+        let mut probabilities = vec![0.0; self.names.len()];
+        score(&self.weights, &features, &mut probabilities);
         let mut best = 0;
-        for (intent, share) in shares.iter().enumerate() {
-            if *share > shares[best] {
+        for (intent, probability) in probabilities.iter().enumerate() {
+            if *probability > probabilities[best] {
                 best = intent;
             }
         }
         // The probability is between 0 and 1, so the cast cannot overflow.
-        Some((best, (shares[best] * 1_000.0) as u16))
+        Some((best, (probabilities[best] * 1_000.0) as u16))
     }
 }
 
-impl std::fmt::Debug for Intents {
+impl std::fmt::Debug for IntentModel {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Intents")
             .field("names", &self.names)
@@ -200,22 +200,22 @@ impl std::fmt::Debug for Intents {
 
 /// Computes the smoothed inverse document frequency of each bucket. It is 1 for a feature that
 /// occurs in every phrase.
-fn rarity(examples: &[Example]) -> Vec<f32> {
+fn idf(examples: &[Example]) -> Vec<f32> {
     let mut phrases_with = vec![0.0_f32; BUCKETS];
     for (bucket, _) in examples.iter().flat_map(|(_, features)| features) {
         phrases_with[*bucket as usize] += 1.0;
     }
     let phrases = examples.len() as f32;
-    let rarity = |with: f32| 1.0 + libm::logf((1.0 + phrases) / (1.0 + with));
-    phrases_with.into_iter().map(rarity).collect()
+    let idf = |with: f32| 1.0 + libm::logf((1.0 + phrases) / (1.0 + with));
+    phrases_with.into_iter().map(idf).collect()
 }
 
 /// Converts counts to L2-normalized TF-IDF weights, so that long and short texts carry equal
 /// weight.
-fn weigh(features: &mut [(u32, f32)], rarity: &[f32]) {
+fn apply_tf_idf(features: &mut [(u32, f32)], idf: &[f32]) {
     let mut squares = 0.0;
     for (bucket, count) in features.iter_mut() {
-        *count = count.sqrt() * rarity[*bucket as usize];
+        *count = count.sqrt() * idf[*bucket as usize];
         squares += *count * *count;
     }
     let length = squares.sqrt();
@@ -225,34 +225,34 @@ fn weigh(features: &mut [(u32, f32)], rarity: &[f32]) {
 }
 
 /// Computes the probability of each intent as the softmax of its score.
-fn score(weights: &[f32], features: &[(u32, f32)], shares: &mut [f32]) {
-    shares.fill(0.0);
+fn score(weights: &[f32], features: &[(u32, f32)], probabilities: &mut [f32]) {
+    probabilities.fill(0.0);
     for (bucket, value) in features {
-        let weights = &weights[*bucket as usize * shares.len()..];
-        for (share, weight) in shares.iter_mut().zip(weights) {
-            *share += weight * value;
+        let weights = &weights[*bucket as usize * probabilities.len()..];
+        for (probability, weight) in probabilities.iter_mut().zip(weights) {
+            *probability += weight * value;
         }
     }
-    let highest = shares.iter().copied().fold(f32::MIN, f32::max);
+    let highest = probabilities.iter().copied().fold(f32::MIN, f32::max);
     let mut sum = 0.0;
-    for share in shares.iter_mut() {
-        *share = libm::expf(*share - highest);
-        sum += *share;
+    for probability in probabilities.iter_mut() {
+        *probability = libm::expf(*probability - highest);
+        sum += *probability;
     }
-    for share in shares {
-        *share /= sum;
+    for probability in probabilities {
+        *probability /= sum;
     }
 }
 
 /// Fits the weights to the examples by stochastic gradient descent.
-fn descend(examples: &mut [Example], intents: usize) -> Vec<f32> {
+fn gradient_descent(examples: &mut [Example], intents: usize) -> Vec<f32> {
     let mut weights = vec![0.0_f32; BUCKETS * intents];
     // AdaGrad's sum of squared gradients per weight. It starts above zero to avoid division by
     // zero.
-    let mut moved = vec![1e-6_f32; BUCKETS * intents];
+    let mut squared_gradients = vec![1e-6_f32; BUCKETS * intents];
     let mut errors = vec![0.0_f32; intents];
     let mut random = SEED;
-    for _ in 0..ROUNDS {
+    for _ in 0..EPOCHS {
         shuffle(examples, &mut random);
         for (intent, features) in examples.iter() {
             score(&weights, features, &mut errors);
@@ -260,11 +260,11 @@ fn descend(examples: &mut [Example], intents: usize) -> Vec<f32> {
             for (bucket, value) in features {
                 let first = *bucket as usize * intents;
                 let weights = &mut weights[first..first + intents];
-                let moved = &mut moved[first..first + intents];
-                for ((weight, moved), error) in weights.iter_mut().zip(moved).zip(&errors) {
-                    let slope = error * value;
-                    *moved += slope * slope;
-                    *weight -= STEP * slope / moved.sqrt();
+                let squared_gradients = &mut squared_gradients[first..first + intents];
+                for ((weight, squared_gradients), error) in weights.iter_mut().zip(squared_gradients).zip(&errors) {
+                    let gradient = error * value;
+                    *squared_gradients += gradient * gradient;
+                    *weight -= LEARNING_RATE * gradient / squared_gradients.sqrt();
                 }
             }
         }

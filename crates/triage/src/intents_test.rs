@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{Assessment, Guess, Intents, Text};
+use crate::{Evaluation, IntentPrediction, IntentModel, NormalizedText};
 
 const GROUPS: &str = include_str!("../tests/data/banking77-groups.txt");
 const SLICE: &str = include_str!("../tests/data/banking77-slice.txt");
@@ -50,33 +50,33 @@ const CHINESE: [(&str, &str); 18] = [
 
 #[test]
 fn classifies_simplified_and_traditional_chinese() {
-    let intents = Intents::train(CHINESE).unwrap();
+    let intents = IntentModel::train(CHINESE).unwrap();
     for (question, intent) in [
         ("請問快遞到哪裡了?", "delivery"),
         ("退款什麼時候到賬", "refund"),
         ("我想開一張發票", "invoice"),
         ("can I have my money back please", "refund"),
     ] {
-        let guess = intents.guess(&Text::read(question)).unwrap();
+        let guess = intents.predict(&NormalizedText::new(question)).unwrap();
         assert_eq!(guess.intent, intent, "{question}");
     }
 }
 
 #[test]
 fn unrelated_text_has_low_confidence() {
-    let intents = Intents::train(CHINESE).unwrap();
-    let unsure = intents.guess(&Text::read("今天天气真好")).unwrap();
+    let intents = IntentModel::train(CHINESE).unwrap();
+    let unsure = intents.predict(&NormalizedText::new("今天天气真好")).unwrap();
     assert!(unsure.confidence_permille < 600, "{unsure:?}");
-    assert_eq!(intents.guess(&Text::read("👍 !!")), None);
+    assert_eq!(intents.predict(&NormalizedText::new("👍 !!")), None);
 }
 
 #[test]
 fn banking_questions_are_classified_accurately_with_calibrated_confidence() {
-    let held_out = Assessment::held_out(questions(), 0).unwrap();
-    let all = held_out.confident(0..=1_000);
-    assert!(all.of > 150 && all.permille() >= 800, "{all:?}");
-    let sure = held_out.confident(800..=1_000);
-    assert!(sure.permille() >= 930 && sure.of * 2 > all.of, "{sure:?}");
+    let held_out = Evaluation::held_out(questions(), 0).unwrap();
+    let all = held_out.accuracy_by_confidence(0..=1_000);
+    assert!(all.total > 150 && all.permille() >= 800, "{all:?}");
+    let confident = held_out.accuracy_by_confidence(800..=1_000);
+    assert!(confident.permille() >= 930 && confident.total * 2 > all.total, "{confident:?}");
     // The mean confidence must be close to the actual accuracy.
     assert!(
         all.permille()
@@ -88,36 +88,36 @@ fn banking_questions_are_classified_accurately_with_calibrated_confidence() {
 
 #[test]
 fn evaluation_reports_most_confused_intent() {
-    let held_out = Assessment::held_out(questions(), 0).unwrap();
+    let held_out = Evaluation::held_out(questions(), 0).unwrap();
     let mut mistakes = 0;
-    for (team, share) in held_out.intents() {
-        let wrong = share.of - share.right;
-        let taken_for = held_out.taken_for(team);
-        assert_eq!(taken_for.is_some(), wrong > 0, "{team}");
-        if let Some((other, count)) = taken_for {
+    for (team, share) in held_out.accuracy_by_intent() {
+        let wrong = share.total - share.correct;
+        let most_confused_with = held_out.most_confused_with(team);
+        assert_eq!(most_confused_with.is_some(), wrong > 0, "{team}");
+        if let Some((other, count)) = most_confused_with {
             assert!(other != team && (1..=wrong).contains(&count), "{team}");
             mistakes += wrong;
         }
     }
     assert!(mistakes > 0, "a training set this small should produce some errors");
-    assert_eq!(held_out.taken_for("nothing"), None);
+    assert_eq!(held_out.most_confused_with("nothing"), None);
 }
 
 #[test]
 fn training_is_deterministic_across_input_order_and_machines() {
     let mut phrases = questions();
-    let one = Intents::train(phrases.iter().copied()).unwrap();
+    let one = IntentModel::train(phrases.iter().copied()).unwrap();
     phrases.reverse();
     phrases.extend(questions().into_iter().take(10));
-    let other = Intents::train(phrases.iter().copied()).unwrap();
-    let answers = |intents: &Intents| {
+    let other = IntentModel::train(phrases.iter().copied()).unwrap();
+    let answers = |intents: &IntentModel| {
         let answers: Vec<String> = phrases
             .iter()
             .map(|(_, question)| {
-                let Guess {
+                let IntentPrediction {
                     intent,
                     confidence_permille,
-                } = intents.guess(&Text::read(question)).unwrap();
+                } = intents.predict(&NormalizedText::new(question)).unwrap();
                 format!("{intent} {confidence_permille}")
             })
             .collect();
@@ -131,17 +131,17 @@ fn training_is_deterministic_across_input_order_and_machines() {
 
 #[test]
 fn invalid_training_phrases_are_rejected() {
-    let told = |phrases: &[(&'static str, &'static str)]| {
-        Intents::train(phrases.iter().copied())
+    let error_message = |phrases: &[(&'static str, &'static str)]| {
+        IntentModel::train(phrases.iter().copied())
             .unwrap_err()
             .to_string()
     };
     assert_eq!(
-        told(&[("a", "one"), ("a", "two")]),
+        error_message(&[("a", "one"), ("a", "two")]),
         "found 1 intents, expected 2 to 128"
     );
     assert_eq!(
-        told(&[("a", "one"), ("b", "?!")]),
+        error_message(&[("a", "one"), ("b", "?!")]),
         "phrase 2 has 2 characters, expected at least one word and at most 500 characters"
     );
 }
@@ -155,8 +155,8 @@ proptest! {
         message in any::<String>(),
     ) {
         let pairs = phrases.iter().map(|(intent, phrase)| (intent.as_str(), phrase.as_str()));
-        if let Ok(intents) = Intents::train(pairs) {
-            let guess = intents.guess(&Text::read(&message));
+        if let Ok(intents) = IntentModel::train(pairs) {
+            let guess = intents.predict(&NormalizedText::new(&message));
             prop_assert!(guess.is_none_or(|guess| (500..=1_000).contains(&guess.confidence_permille)));
         }
     }

@@ -27,21 +27,21 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-mod assess;
+mod evaluate;
 mod features;
 mod intents;
-mod labelled;
+mod training_csv;
 mod pattern;
 mod rules;
-mod text;
+mod normalize;
 
 #[cfg(test)]
 mod intents_test;
 #[cfg(test)]
 mod rules_test;
 
-pub use assess::{Assessment, Share};
-pub use intents::{Guess, Intents, TrainError};
-pub use labelled::{NoLabel, labelled};
-pub use rules::{Contact, Past, Recent, Rule, RuleError, Rules};
-pub use text::Text;
+pub use evaluate::{Evaluation, Accuracy};
+pub use intents::{IntentPrediction, IntentModel, TrainError};
+pub use training_csv::{InvalidCsvRow, parse_training_csv};
+pub use rules::{Contact, PastConversation, HistoryCondition, Rule, RuleError, RuleSet};
+pub use normalize::NormalizedText;

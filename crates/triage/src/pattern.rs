@@ -11,7 +11,7 @@ use regex_syntax::ast::{
 };
 use regex_syntax::hir::translate::Translator;
 
-use crate::text::fold;
+use crate::normalize::normalize_chars;
 
 /// Maximum size of a compiled pattern, in bytes. A few Unicode letter classes use about half of it.
 const COMPILED_BYTES_MAX: usize = 256 * 1024;
@@ -21,78 +21,78 @@ const CACHE_BYTES_MAX: usize = 256 * 1024;
 const PATTERN_BYTES_MAX: usize = 1_000;
 
 /// An error in a pattern, with its 1-based column in characters.
-pub(crate) struct PatternFault {
+pub(crate) struct PatternError {
     pub column: usize,
-    pub fault: String,
+    pub message: String,
 }
 
 /// Compiles a pattern for matching against normalized text.
-pub(crate) fn compile(pattern: &str) -> Result<Regex, PatternFault> {
-    let fault = |column, fault: String| PatternFault { column, fault };
+pub(crate) fn compile(pattern: &str) -> Result<Regex, PatternError> {
+    let message = |column, message: String| PatternError { column, message };
     if pattern.len() > PATTERN_BYTES_MAX {
-        return Err(fault(1, format!("longer than {PATTERN_BYTES_MAX} bytes")));
+        return Err(message(1, format!("longer than {PATTERN_BYTES_MAX} bytes")));
     }
     let column = |span: &Span| pattern[..span.start.offset].chars().count() + 1;
     let ast = Parser::new()
         .parse(pattern)
-        .map_err(|error| fault(column(error.span()), error.kind().to_string()))?;
+        .map_err(|error| message(column(error.span()), error.kind().to_string()))?;
     Translator::new()
         .translate(pattern, &ast)
-        .map_err(|error| fault(column(error.span()), error.kind().to_string()))?;
-    RegexBuilder::new(&folded(pattern, &ast))
+        .map_err(|error| message(column(error.span()), error.kind().to_string()))?;
+    RegexBuilder::new(&normalized(pattern, &ast))
         .case_insensitive(true)
         .size_limit(COMPILED_BYTES_MAX)
         .dfa_size_limit(CACHE_BYTES_MAX)
         .build()
         .map_err(|error| match error {
-            regex::Error::CompiledTooBig(_) => fault(
+            regex::Error::CompiledTooBig(_) => message(
                 1,
                 "the compiled pattern is too large; use smaller repetition counts or a narrower \
                  class than \\w"
                     .to_owned(),
             ),
-            error => fault(1, error.to_string()),
+            error => message(1, error.to_string()),
         })
 }
 
 /// Normalizes the literals of a pattern in the same way as message text. Literals stay literals: a
 /// full-width parenthesis is escaped and does not become a group.
-fn folded(pattern: &str, ast: &Ast) -> String {
+fn normalized(pattern: &str, ast: &Ast) -> String {
     // Chinese characters count as word characters, so Unicode `\b` finds no boundary between them
     // and an English word. ASCII `\b` does, but it is wrong next to letters such as ü.
     let boundary = match pattern.chars().any(is_spaced) {
         true => r"\b",
         false => r"(?-u:\b)",
     };
-    let folding = Folding {
+    let normalizer = LiteralNormalizer {
         boundary,
         changes: Vec::new(),
     };
-    let changes = match visit(ast, folding) {
+    let changes = match visit(ast, normalizer) {
         Ok(changes) => changes,
         Err(never) => match never {},
     };
-    let mut folded = String::with_capacity(pattern.len());
+    let mut normalized = String::with_capacity(pattern.len());
     let mut done = 0;
-    for (place, text) in changes {
-        folded.push_str(&pattern[done..place.start]);
-        folded.push_str(&text);
-        done = place.end;
+    for (range, text) in changes {
+        normalized.push_str(&pattern[done..range.start]);
+        normalized.push_str(&text);
+        done = range.end;
     }
-    folded.push_str(&pattern[done..]);
-    folded
+    normalized.push_str(&pattern[done..]);
+    normalized
 }
 
 /// An AST visitor that collects the replacements to make in a pattern, in source order.
-struct Folding {
+struct LiteralNormalizer {
     /// The replacement for a `\b` word boundary.
     boundary: &'static str,
     changes: Vec<(Range<usize>, String)>,
 }
 
-impl Folding {
+impl LiteralNormalizer {
     fn literal(&mut self, literal: &Literal, in_class: bool) {
-        let letters: String = fold(literal.c.encode_utf8(&mut [0; 4])).collect();
+        let letters: String = normalize_chars(literal.c.encode_utf8(&mut [0; 4])).collect();
         let single = letters.chars().count() == 1;
         if letters.starts_with(literal.c) && single || (in_class && !single) {
             return;
@@ -112,7 +112,7 @@ impl Folding {
     }
 }
 
-impl Visitor for Folding {
+impl Visitor for LiteralNormalizer {
     type Output = Vec<(Range<usize>, String)>;
     type Err = std::convert::Infallible;
 

@@ -8,9 +8,9 @@
 use aho_corasick::AhoCorasick;
 use regex::Regex;
 
-use crate::intents::Guess;
-use crate::pattern::{PatternFault, compile};
-use crate::text::{Text, is_spaced};
+use crate::intents::IntentPrediction;
+use crate::pattern::{PatternError, compile};
+use crate::normalize::{NormalizedText, is_spaced};
 
 /// Maximum number of rules, chosen so that a rule set stays reviewable.
 const RULES_MAX: usize = 1_000;
@@ -24,7 +24,7 @@ const KEYWORD_CHARS_MAX: usize = 64;
 const PATTERNS_MAX: usize = 100;
 
 /// The default minimum confidence for an intent prediction, in thousandths.
-const CONFIDENCE_PERMILLE: u16 = 800;
+const DEFAULT_CONFIDENCE_PERMILLE: u16 = 800;
 
 /// The conditions that a contact must all meet. An empty condition is always met, so a rule with no
 /// conditions matches every contact.
@@ -45,12 +45,12 @@ pub struct Rule {
     /// The contact must arrive on one of these channels.
     pub channels: Vec<String>,
     /// The customer must have had these recent conversations.
-    pub recent: Option<Recent>,
+    pub recent: Option<HistoryCondition>,
 }
 
 /// A condition on the customer's previous conversations.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Recent {
+pub struct HistoryCondition {
     /// The minimum number of matching conversations.
     pub count_min: usize,
     /// Only conversations that ended at most this many milliseconds ago count.
@@ -63,18 +63,18 @@ pub struct Recent {
 #[derive(Debug, Clone, Copy)]
 pub struct Contact<'a> {
     /// The customer's first message.
-    pub text: &'a Text,
+    pub text: &'a NormalizedText,
     /// The predicted intent of the message, if an intent model was run.
-    pub guess: Option<Guess<'a>>,
+    pub prediction: Option<IntentPrediction<'a>>,
     /// The channel that the message arrived on.
     pub channel: &'a str,
     /// The customer's previous conversations.
-    pub history: &'a [Past<'a>],
+    pub history: &'a [PastConversation<'a>],
 }
 
 /// One of the customer's previous conversations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Past<'a> {
+pub struct PastConversation<'a> {
     /// The topics of the conversation.
     pub topics: &'a [&'a str],
     /// Milliseconds since the conversation ended.
@@ -119,10 +119,10 @@ pub enum RuleError {
 
 /// A compiled, ordered list of rules.
 #[derive(Debug, Clone)]
-pub struct Rules {
+pub struct RuleSet {
     rules: Vec<(Rule, Option<Regex>)>,
     /// Searches for the keywords of all rules in one pass. `None` if there are no keywords.
-    finder: Option<AhoCorasick>,
+    keyword_matcher: Option<AhoCorasick>,
     /// Details of each keyword, indexed by its Aho-Corasick pattern ID.
     keywords: Vec<Keyword>,
 }
@@ -132,7 +132,7 @@ struct Keyword {
     /// The index of the rule that the keyword belongs to.
     rule: usize,
     /// Whether a match must start (or, for `ends_word`, end) at a word boundary.
-    begins_word: bool,
+    starts_word: bool,
     ends_word: bool,
 }
 
@@ -142,7 +142,7 @@ impl Default for Rule {
             keywords: Vec::new(),
             pattern: None,
             intents: Vec::new(),
-            confidence_permille: CONFIDENCE_PERMILLE,
+            confidence_permille: DEFAULT_CONFIDENCE_PERMILLE,
             channels: Vec::new(),
             recent: None,
         }
@@ -151,17 +151,17 @@ impl Default for Rule {
 
 impl<'a> Contact<'a> {
     /// Creates a contact that has only a first message, with no intent, channel or history.
-    pub fn new(text: &'a Text) -> Self {
+    pub fn new(text: &'a NormalizedText) -> Self {
         Self {
             text,
-            guess: None,
+            prediction: None,
             channel: "",
             history: &[],
         }
     }
 }
 
-impl Rules {
+impl RuleSet {
     /// Compiles the rules. Earlier rules take precedence.
     pub fn compile(rules: impl IntoIterator<Item = Rule>) -> Result<Self, RuleError> {
         let mut compiled = Vec::new();
@@ -176,86 +176,86 @@ impl Rules {
                 return Err(RuleError::TooMany { rule: number });
             }
             for keyword in &rule.keywords {
-                let (word, keyword) = read_keyword(keyword, index)?;
+                let (word, keyword) = parse_keyword(keyword, index)?;
                 words.push(word);
                 keywords.push(keyword);
             }
             let pattern = rule.pattern.as_deref().map(compile).transpose();
-            let pattern = pattern.map_err(|PatternFault { column, fault }| RuleError::Pattern {
+            let pattern = pattern.map_err(|PatternError { column, message }| RuleError::Pattern {
                 rule: number,
                 column,
-                fault,
+                fault: message,
             })?;
             compiled.push((rule, pattern));
         }
         // This should not fail, because the number and length of keywords are bounded.
-        let finder = AhoCorasick::new(&words).map_err(|_| RuleError::TooMany {
+        let keyword_matcher = AhoCorasick::new(&words).map_err(|_| RuleError::TooMany {
             rule: compiled.len(),
         })?;
         Ok(Self {
             rules: compiled,
-            finder: (!words.is_empty()).then_some(finder),
+            keyword_matcher: (!words.is_empty()).then_some(keyword_matcher),
             keywords,
         })
     }
 
     /// Returns the 0-based index of the first matching rule, or `None` if the caller should apply
     /// its default.
-    pub fn first_fit(&self, contact: &Contact<'_>) -> Option<usize> {
-        self.fitting(contact).next()
+    pub fn first_match(&self, contact: &Contact<'_>) -> Option<usize> {
+        self.all_matches(contact).next()
     }
 
     /// Returns the 0-based indexes of all matching rules, in order.
-    pub fn fitting<'a>(&'a self, contact: &'a Contact<'a>) -> impl Iterator<Item = usize> + 'a {
+    pub fn all_matches<'a>(&'a self, contact: &'a Contact<'a>) -> impl Iterator<Item = usize> + 'a {
         let text = contact.text.as_str();
-        let named = self.named(text);
+        let keyword_hits = self.keyword_hits(text);
         let rules = self.rules.iter().enumerate();
         rules.filter_map(move |(index, (rule, pattern))| {
-            let fits = (rule.keywords.is_empty() || named[index])
-                && rule.fits_facts(contact)
+            let is_match = (rule.keywords.is_empty() || keyword_hits[index])
+                && rule.matches_context(contact)
                 && pattern.as_ref().is_none_or(|one| one.is_match(text));
-            fits.then_some(index)
+            is_match.then_some(index)
         })
     }
 
     /// Returns, for each rule, whether `text` contains one of its keywords.
-    fn named(&self, text: &str) -> Vec<bool> {
-        let mut named = vec![false; self.rules.len()];
-        let Some(finder) = &self.finder else {
-            return named;
+    fn keyword_hits(&self, text: &str) -> Vec<bool> {
+        let mut keyword_hits = vec![false; self.rules.len()];
+        let Some(keyword_matcher) = &self.keyword_matcher else {
+            return keyword_hits;
         };
-        for found in finder.find_overlapping_iter(text) {
+        for found in keyword_matcher.find_overlapping_iter(text) {
             let keyword = self.keywords[found.pattern().as_usize()];
             let before = text[..found.start()].chars().next_back();
             let after = text[found.end()..].chars().next();
-            let goes_on = (keyword.begins_word && before.is_some_and(is_spaced))
+            let inside_word = (keyword.starts_word && before.is_some_and(is_spaced))
                 || (keyword.ends_word && after.is_some_and(is_spaced));
-            named[keyword.rule] |= !goes_on;
+            keyword_hits[keyword.rule] |= !inside_word;
         }
-        named
+        keyword_hits
     }
 }
 
 impl Rule {
     /// Returns true if the channel, intent and history conditions are met.
-    fn fits_facts(&self, contact: &Contact<'_>) -> bool {
+    fn matches_context(&self, contact: &Contact<'_>) -> bool {
         let one_of = |texts: &[String], text: &str| texts.iter().any(|known| known == text);
-        let meant = |guess: &Guess<'_>| {
-            guess.confidence_permille >= self.confidence_permille
-                && one_of(&self.intents, guess.intent)
+        let intent_matches = |prediction: &IntentPrediction<'_>| {
+            prediction.confidence_permille >= self.confidence_permille
+                && one_of(&self.intents, prediction.intent)
         };
         (self.channels.is_empty() || one_of(&self.channels, contact.channel))
-            && (self.intents.is_empty() || contact.guess.as_ref().is_some_and(meant))
+            && (self.intents.is_empty() || contact.prediction.as_ref().is_some_and(intent_matches))
             && self
                 .recent
                 .as_ref()
-                .is_none_or(|recent| recent.fits(contact.history))
+                .is_none_or(|recent| recent.is_match(contact.history))
     }
 }
 
-impl Recent {
-    fn fits(&self, history: &[Past<'_>]) -> bool {
-        let counts = |past: &&Past<'_>| {
+impl HistoryCondition {
+    fn is_match(&self, history: &[PastConversation<'_>]) -> bool {
+        let counts = |past: &&PastConversation<'_>| {
             past.ended_ago_ms <= self.within_ms
                 && self
                     .topic
@@ -267,10 +267,10 @@ impl Recent {
 }
 
 /// Parses a keyword into its normalized search string and its word boundary requirements.
-fn read_keyword(written: &str, rule: usize) -> Result<(String, Keyword), RuleError> {
+fn parse_keyword(written: &str, rule: usize) -> Result<(String, Keyword), RuleError> {
     let whole = written.trim();
     let stem = whole.strip_suffix('*').unwrap_or(whole);
-    let text = Text::read(stem);
+    let text = NormalizedText::new(stem);
     let word = text.as_str();
     let chars = word.chars().count();
     if !(1..=KEYWORD_CHARS_MAX).contains(&chars) {
@@ -282,7 +282,7 @@ fn read_keyword(written: &str, rule: usize) -> Result<(String, Keyword), RuleErr
     }
     let keyword = Keyword {
         rule,
-        begins_word: word.starts_with(is_spaced),
+        starts_word: word.starts_with(is_spaced),
         ends_word: word.ends_with(is_spaced) && stem.len() == whole.len(),
     };
     Ok((word.to_owned(), keyword))

@@ -5,7 +5,7 @@
 
 use proptest::prelude::*;
 
-use crate::{Contact, Guess, Past, Recent, Rule, Rules, Text};
+use crate::{Contact, IntentPrediction, PastConversation, HistoryCondition, Rule, RuleSet, NormalizedText};
 
 fn keyword(keyword: &str) -> Rule {
     Rule {
@@ -21,10 +21,10 @@ fn pattern(pattern: &str) -> Rule {
     }
 }
 
-fn fits(rule: Rule, message: &str) -> bool {
-    let rules = Rules::compile([rule]).unwrap();
+fn is_match(rule: Rule, message: &str) -> bool {
+    let rules = RuleSet::compile([rule]).unwrap();
     rules
-        .first_fit(&Contact::new(&Text::read(message)))
+        .first_match(&Contact::new(&NormalizedText::new(message)))
         .is_some()
 }
 
@@ -40,7 +40,7 @@ fn keyword_matches_across_case_width_and_script() {
         ("申請退貨", "怎么申请退货"),
         ("iPhone 手机", "IPHONE　手機坏了"),
     ] {
-        assert!(fits(keyword(word), message), "{word} in {message}");
+        assert!(is_match(keyword(word), message), "{word} in {message}");
     }
 }
 
@@ -53,7 +53,7 @@ fn english_keyword_matches_whole_words_only() {
         ("pin", "spinning"),
         ("café", "cafés"),
     ] {
-        assert!(!fits(keyword(word), message), "{word} in {message}");
+        assert!(!is_match(keyword(word), message), "{word} in {message}");
     }
 }
 
@@ -68,37 +68,37 @@ fn pattern_matches_normalized_text() {
         (r"^Order", "order 12"),
         (r"（急）", "(急)请回复"),
     ] {
-        assert!(fits(pattern(text), message), "{text} in {message}");
+        assert!(is_match(pattern(text), message), "{text} in {message}");
     }
-    assert!(!fits(pattern(r"\bart\b"), "my cart"));
-    assert!(fits(pattern(r"\büberweisung"), "eine Überweisung, bitte"));
-    assert!(!fits(pattern(r"\büberweisung"), "die Auslandsüberweisung"));
+    assert!(!is_match(pattern(r"\bart\b"), "my cart"));
+    assert!(is_match(pattern(r"\büberweisung"), "eine Überweisung, bitte"));
+    assert!(!is_match(pattern(r"\büberweisung"), "die Auslandsüberweisung"));
     assert!(
-        !fits(pattern(r"（急）"), "急"),
+        !is_match(pattern(r"（急）"), "急"),
         "a full-width parenthesis is a literal, not a group"
     );
 }
 
 #[test]
 fn pattern_error_reports_column() {
-    let told = |text: &str| {
-        Rules::compile([keyword("退款"), pattern(text)])
+    let error_message = |text: &str| {
+        RuleSet::compile([keyword("退款"), pattern(text)])
             .unwrap_err()
             .to_string()
     };
     assert_eq!(
-        told("退款(吗"),
+        error_message("退款(吗"),
         "rule 2, column 3 of its pattern: unclosed group"
     );
     assert_eq!(
-        told(r"退\p{Hann}"),
+        error_message(r"退\p{Hann}"),
         "rule 2, column 2 of its pattern: Unicode property not found"
     );
     assert!(
-        told(r"(\w{100}){100}")
+        error_message(r"(\w{100}){100}")
             .starts_with("rule 2, column 1 of its pattern: the compiled pattern is too large")
     );
-    let empty = Rules::compile([keyword(" * ")]).unwrap_err().to_string();
+    let empty = RuleSet::compile([keyword(" * ")]).unwrap_err().to_string();
     assert_eq!(
         empty,
         "rule 1: keyword \" * \" has 0 characters, expected 1 to 64"
@@ -108,13 +108,13 @@ fn pattern_error_reports_column() {
 const HOUR_MS: u64 = 3_600_000;
 
 /// Builds rules that match, in order: voice calls, repeat contacts, an intent and a keyword.
-fn ranked() -> Rules {
-    let recent = Recent {
+fn ordered_rules() -> RuleSet {
+    let recent = HistoryCondition {
         count_min: 2,
         within_ms: 24 * HOUR_MS,
         topic: Some("delivery".into()),
     };
-    Rules::compile([
+    RuleSet::compile([
         Rule {
             channels: vec!["voice".into()],
             ..keyword("refund")
@@ -134,23 +134,23 @@ fn ranked() -> Rules {
 
 #[test]
 fn first_rule_with_all_conditions_met_wins() {
-    let text = Text::read("refund");
+    let text = NormalizedText::new("refund");
     let chat = Contact {
         channel: "web",
         ..Contact::new(&text)
     };
-    let fit = |contact: Contact<'_>| ranked().first_fit(&contact);
-    assert_eq!(fit(chat), Some(3));
+    let first_match = |contact: Contact<'_>| ordered_rules().first_match(&contact);
+    assert_eq!(first_match(chat), Some(3));
     assert_eq!(
-        fit(Contact {
+        first_match(Contact {
             channel: "voice",
             ..chat
         }),
         Some(0)
     );
-    let other = Text::read("hello");
+    let other = NormalizedText::new("hello");
     assert_eq!(
-        fit(Contact {
+        first_match(Contact {
             text: &other,
             ..chat
         }),
@@ -160,42 +160,42 @@ fn first_rule_with_all_conditions_met_wins() {
 
 #[test]
 fn history_condition_matches_repeat_contacts() {
-    let text = Text::read("refund");
-    let past = |topics, hours| Past {
+    let text = NormalizedText::new("refund");
+    let past = |topics, hours| PastConversation {
         topics,
         ended_ago_ms: hours * HOUR_MS,
     };
-    let fit = |history: &[Past<'_>]| {
+    let first_match = |history: &[PastConversation<'_>]| {
         let contact = Contact {
             history,
             ..Contact::new(&text)
         };
-        ranked().first_fit(&contact)
+        ordered_rules().first_match(&contact)
     };
     let delivery: &[&str] = &["delivery", "late"];
-    assert_eq!(fit(&[past(delivery, 2), past(delivery, 24)]), Some(1));
+    assert_eq!(first_match(&[past(delivery, 2), past(delivery, 24)]), Some(1));
     assert_eq!(
-        fit(&[past(delivery, 2), past(delivery, 25), past(&["refund"], 1)]),
+        first_match(&[past(delivery, 2), past(delivery, 25), past(&["refund"], 1)]),
         Some(3)
     );
 }
 
 #[test]
 fn low_confidence_prediction_does_not_match() {
-    let text = Text::read("refund");
-    let sure = |confidence_permille| {
-        let guess = Guess {
+    let text = NormalizedText::new("refund");
+    let match_at_confidence = |confidence_permille| {
+        let guess = IntentPrediction {
             intent: "refund",
             confidence_permille,
         };
         let contact = Contact {
-            guess: Some(guess),
+            prediction: Some(guess),
             ..Contact::new(&text)
         };
-        ranked().first_fit(&contact)
+        ordered_rules().first_match(&contact)
     };
     // The default threshold is 80%.
-    assert_eq!((sure(800), sure(799)), (Some(2), Some(3)));
+    assert_eq!((match_at_confidence(800), match_at_confidence(799)), (Some(2), Some(3)));
 }
 
 proptest! {
@@ -206,15 +206,15 @@ proptest! {
         message in any::<String>(),
     ) {
         for rule in [keyword(&word), pattern(&expression)] {
-            if let Ok(rules) = Rules::compile([rule]) {
-                rules.first_fit(&Contact::new(&Text::read(&message)));
+            if let Ok(rules) = RuleSet::compile([rule]) {
+                rules.first_match(&Contact::new(&NormalizedText::new(&message)));
             }
         }
     }
 
     #[test]
     fn keyword_matches_itself(word in "[a-zA-Zé０-９退貨款訂單 !'-]{1,40}") {
-        prop_assume!(!Text::read(&word).as_str().is_empty());
-        prop_assert!(fits(keyword(&word), &word));
+        prop_assume!(!NormalizedText::new(&word).as_str().is_empty());
+        prop_assert!(is_match(keyword(&word), &word));
     }
 }

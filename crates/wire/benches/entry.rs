@@ -9,13 +9,13 @@ use std::hint::black_box;
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use domain::cell::Cell;
-use domain::cell::command::{Actor, Command, Entry, Instance, Open, Send};
+use domain::cell::command::{Actor, Command, Entry, ClientInstance, Open, Send};
 use domain::cell::version::NEWEST_VERSION;
 use domain::ids::{
-    Body, CellId, CellTime, ConversationId, LogIndex, OwnerEpoch, PlanVersion, RequestId, Session,
+    Body, CellId, CellTimeChecker, ConversationId, LogIndex, OwnerEpoch, RoutingConfigVersion, RequestId, Session,
 };
-use domain::plan::VersionedPlan;
-use wire::cell::Applier;
+use domain::routing_config::VersionedRoutingConfig;
+use wire::cell::HashChainApplier;
 use wire::snapshot::{CellChunks, decode_cell};
 
 fn request(n: u64) -> RequestId {
@@ -31,9 +31,9 @@ fn send(author: Actor, bytes: usize) -> Entry {
         conversation: id,
         request_id: request(7),
         author,
-        body: Body::clear(&"x".repeat(bytes)),
+        body: Body::plaintext(&"x".repeat(bytes)),
         sent_ms: 1_700_000_000_000,
-        instance: Some(Instance {
+        instance: Some(ClientInstance {
             device: "5b1d3c2a-1111-4abc-8def-0123456789ab"
                 .parse()
                 .expect("well formed"),
@@ -41,7 +41,7 @@ fn send(author: Actor, bytes: usize) -> Entry {
         }),
     });
     Entry {
-        at: CellTime(123_456_789),
+        at: CellTimeChecker(123_456_789),
         wall_ms: 1_700_000_000_000,
         command,
     }
@@ -51,7 +51,7 @@ fn open(n: u64) -> Entry {
     let command = Command::Open(Open {
         display_name: "Ming".to_owned(),
         language: Some("zh".parse().expect("well formed")),
-        body: Some(Body::clear(&"x".repeat(256))),
+        body: Some(Body::plaintext(&"x".repeat(256))),
         ..Open::new(
             request(n),
             "web-cn".parse().expect("well formed"),
@@ -60,7 +60,7 @@ fn open(n: u64) -> Entry {
         )
     });
     Entry {
-        at: CellTime(n),
+        at: CellTimeChecker(n),
         wall_ms: 1_700_000_000_000,
         command,
     }
@@ -90,16 +90,16 @@ fn messages(criterion: &mut Criterion) {
 
 fn snapshots(criterion: &mut Criterion) {
     const CONVERSATIONS: u64 = 10_000;
-    let plan = wire::floor::parse(wire::floor::SAMPLE).expect("the sample configuration is valid");
-    let adopted = VersionedPlan {
-        version: PlanVersion(1),
+    let plan = wire::routing_toml::parse(wire::routing_toml::SAMPLE).expect("the sample configuration is valid");
+    let adopted = VersionedRoutingConfig {
+        version: RoutingConfigVersion(1),
         plan: std::sync::Arc::new(plan),
     };
     let mut cell = Cell::new(CellId(1));
     let adopt = Entry {
-        at: CellTime(1),
+        at: CellTimeChecker(1),
         wall_ms: 0,
-        command: Command::AdoptPlan(adopted),
+        command: Command::ActivateRoutingConfig(adopted),
     };
     cell.apply(LogIndex(1), &adopt);
     for n in 0..CONVERSATIONS {
@@ -121,21 +121,21 @@ fn snapshots(criterion: &mut Criterion) {
 }
 
 /// Returns a cell at the newest state machine version with one open conversation.
-fn talking() -> Cell {
-    let plan = wire::floor::parse(wire::floor::SAMPLE).expect("the sample configuration is valid");
-    let adopted = VersionedPlan {
-        version: PlanVersion(1),
+fn cell_with_conversation() -> Cell {
+    let plan = wire::routing_toml::parse(wire::routing_toml::SAMPLE).expect("the sample configuration is valid");
+    let adopted = VersionedRoutingConfig {
+        version: RoutingConfigVersion(1),
         plan: std::sync::Arc::new(plan),
     };
     let mut cell = Cell::new(CellId(1));
     let commands = [
-        Command::AdoptPlan(adopted),
+        Command::ActivateRoutingConfig(adopted),
         Command::RaiseVersion(NEWEST_VERSION),
         open(1).command,
     ];
     for (index, command) in (1..).zip(commands) {
         let entry = Entry {
-            at: CellTime(1),
+            at: CellTimeChecker(1),
             wall_ms: 0,
             command,
         };
@@ -147,7 +147,7 @@ fn talking() -> Cell {
 /// Measures the overhead of the hash chain by applying the same entries with and without it.
 fn chain(criterion: &mut Criterion) {
     const MESSAGES: u64 = 1_000;
-    let start = talking();
+    let start = cell_with_conversation();
     let conversation = ConversationId {
         cell: CellId(1),
         index: LogIndex(3),
@@ -176,7 +176,7 @@ fn chain(criterion: &mut Criterion) {
         )
     });
     group.bench_function("with hash chain", |b| {
-        let mut applier = Applier::default();
+        let mut applier = HashChainApplier::default();
         b.iter_batched_ref(
             || start.clone(),
             |cell| {

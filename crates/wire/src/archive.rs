@@ -6,11 +6,11 @@
 
 use ::pb::store::v1 as pb;
 use domain::cell::conversation::Conversation;
-use mutants::{Mutant, planted};
+use mutants::{Mutant, mutant_enabled};
 use prost::Message;
 
-use crate::error::{WireError, check_format};
-use crate::ids::need;
+use crate::error::{CodecError, check_format};
+use crate::ids::required;
 use crate::snapshot::{conversation_from_wire, conversation_to_wire};
 
 /// The current format version of an archived conversation, which this release writes.
@@ -18,13 +18,13 @@ pub const ARCHIVE_FORMAT: u32 = 1;
 
 /// Encodes a sealed conversation for the archive.
 pub fn encode(conversation: &Conversation) -> Vec<u8> {
-    let mut found = conversation_to_wire::conversation(conversation);
-    if planted(Mutant::ArchiveLosesLastItem) {
-        found.items.pop();
+    let mut encoded = conversation_to_wire::conversation(conversation);
+    if mutant_enabled(Mutant::ArchiveLosesLastItem) {
+        encoded.items.pop();
     }
     let stored = pb::ArchivedConversation {
         format: ARCHIVE_FORMAT,
-        conversation: Some(found),
+        conversation: Some(encoded),
     };
     stored.encode_to_vec()
 }
@@ -33,9 +33,9 @@ pub fn encode(conversation: &Conversation) -> Vec<u8> {
 ///
 /// # Errors
 /// Fails if the bytes are not a valid archived conversation or use a newer format.
-pub fn decode(bytes: &[u8]) -> Result<Conversation, WireError> {
+pub fn decode(bytes: &[u8]) -> Result<Conversation, CodecError> {
     let stored = pb::ArchivedConversation::decode(bytes)?;
     check_format(stored.format, ARCHIVE_FORMAT)?;
-    let found = need(stored.conversation.as_ref(), "conversation")?;
-    conversation_from_wire::conversation(found)
+    let encoded = required(stored.conversation.as_ref(), "conversation")?;
+    conversation_from_wire::conversation(encoded)
 }

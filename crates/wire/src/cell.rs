@@ -3,27 +3,27 @@
 //! Invariants: `decode_entry(encode_entry(e)) == e`, and equal entries encode to equal bytes. The
 //! log itself is in the `storage` crate, and snapshots are in `snapshot`.
 
-pub mod across;
-mod chain;
+pub mod cross_cell;
+mod hash_chain;
 mod event;
 pub(crate) mod from_wire;
-pub(crate) mod group;
-pub mod moves;
-pub(crate) mod receipts;
+pub(crate) mod assignment;
+pub mod migration;
+pub(crate) mod routing_decision;
 pub(crate) mod to_wire;
 
 use ::pb::store::v1 as pb;
 use domain::cell::command::Entry;
 use prost::Message as _;
 
-use crate::error::{WireError, check_format, check_machine};
+use crate::error::{CodecError, check_format, check_machine_version};
 
-pub use chain::Applier;
+pub use hash_chain::HashChainApplier;
 
 #[cfg(test)]
 mod cell_test;
 #[cfg(test)]
-mod chain_test;
+mod hash_chain_test;
 
 /// The current format version of a cell log entry, which this release writes.
 pub const ENTRY_FORMAT: u32 = 1;
@@ -44,7 +44,7 @@ pub fn encode_traced(entry: &Entry, traceparent: String) -> Vec<u8> {
 ///
 /// # Errors
 /// Fails if the bytes are not a valid entry, or use a newer format or state machine version.
-pub fn decode_entry(bytes: &[u8]) -> Result<Entry, WireError> {
+pub fn decode_entry(bytes: &[u8]) -> Result<Entry, CodecError> {
     decode_traced(bytes).map(|(entry, _)| entry)
 }
 
@@ -53,10 +53,10 @@ pub fn decode_entry(bytes: &[u8]) -> Result<Entry, WireError> {
 ///
 /// # Errors
 /// Returns the same errors as [`decode_entry`].
-pub fn decode_traced(bytes: &[u8]) -> Result<(Entry, String), WireError> {
+pub fn decode_traced(bytes: &[u8]) -> Result<(Entry, String), CodecError> {
     let mut stored = pb::Entry::decode(bytes)?;
     check_format(stored.format, ENTRY_FORMAT)?;
-    check_machine(stored.machine_version)?;
+    check_machine_version(stored.machine_version)?;
     let traceparent = std::mem::take(&mut stored.traceparent);
     Ok((from_wire::entry(&upgrade(stored))?, traceparent))
 }

@@ -10,10 +10,10 @@ use ::pb::store::v1 as pb;
 use domain::control::ControlEntry;
 use prost::Message as _;
 
-use crate::error::{WireError, check_format, check_machine};
+use crate::error::{CodecError, check_format, check_machine_version};
 
-pub use from_wire::away;
-pub use to_wire::away as away_to_wire;
+pub use from_wire::site_rtts;
+pub use to_wire::site_rtts as away_to_wire;
 
 #[cfg(test)]
 mod control_test;
@@ -31,10 +31,10 @@ pub fn encode_entry(entry: &ControlEntry) -> Vec<u8> {
 /// # Errors
 /// Fails if the bytes are not a valid control entry, or use a newer format or state machine
 /// version.
-pub fn decode_entry(bytes: &[u8]) -> Result<ControlEntry, WireError> {
+pub fn decode_entry(bytes: &[u8]) -> Result<ControlEntry, CodecError> {
     let stored = pb::ControlEntry::decode(bytes)?;
     check_format(stored.format, CONTROL_ENTRY_FORMAT)?;
-    check_machine(stored.machine_version)?;
+    check_machine_version(stored.machine_version)?;
     from_wire::entry(&upgrade(stored))
 }
 

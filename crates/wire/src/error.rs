@@ -9,7 +9,7 @@ use domain::ids::{IdError, MachineVersion};
 
 /// The reason that stored bytes could not be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum WireError {
+pub enum CodecError {
     /// The bytes are not a valid protobuf message of the expected type.
     #[error("invalid protobuf message: {reason}")]
     Malformed {
@@ -17,21 +17,21 @@ pub enum WireError {
         reason: String,
     },
     /// The message was written in a newer format. The process must stop rather than misread it.
-    #[error("format {found} is newer than {known}, the newest that this release supports")]
+    #[error("format {found} is newer than {supported}, the newest that this release supports")]
     NewerFormat {
         /// The format version of the message.
         found: u32,
         /// The newest format version that this release supports.
-        known: u32,
+        supported: u32,
     },
     /// The message requires a newer state machine version. The process must stop rather than
     /// misapply it.
-    #[error("state machine version {found} is newer than {known}, the newest that this release supports")]
-    NewerMachine {
+    #[error("state machine version {found} is newer than {supported}, the newest that this release supports")]
+    NewerMachineVersion {
         /// The state machine version that the message requires.
         found: MachineVersion,
         /// The newest state machine version that this release supports.
-        known: MachineVersion,
+        supported: MachineVersion,
     },
     /// The format version is missing. No release writes format 0.
     #[error("the message has no format version")]
@@ -68,7 +68,7 @@ pub enum WireError {
     },
     /// A map contains the same key twice.
     #[error("{field} contains the duplicate key {key}")]
-    Repeated {
+    DuplicateKey {
         /// The name of the field.
         field: &'static str,
         /// The duplicate key.
@@ -76,21 +76,21 @@ pub enum WireError {
     },
     /// A snapshot is truncated, has trailing data, or has records out of order.
     #[error("the snapshot is incomplete or corrupt: {reason}")]
-    NotWhole {
+    CorruptSnapshot {
         /// A description of the inconsistency.
         reason: String,
     },
 }
 
-impl WireError {
+impl CodecError {
     /// Returns true if the data was written by a newer release, so that an upgrade would resolve
     /// the error.
-    pub fn is_newer(&self) -> bool {
-        matches!(self, Self::NewerFormat { .. } | Self::NewerMachine { .. })
+    pub fn requires_upgrade(&self) -> bool {
+        matches!(self, Self::NewerFormat { .. } | Self::NewerMachineVersion { .. })
     }
 }
 
-impl From<prost::DecodeError> for WireError {
+impl From<prost::DecodeError> for CodecError {
     fn from(error: prost::DecodeError) -> Self {
         Self::Malformed {
             reason: error.to_string(),
@@ -102,10 +102,10 @@ impl From<prost::DecodeError> for WireError {
 ///
 /// # Errors
 /// Fails if the version is missing or too new.
-pub(crate) fn check_format(found: u32, known: u32) -> Result<(), WireError> {
+pub(crate) fn check_format(found: u32, supported: u32) -> Result<(), CodecError> {
     match found {
-        0 => Err(WireError::NoFormat),
-        found if found > known => Err(WireError::NewerFormat { found, known }),
+        0 => Err(CodecError::NoFormat),
+        found if found > supported => Err(CodecError::NewerFormat { found, known: supported }),
         _ => Ok(()),
     }
 }
@@ -119,12 +119,12 @@ pub(crate) fn machine_version(stored: u32) -> MachineVersion {
 ///
 /// # Errors
 /// Fails if the version is too new.
-pub(crate) fn check_machine(stored: u32) -> Result<MachineVersion, WireError> {
+pub(crate) fn check_machine_version(stored: u32) -> Result<MachineVersion, CodecError> {
     let found = machine_version(stored);
     if found <= NEWEST_VERSION {
         Ok(found)
     } else {
-        Err(WireError::NewerMachine {
+        Err(CodecError::NewerMachineVersion {
             found,
             known: NEWEST_VERSION,
         })
@@ -132,7 +132,7 @@ pub(crate) fn check_machine(stored: u32) -> Result<MachineVersion, WireError> {
 }
 
 /// Encodes a state machine version. Version 1 is encoded as 0, so that protobuf omits the field.
-pub(crate) fn machine_to_wire(version: MachineVersion) -> u32 {
+pub(crate) fn machine_version_to_wire(version: MachineVersion) -> u32 {
     if version <= FIRST_VERSION {
         0
     } else {

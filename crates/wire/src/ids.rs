@@ -6,49 +6,49 @@ use std::sync::Arc;
 
 use ::pb::store::v1 as pb;
 use bytes::Bytes;
-use domain::cell::checkpoint::{Digest, Mark};
-use domain::cell::command::{Actor, Instance};
+use domain::cell::checkpoint::{Digest, ChainHashes};
+use domain::cell::command::{Actor, ClientInstance};
 use domain::ids::{
     Body, CellId, ConversationId, IdError, LogIndex, OfferId, OwnerEpoch, RequestId, Session,
 };
-use domain::plan::CustomerAttribute;
+use domain::routing_config::CustomerAttribute;
 
-use crate::error::WireError;
+use crate::error::CodecError;
 
 /// Unwraps a required field, or returns an error that names it.
-pub(crate) fn need<T>(value: Option<T>, field: &'static str) -> Result<T, WireError> {
-    value.ok_or(WireError::Missing { field })
+pub(crate) fn required<T>(value: Option<T>, field: &'static str) -> Result<T, CodecError> {
+    value.ok_or(CodecError::Missing { field })
 }
 
 /// Parses a string ID of any type.
 pub(crate) fn name<T: FromStr<Err = IdError>>(
     text: &str,
     field: &'static str,
-) -> Result<T, WireError> {
+) -> Result<T, CodecError> {
     text.parse()
-        .map_err(|problem| WireError::BadId { field, problem })
+        .map_err(|problem| CodecError::BadId { field, problem })
 }
 
 /// Parses an optional string ID.
 pub(crate) fn optional_name<T: FromStr<Err = IdError>>(
     text: Option<&String>,
     field: &'static str,
-) -> Result<Option<T>, WireError> {
+) -> Result<Option<T>, CodecError> {
     text.map(|text| name(text, field)).transpose()
 }
 
 /// Returns the error for an unknown enum value.
-pub(crate) fn bad_enum(field: &'static str, value: i32) -> WireError {
-    WireError::BadValue {
+pub(crate) fn bad_enum(field: &'static str, value: i32) -> CodecError {
+    CodecError::BadValue {
         field,
         value: u64::from(value.unsigned_abs()),
     }
 }
 
 /// Narrows a protobuf `uint32` to a `u8`, failing if it is out of range.
-pub(crate) fn small(stored: u32, field: &'static str) -> Result<u8, WireError> {
+pub(crate) fn narrow_u8(stored: u32, field: &'static str) -> Result<u8, CodecError> {
     let value = stored.into();
-    u8::try_from(stored).map_err(|_| WireError::BadValue { field, value })
+    u8::try_from(stored).map_err(|_| CodecError::BadValue { field, value })
 }
 
 pub(crate) fn conversation_to_wire(id: ConversationId) -> pb::ConversationId {
@@ -58,8 +58,8 @@ pub(crate) fn conversation_to_wire(id: ConversationId) -> pb::ConversationId {
     }
 }
 
-pub(crate) fn conversation(id: Option<&pb::ConversationId>) -> Result<ConversationId, WireError> {
-    let id = need(id, "conversation")?;
+pub(crate) fn conversation(id: Option<&pb::ConversationId>) -> Result<ConversationId, CodecError> {
+    let id = required(id, "conversation")?;
     Ok(ConversationId {
         cell: CellId(id.cell),
         index: LogIndex(id.index),
@@ -77,16 +77,16 @@ pub(crate) fn offer_to_wire(id: OfferId) -> pb::OfferId {
     pb::OfferId {
         cell: id.cell.0,
         agent_cell: id.agent_cell.0,
-        n: id.n,
+        number: id.n,
     }
 }
 
-pub(crate) fn offer(id: Option<&pb::OfferId>) -> Result<OfferId, WireError> {
-    let id = need(id, "offer")?;
+pub(crate) fn offer(id: Option<&pb::OfferId>) -> Result<OfferId, CodecError> {
+    let id = required(id, "offer")?;
     Ok(OfferId {
         cell: CellId(id.cell),
         agent_cell: CellId(id.agent_cell),
-        n: id.n,
+        n: id.number,
     })
 }
 
@@ -105,10 +105,10 @@ pub(crate) fn request_id_to_wire(id: &RequestId) -> pb::RequestId {
     }
 }
 
-pub(crate) fn request_id(id: Option<&pb::RequestId>) -> Result<RequestId, WireError> {
+pub(crate) fn request_id(id: Option<&pb::RequestId>) -> Result<RequestId, CodecError> {
     let field = "request_id";
-    let id = need(id, field)?;
-    let bad = |problem| WireError::BadId { field, problem };
+    let id = required(id, field)?;
+    let bad = |problem| CodecError::BadId { field, problem };
     if id.uuid.is_empty() {
         return RequestId::new(&id.text).map_err(bad);
     }
@@ -148,11 +148,11 @@ pub(crate) fn attributes_to_wire(known: &[CustomerAttribute]) -> Vec<pb::Custome
 
 pub(crate) fn attributes(
     stored: &[pb::CustomerAttribute],
-) -> Result<Vec<CustomerAttribute>, WireError> {
+) -> Result<Vec<CustomerAttribute>, CodecError> {
     stored.iter().map(attribute).collect()
 }
 
-fn attribute(stored: &pb::CustomerAttribute) -> Result<CustomerAttribute, WireError> {
+fn attribute(stored: &pb::CustomerAttribute) -> Result<CustomerAttribute, CodecError> {
     Ok(CustomerAttribute {
         name: name(&stored.name, "attributes")?,
         value: Box::from(stored.value.as_str()),
@@ -164,84 +164,84 @@ pub(crate) fn digest_to_wire(digest: Digest) -> Bytes {
     Bytes::copy_from_slice(&digest.0)
 }
 
-pub(crate) fn digest(bytes: &[u8], field: &'static str) -> Result<Digest, WireError> {
+pub(crate) fn digest(bytes: &[u8], field: &'static str) -> Result<Digest, CodecError> {
     let value = bytes.len() as u64;
-    let cut = bytes.try_into();
-    cut.map(Digest)
-        .map_err(|_| WireError::BadValue { field, value })
+    let array = bytes.try_into();
+    array.map(Digest)
+        .map_err(|_| CodecError::BadValue { field, value })
 }
 
-pub(crate) fn mark_to_wire(mark: Mark) -> pb::Checkpoint {
+pub(crate) fn checkpoint_to_wire(checkpoint_hashes: ChainHashes) -> pb::Checkpoint {
     pb::Checkpoint {
-        index: mark.index.0,
-        log_chain: digest_to_wire(mark.log),
-        machine_chain: digest_to_wire(mark.machine),
+        index: checkpoint_hashes.index.0,
+        log_chain: digest_to_wire(checkpoint_hashes.log),
+        machine_chain: digest_to_wire(checkpoint_hashes.machine),
     }
 }
 
-pub(crate) fn mark(stored: &pb::Checkpoint) -> Result<Mark, WireError> {
-    Ok(Mark {
+pub(crate) fn checkpoint_hashes(stored: &pb::Checkpoint) -> Result<ChainHashes, CodecError> {
+    Ok(ChainHashes {
         index: LogIndex(stored.index),
         log: digest(&stored.log_chain, "checkpoint.log_chain")?,
         machine: digest(&stored.machine_chain, "checkpoint.machine_chain")?,
     })
 }
 
-pub(crate) fn instance_to_wire(instance: &Instance) -> pb::Instance {
-    pb::Instance {
+pub(crate) fn instance_to_wire(instance: &ClientInstance) -> pb::ClientInstance {
+    pb::ClientInstance {
         device: instance.device.to_string(),
         counter: instance.counter,
     }
 }
 
-pub(crate) fn instance(instance: Option<&pb::Instance>) -> Result<Option<Instance>, WireError> {
+pub(crate) fn instance(instance: Option<&pb::ClientInstance>) -> Result<Option<ClientInstance>, CodecError> {
     let Some(instance) = instance else {
         return Ok(None);
     };
-    Ok(Some(Instance {
+    Ok(Some(ClientInstance {
         device: name(&instance.device, "instance.device")?,
         counter: instance.counter,
     }))
 }
 
 pub(crate) fn actor_to_wire(actor: &Actor) -> pb::Actor {
-    use pb::actor::Who;
+    use pb::actor::Kind;
     let who = match actor {
-        Actor::Customer => Who::Customer(pb::CustomerActor {}),
+        Actor::Customer => Kind::Customer(pb::CustomerActor {}),
         Actor::Agent {
             agent,
             session,
             owner_epoch,
-        } => Who::Agent(pb::AgentActor {
+        } => Kind::Agent(pb::AgentActor {
             agent: agent.as_str().to_owned(),
             session: session.0,
             owner_epoch: owner_epoch.0,
         }),
-        Actor::Bot { owner_epoch } => Who::Bot(pb::BotActor {
+        Actor::Bot { owner_epoch } => Kind::Bot(pb::BotActor {
             owner_epoch: owner_epoch.0,
         }),
-        Actor::Staff { staff } => Who::Staff(pb::StaffActor {
-            staff: staff.as_str().to_owned(),
+        Actor::Supervisor { supervisor } => Kind::Supervisor(pb::SupervisorActor {
+            supervisor: supervisor.as_str().to_owned(),
         }),
     };
-    pb::Actor { who: Some(who) }
+    pb::Actor { kind: Some(who) }
 }
 
-pub(crate) fn actor(actor: Option<&pb::Actor>) -> Result<Actor, WireError> {
-    use pb::actor::Who;
-    let who = need(actor.and_then(|actor| actor.who.as_ref()), "actor")?;
+pub(crate) fn actor(actor: Option<&pb::Actor>) -> Result<Actor, CodecError> {
+    use pb::actor::Kind;
+    let who = required(actor.and_then(|actor| actor.kind.as_ref()), "actor")?;
     Ok(match who {
-        Who::Customer(_) => Actor::Customer,
-        Who::Agent(agent) => Actor::Agent {
+        Kind::Customer(_) => Actor::Customer,
+        Kind::Agent(agent) => Actor::Agent {
             agent: name(&agent.agent, "actor.agent")?,
             session: Session(agent.session),
             owner_epoch: OwnerEpoch(agent.owner_epoch),
         },
-        Who::Bot(bot) => Actor::Bot {
+        Kind::Bot(bot) => Actor::Bot {
             owner_epoch: OwnerEpoch(bot.owner_epoch),
         },
-        Who::Staff(staff) => Actor::Staff {
-            staff: name(&staff.staff, "actor.supervisor")?,
+        Kind::Supervisor(staff) => Actor::Supervisor {
+            staff: name(&staff.supervisor, "actor.supervisor")?,
         },
     })
 }
@@ -273,7 +273,7 @@ mod tests {
         };
         assert!(matches!(
             request_id(Some(&stored)),
-            Err(WireError::BadId { .. })
+            Err(CodecError::BadId { .. })
         ));
     }
 }

@@ -13,12 +13,12 @@ pub mod archive;
 pub mod cell;
 pub mod control;
 pub mod error;
-pub mod floor;
+pub mod routing_toml;
 mod ids;
-pub mod plan;
+pub mod routing_config;
 pub mod snapshot;
 
-pub use error::WireError;
+pub use error::CodecError;
 
 #[cfg(test)]
 mod samples;

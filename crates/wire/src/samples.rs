@@ -3,39 +3,39 @@
 //! They generate every command variant and every optional field. The submodules cover `Open`
 //! commands, routing configurations and remote agent requests.
 
-mod claims;
+mod cross_cell;
 mod opens;
-mod plans;
+mod routing_configs;
 
 use std::fmt::Debug;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use domain::cell::across::{ClaimAnswer, SlotEnd};
+use domain::cell::cross_cell::{ReservationReply, ReservationOutcome};
 use domain::cell::agent::Shift;
 use domain::cell::archive::ArchivedUpto;
-use domain::cell::checkpoint::{Digest, Mark};
+use domain::cell::checkpoint::{Digest, ChainHashes};
 use domain::cell::command::{
-    Accept, Actor, AgentAway, AgentTarget, Assign, ClaimAnswered, Close, Command, CustomerPresence,
-    Decline, Entry, GiveAgents, Group, HandOff, Instance, Intent, LeaderStarted, Lease, LeaseState,
-    LogIn, LogOut, Note, OfferRef, OwnerAct, QueueAct, Rate, Release, Requeue, Reserve, Send,
-    SetGroup, SetIntent, SetShift, Settle, StartClaim, TakeRegion, Target, Tick, Transfer,
-    WidenQueue,
+    Accept, Actor, RemoteAgentPresence, AgentTarget, Assign, RemoteRequestAnswered, Close, Command, CustomerPresence,
+    Decline, Entry, GiveAgents, AgentAssignment, HandOff, ClientInstance, AgentStatus, LeaderStarted, Lease, LeaseState,
+    LogIn, LogOut, Note, OfferRef, OwnerAction, QueueAction, Rate, Unquarantine, Requeue, Reserve, Send,
+    ReassignAgent, SetStatus, SetShift, ReleaseReservation, RequestRemoteAgent, TakeRegion, TransferTarget, Tick, Transfer,
+    OverflowQueue,
 };
-use domain::cell::homes::{BucketSet, HeldBuckets, SET_BYTES};
+use domain::cell::bucket_ownership::{BucketSet, OwnedBuckets, SET_BYTES};
 use domain::cell::version::NEWEST_VERSION;
 use domain::ids::{
-    Body, CellId, CellTime, ConversationId, IdError, LogIndex, OfferId, OwnerEpoch, PlanVersion,
+    Body, CellId, CellTimeChecker, ConversationId, IdError, LogIndex, OfferId, OwnerEpoch, RoutingConfigVersion,
     RequestId, Session,
 };
-use domain::plan::{Level, VersionedPlan};
+use domain::routing_config::{Level, VersionedRoutingConfig};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use claims::{choices, needs};
+use cross_cell::{cell_choices, agent_requirements};
 use opens::opening_commands;
-pub(crate) use plans::{empty_plan, plans};
-use plans::{pools, residencies, urgencies};
+pub(crate) use routing_configs::{empty_routing_config, routing_configs};
+use routing_configs::{pools, residencies, priorities};
 
 /// Generates realistic but awkward IDs, with non-Latin scripts, dots, spaces and quotes.
 pub(crate) fn names<T: FromStr<Err = IdError> + Debug>() -> impl Strategy<Value = T> {
@@ -88,20 +88,20 @@ fn actors() -> impl Strategy<Value = Actor> {
         any::<u64>().prop_map(|owner_epoch| Actor::Bot {
             owner_epoch: OwnerEpoch(owner_epoch)
         }),
-        names().prop_map(|staff| Actor::Staff { staff }),
+        names().prop_map(|staff| Actor::Supervisor { staff }),
     ]
 }
 
-fn instances() -> impl Strategy<Value = Option<Instance>> {
+fn instances() -> impl Strategy<Value = Option<ClientInstance>> {
     proptest::option::of(
-        (names(), any::<u64>()).prop_map(|(device, counter)| Instance { device, counter }),
+        (names(), any::<u64>()).prop_map(|(device, counter)| ClientInstance { device, counter }),
     )
 }
 
-fn intents() -> impl Strategy<Value = Intent> {
+fn agent_statuses() -> impl Strategy<Value = AgentStatus> {
     prop_oneof![
-        Just(Intent::Ready),
-        texts().prop_map(|reason| Intent::NotReady { reason })
+        Just(AgentStatus::Ready),
+        texts().prop_map(|reason| AgentStatus::NotReady { reason })
     ]
 }
 
@@ -145,32 +145,32 @@ fn sends() -> impl Strategy<Value = Send> {
         )
 }
 
-fn owner_acts() -> impl Strategy<Value = OwnerAct> {
-    (conversations(), request_ids(), actors()).prop_map(|(conversation, request_id, by)| OwnerAct {
+fn owner_actions() -> impl Strategy<Value = OwnerAction> {
+    (conversations(), request_ids(), actors()).prop_map(|(conversation, request_id, by)| OwnerAction {
         conversation,
         request_id,
         by,
     })
 }
 
-fn set_intents() -> impl Strategy<Value = SetIntent> {
-    let staff = proptest::option::of(names());
+fn set_statuses() -> impl Strategy<Value = SetStatus> {
+    let supervisor = proptest::option::of(names());
     (
         names(),
         request_ids(),
         any::<Option<u64>>(),
-        staff,
-        intents(),
+        supervisor,
+        agent_statuses(),
         texts(),
     )
         .prop_map(
-            |(agent, request_id, session, staff, intent, why)| SetIntent {
+            |(agent, request_id, session, supervisor, status, reason)| SetStatus {
                 agent,
                 request_id,
                 session: session.map(Session),
-                staff,
-                intent,
-                why,
+                supervisor,
+                status,
+                reason,
             },
         )
 }
@@ -179,15 +179,15 @@ fn transfers() -> impl Strategy<Value = Transfer> {
     let target = prop_oneof![
         (names(), any::<bool>(), any::<Option<u32>>()).prop_map(|(agent, wait, cell)| {
             let cell = cell.map(CellId);
-            Target::Agent(AgentTarget { agent, wait, cell })
+            TransferTarget::Agent(AgentTarget { agent, wait, cell })
         }),
-        names().prop_map(Target::Queue),
+        names().prop_map(TransferTarget::Queue),
     ];
-    (owner_acts(), target, proptest::option::of(bodies())).prop_map(|(act, target, note)| {
+    (owner_actions(), target, proptest::option::of(bodies())).prop_map(|(action, target, note)| {
         Transfer {
-            conversation: act.conversation,
-            request_id: act.request_id,
-            by: act.by,
+            conversation: action.conversation,
+            request_id: action.request_id,
+            by: action.by,
             target,
             note,
         }
@@ -207,11 +207,11 @@ fn conversation_commands() -> impl Strategy<Value = Command> {
                 })
             }
         ),
-        (owner_acts(), texts(), any::<bool>()).prop_map(|(act, reason, wrap_up)| Command::Close(
+        (owner_actions(), texts(), any::<bool>()).prop_map(|(action, reason, wrap_up)| Command::Close(
             Close {
-                conversation: act.conversation,
-                request_id: act.request_id,
-                by: act.by,
+                conversation: action.conversation,
+                request_id: action.request_id,
+                by: action.by,
                 reason,
                 wrap_up,
             }
@@ -233,15 +233,15 @@ fn conversation_commands() -> impl Strategy<Value = Command> {
                 })
             }
         ),
-        (owner_acts(), bodies()).prop_map(|(act, body)| Command::Note(Note {
-            conversation: act.conversation,
-            request_id: act.request_id,
-            author: act.by,
+        (owner_actions(), bodies()).prop_map(|(action, body)| Command::Note(Note {
+            conversation: action.conversation,
+            request_id: action.request_id,
+            author: action.by,
             body,
         })),
-        owner_acts().prop_map(Command::Hold),
-        owner_acts().prop_map(Command::Resume),
-        owner_acts().prop_map(Command::FinishWrapUp),
+        owner_actions().prop_map(Command::Hold),
+        owner_actions().prop_map(Command::Resume),
+        owner_actions().prop_map(Command::FinishWrapUp),
         transfers().prop_map(Command::Transfer),
         (any::<(u64, u64, u32, u32)>(), any::<[u8; 16]>()).prop_map(|(numbers, digest)| {
             Command::ArchivedUpto(ArchivedUpto {
@@ -253,7 +253,7 @@ fn conversation_commands() -> impl Strategy<Value = Command> {
             })
         }),
         (any::<u64>(), any::<[u8; 16]>(), any::<[u8; 16]>()).prop_map(|(index, log, machine)| {
-            Command::Checkpoint(Mark {
+            Command::Checkpoint(ChainHashes {
                 index: LogIndex(index),
                 log: Digest(log),
                 machine: Digest(machine),
@@ -262,32 +262,32 @@ fn conversation_commands() -> impl Strategy<Value = Command> {
     ]
 }
 
-fn staff_commands() -> impl Strategy<Value = Command> {
+fn supervisor_commands() -> impl Strategy<Value = Command> {
     let of_conversation = || (conversations(), request_ids(), names(), texts());
-    let of_queue = || {
-        (names(), request_ids(), names(), texts()).prop_map(|(queue, request_id, staff, reason)| {
-            QueueAct {
+    let queue_request = || {
+        (names(), request_ids(), names(), texts()).prop_map(|(queue, request_id, supervisor, reason)| {
+            QueueAction {
                 queue,
                 request_id,
-                staff,
+                supervisor,
                 reason,
             }
         })
     };
     prop_oneof![
-        of_conversation().prop_map(|(conversation, request_id, staff, reason)| {
-            Command::Release(Release {
+        of_conversation().prop_map(|(conversation, request_id, supervisor, reason)| {
+            Command::Unquarantine(Unquarantine {
                 conversation,
                 request_id,
-                staff,
+                supervisor,
                 reason,
             })
         }),
-        of_conversation().prop_map(|(conversation, request_id, staff, reason)| {
+        of_conversation().prop_map(|(conversation, request_id, supervisor, reason)| {
             Command::Requeue(Requeue {
                 conversation,
                 request_id,
-                staff,
+                supervisor,
                 reason,
             })
         }),
@@ -295,26 +295,26 @@ fn staff_commands() -> impl Strategy<Value = Command> {
             Command::Assign(Assign {
                 conversation: of.0,
                 request_id: of.1,
-                staff: of.2,
+                supervisor: of.2,
                 to: AgentTarget::new(agent, wait),
                 reason: of.3,
             })
         }),
-        of_queue().prop_map(Command::PauseQueue),
-        of_queue().prop_map(Command::ResumeQueue),
-        (names(), 0_u8..3, vec(names(), 0..3)).prop_map(|(agent, shift, too_long)| {
+        queue_request().prop_map(Command::PauseQueue),
+        queue_request().prop_map(Command::ResumeQueue),
+        (names(), 0_u8..3, vec(names(), 0..3)).prop_map(|(agent, shift, no_time_queues)| {
             let shift = [Shift::On, Shift::Ending, Shift::Over][usize::from(shift)];
             Command::SetShift(SetShift {
                 agent,
                 shift,
-                too_long,
+                no_time_queues,
             })
         }),
-        (names(), any::<u64>(), any::<u8>(), residencies()).prop_map(|widened| {
-            let (queue, plan, steps, within) = widened;
-            Command::WidenQueue(WidenQueue {
+        (names(), any::<u64>(), any::<u8>(), residencies()).prop_map(|overflow| {
+            let (queue, plan, steps, within) = overflow;
+            Command::OverflowQueue(OverflowQueue {
                 queue,
-                plan: PlanVersion(plan),
+                config_version: RoutingConfigVersion(plan),
                 steps,
                 within,
             })
@@ -335,32 +335,32 @@ fn offer_ids() -> impl Strategy<Value = OfferId> {
     offers().prop_map(|named| named.offer)
 }
 
-pub(crate) fn slot_ends() -> impl Strategy<Value = SlotEnd> {
+pub(crate) fn reservation_ends() -> impl Strategy<Value = ReservationOutcome> {
     prop_oneof![
-        Just(SlotEnd::Released),
-        Just(SlotEnd::Missed),
-        any::<bool>().prop_map(|handled| SlotEnd::Answered { handled }),
+        Just(ReservationOutcome::Released),
+        Just(ReservationOutcome::Missed),
+        any::<bool>().prop_map(|handled| ReservationOutcome::Answered { handled }),
     ]
 }
 
-fn claim_answers() -> impl Strategy<Value = ClaimAnswer> {
+fn remote_agent_responses() -> impl Strategy<Value = ReservationReply> {
     prop_oneof![
         (names(), any::<u64>(), any::<u32>()).prop_map(|(agent, session, units)| {
-            ClaimAnswer::Reserved {
+            ReservationReply::Reserved {
                 agent,
                 session: Session(session),
                 units,
                 others: Arc::default(),
             }
         }),
-        Just(ClaimAnswer::NobodyFree),
-        Just(ClaimAnswer::NotThere),
-        Just(ClaimAnswer::Settled),
-        Just(ClaimAnswer::InLine),
+        Just(ReservationReply::NoAgentAvailable),
+        Just(ReservationReply::AgentAbsent),
+        Just(ReservationReply::AlreadyReleased),
+        Just(ReservationReply::Queued),
     ]
 }
 
-fn claim_commands() -> impl Strategy<Value = Command> {
+fn cross_cell_commands() -> impl Strategy<Value = Command> {
     let away = (
         names(),
         any::<u64>(),
@@ -368,29 +368,29 @@ fn claim_commands() -> impl Strategy<Value = Command> {
         lease_states(),
     );
     prop_oneof![
-        (conversations(), any::<u32>(), choices()).prop_map(|(conversation, cell, choice)| {
-            Command::StartClaim(StartClaim {
+        (conversations(), any::<u32>(), cell_choices()).prop_map(|(conversation, cell, choice)| {
+            Command::RequestRemoteAgent(RequestRemoteAgent {
                 conversation,
                 agent_cell: CellId(cell),
-                in_line: cell % 2 == 0,
-                choice: choice.map(Arc::new),
+                queued: cell % 2 == 0,
+                selection: choice.map(Arc::new),
             })
         }),
-        (offer_ids(), claim_answers())
-            .prop_map(|(offer, answer)| Command::ClaimAnswered(ClaimAnswered { offer, answer })),
-        offer_ids().prop_map(Command::AbandonClaim),
-        offer_ids().prop_map(Command::ClaimSettled),
-        (offer_ids(), any::<u64>(), needs()).prop_map(|(offer, settled_below, needs)| {
+        (offer_ids(), remote_agent_responses())
+            .prop_map(|(offer, reply)| Command::RemoteRequestAnswered(RemoteRequestAnswered { offer, reply })),
+        offer_ids().prop_map(Command::CancelRemoteRequest),
+        offer_ids().prop_map(Command::RemoteRequestReleased),
+        (offer_ids(), any::<u64>(), agent_requirements()).prop_map(|(offer, released_below, criteria)| {
             Command::Reserve(Reserve {
                 offer,
-                settled_below,
-                needs,
+                released_below,
+                criteria,
             })
         }),
-        (offer_ids(), slot_ends()).prop_map(|(offer, end)| Command::Settle(Settle { offer, end })),
+        (offer_ids(), reservation_ends()).prop_map(|(offer, outcome)| Command::ReleaseReservation(ReleaseReservation { offer, outcome })),
         (away, any::<u64>(), any::<[bool; 2]>()).prop_map(
             |((agent, session, offers, state), silent_ms, [our_fault, off_shift])| {
-                Command::AgentAway(AgentAway {
+                Command::RemoteAgentPresence(RemoteAgentPresence {
                     agent,
                     session: Session(session),
                     offers,
@@ -404,18 +404,18 @@ fn claim_commands() -> impl Strategy<Value = Command> {
     ]
 }
 
-fn set_groups() -> impl Strategy<Value = SetGroup> {
+fn reassignments() -> impl Strategy<Value = ReassignAgent> {
     let pool = proptest::option::of(pools());
     let skills = proptest::collection::btree_map(names(), (0_u8..6).prop_map(Level), 0..3);
-    let group = (texts(), pool, skills);
-    let group = group.prop_map(|(team, pool, skills)| Group { team, pool, skills });
-    (names(), request_ids(), names(), group, texts()).prop_map(
-        |(agent, request_id, staff, group, why)| SetGroup {
+    let assignment = (texts(), pool, skills);
+    let assignment = assignment.prop_map(|(team, pool, skills)| AgentAssignment { team, pool, skills });
+    (names(), request_ids(), names(), assignment, texts()).prop_map(
+        |(agent, request_id, supervisor, assignment, reason)| ReassignAgent {
             agent,
             request_id,
-            staff,
-            group,
-            why,
+            supervisor,
+            assignment,
+            reason,
         },
     )
 }
@@ -428,19 +428,19 @@ fn agent_commands() -> impl Strategy<Value = Command> {
             request_ids(),
             names(),
             any::<Option<u64>>(),
-            intents(),
+            agent_statuses(),
             names(),
             any::<u64>()
         )
-            .prop_map(|(agent, request_id, device, session, intent, site, seat)| {
+            .prop_map(|(agent, request_id, device, session, status, site, seat)| {
                 Command::LogIn(LogIn {
                     agent,
                     request_id,
                     device,
                     session: session.map(Session),
-                    intent,
+                    status,
                     site,
-                    seat: LogIndex(seat),
+                    placement: LogIndex(seat),
                 })
             }),
         (
@@ -457,9 +457,9 @@ fn agent_commands() -> impl Strategy<Value = Command> {
                     device,
                 })
             ),
-        set_intents().prop_map(Command::SetIntent),
-        set_intents().prop_map(Command::SetNextStatus),
-        set_groups().prop_map(Command::SetGroup),
+        set_statuses().prop_map(Command::SetStatus),
+        set_statuses().prop_map(Command::SetNextStatus),
+        reassignments().prop_map(Command::ReassignAgent),
         (names(), any::<u64>(), states, any::<bool>()).prop_map(
             |(agent, session, state, our_fault)| {
                 Command::Lease(Lease {
@@ -470,7 +470,7 @@ fn agent_commands() -> impl Strategy<Value = Command> {
                 })
             }
         ),
-        offers().prop_map(Command::OfferShown),
+        offers().prop_map(Command::AckOffer),
         (request_ids(), offers(), any::<u64>()).prop_map(|(request_id, offer, epoch)| {
             Command::Accept(Accept {
                 request_id,
@@ -488,28 +488,28 @@ fn agent_commands() -> impl Strategy<Value = Command> {
     ]
 }
 
-fn held_buckets() -> impl Strategy<Value = HeldBuckets> {
+fn owned_buckets() -> impl Strategy<Value = OwnedBuckets> {
     let sets = vec(any::<u8>(), SET_BYTES)
         .prop_map(|bytes| BucketSet::from_bytes(bytes.try_into().expect("the length is SET_BYTES")));
     let regions = proptest::collection::btree_map(names(), sets, 0..3);
-    (regions, any::<bool>()).prop_map(|(regions, others)| HeldBuckets { regions, others })
+    (regions, any::<bool>()).prop_map(|(regions, owns_unlisted_regions)| OwnedBuckets { regions, owns_unlisted_regions })
 }
 
-fn move_commands() -> impl Strategy<Value = Command> {
+fn migration_commands() -> impl Strategy<Value = Command> {
     let customers = vec((names(), names()), 0..3);
     let taken = (names(), any::<u32>(), customers, any::<bool>());
-    let seats = vec((names(), any::<u64>().prop_map(LogIndex)), 0..3);
+    let placements = vec((names(), any::<u64>().prop_map(LogIndex)), 0..3);
     prop_oneof![
         names().prop_map(Command::GiveRegion),
-        taken.prop_map(|(region, from, customers, whole)| {
+        taken.prop_map(|(region, from, customers, is_last_batch)| {
             Command::TakeRegion(Arc::new(TakeRegion {
                 region,
                 from: CellId(from),
                 customers,
-                whole,
+                is_last_batch,
             }))
         }),
-        seats.prop_map(|agents| Command::GiveAgents(GiveAgents { agents })),
+        placements.prop_map(|agents| Command::GiveAgents(GiveAgents { agents })),
     ]
 }
 
@@ -527,11 +527,11 @@ fn leader_commands() -> impl Strategy<Value = Command> {
             }
         ),
         Just(Command::RaiseVersion(NEWEST_VERSION)),
-        held_buckets().prop_map(|held| Command::HoldBuckets(Arc::new(held))),
-        move_commands(),
-        (any::<u64>(), plans()).prop_map(|(version, plan)| {
-            Command::AdoptPlan(VersionedPlan {
-                version: PlanVersion(version),
+        owned_buckets().prop_map(|held| Command::AssignBuckets(Arc::new(held))),
+        migration_commands(),
+        (any::<u64>(), routing_configs()).prop_map(|(version, plan)| {
+            Command::ActivateRoutingConfig(VersionedRoutingConfig {
+                version: RoutingConfigVersion(version),
                 plan: Arc::new(plan),
             })
         }),
@@ -543,12 +543,12 @@ pub(crate) fn entries() -> impl Strategy<Value = Entry> {
     let commands = prop_oneof![
         conversation_commands(),
         agent_commands(),
-        claim_commands(),
-        staff_commands(),
+        cross_cell_commands(),
+        supervisor_commands(),
         leader_commands()
     ];
     (any::<u64>(), any::<u64>(), commands).prop_map(|(at, wall_ms, command)| Entry {
-        at: CellTime(at),
+        at: CellTimeChecker(at),
         wall_ms,
         command,
     })

@@ -13,10 +13,10 @@ mod control_to_wire;
 pub(crate) mod conversation_from_wire;
 pub(crate) mod conversation_to_wire;
 
-use domain::cell::{Cell, FrozenCell, Part};
-use domain::control::{Control, ControlParts};
+use domain::cell::{Cell, CellSnapshot, SnapshotRecord};
+use domain::control::{ControlStateMachine, ControlState};
 
-use crate::error::WireError;
+use crate::error::CodecError;
 use chunks::ChunkWriter;
 
 #[cfg(test)]
@@ -34,14 +34,14 @@ pub const CONTROL_FORMAT: u32 = 1;
 /// An iterator over the chunks of a cell snapshot. It is cheap to create: the first call to `next`
 /// collects the records, and each call encodes only as many as fill one chunk.
 pub struct CellChunks {
-    frozen: Option<FrozenCell>,
-    parts: std::vec::IntoIter<Part>,
+    frozen: Option<CellSnapshot>,
+    parts: std::vec::IntoIter<SnapshotRecord>,
     writer: ChunkWriter,
 }
 
 impl CellChunks {
     /// Creates an iterator over a point-in-time view of a cell's state.
-    pub fn new(frozen: FrozenCell) -> Self {
+    pub fn new(frozen: CellSnapshot) -> Self {
         Self {
             frozen: Some(frozen),
             parts: Vec::new().into_iter(),
@@ -57,7 +57,7 @@ impl Iterator for CellChunks {
         if let Some(frozen) = self.frozen.take() {
             // This copies only pointers: a million conversations take 24 MiB until encoding
             // finishes.
-            self.parts = frozen.parts().collect::<Vec<_>>().into_iter();
+            self.parts = frozen.records().collect::<Vec<_>>().into_iter();
         }
         let Self { parts, writer, .. } = self;
         writer.next_chunk(
@@ -75,7 +75,7 @@ pub struct StateHash {
 
 impl StateHash {
     /// Starts hashing a point-in-time view of a cell's state.
-    pub fn new(frozen: FrozenCell) -> Self {
+    pub fn new(frozen: CellSnapshot) -> Self {
         Self {
             chunks: CellChunks::new(frozen),
             hasher: blake3::Hasher::new(),
@@ -94,7 +94,7 @@ impl StateHash {
     }
 
     /// Returns the hash of a snapshot that is already encoded.
-    pub fn of_chunks<C: AsRef<[u8]>>(chunks: &[C]) -> [u8; 32] {
+    pub fn hash_chunks<C: AsRef<[u8]>>(chunks: &[C]) -> [u8; 32] {
         let mut hasher = blake3::Hasher::new();
         for chunk in chunks {
             hasher.update(chunk.as_ref());
@@ -107,9 +107,9 @@ impl StateHash {
 ///
 /// # Errors
 /// Fails if the snapshot is incomplete or corrupt, or uses a newer format.
-pub fn decode_cell<C: AsRef<[u8]>>(chunks: &[C]) -> Result<Cell, WireError> {
-    let parts = cell_from_wire::parts(chunks)?;
-    Cell::from_parts(parts).map_err(|error| WireError::NotWhole {
+pub fn decode_cell<C: AsRef<[u8]>>(chunks: &[C]) -> Result<Cell, CodecError> {
+    let parts = cell_from_wire::records(chunks)?;
+    Cell::from_records(parts).map_err(|error| CodecError::CorruptSnapshot {
         reason: error.to_string(),
     })
 }
@@ -122,7 +122,7 @@ pub struct ControlChunks {
 
 impl ControlChunks {
     /// Creates an iterator over the chunks of a control state.
-    pub fn new(parts: &ControlParts) -> Self {
+    pub fn new(parts: &ControlState) -> Self {
         Self {
             records: control_to_wire::records(parts).into_iter(),
             writer: ChunkWriter::default(),
@@ -143,6 +143,6 @@ impl Iterator for ControlChunks {
 ///
 /// # Errors
 /// Fails if the snapshot is incomplete or corrupt, or uses a newer format.
-pub fn decode_control<C: AsRef<[u8]>>(chunks: &[C]) -> Result<Control, WireError> {
-    control_from_wire::parts(chunks).map(Control::from_parts)
+pub fn decode_control<C: AsRef<[u8]>>(chunks: &[C]) -> Result<ControlStateMachine, CodecError> {
+    control_from_wire::control_state(chunks).map(ControlStateMachine::from_state)
 }

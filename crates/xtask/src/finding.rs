@@ -30,7 +30,7 @@ impl Finding {
     }
 
     /// Creates a finding for a whole file.
-    pub fn whole(file: &str, rule: &'static str, text: impl Into<String>) -> Self {
+    pub fn for_file(file: &str, rule: &'static str, text: impl Into<String>) -> Self {
         Self::at(file, 0, rule, text)
     }
 }

@@ -38,7 +38,7 @@ pub const ORDER: &[&str] = &[
 ];
 
 /// Restricts a crate to fewer workspace dependencies than the layer order allows.
-pub struct Only {
+pub struct AllowedImports {
     /// The restricted crate.
     pub name: &'static str,
     /// The workspace crates that it may depend on. Dev-dependencies are exempt.
@@ -48,33 +48,33 @@ pub struct Only {
 }
 
 /// The crates whose dependencies are restricted beyond the layer order.
-pub const ONLY: &[Only] = &[
-    Only {
+pub const ALLOWED_IMPORTS: &[AllowedImports] = &[
+    AllowedImports {
         name: "client",
         imports: &["mutants", "pb", "rpc"],
         reason: "applications embed the SDK without the server",
     },
-    Only {
+    AllowedImports {
         name: "domain",
         imports: &["mutants"],
         reason: "domain logic must not depend on encoding or I/O",
     },
-    Only {
+    AllowedImports {
         name: "mutants",
         imports: &[],
         reason: "any crate that contains a mutant depends on it",
     },
-    Only {
+    AllowedImports {
         name: "schedule",
         imports: &[],
         reason: "several crates use time zones and schedules, so it must stay a leaf crate",
     },
-    Only {
+    AllowedImports {
         name: "triage",
         imports: &[],
         reason: "text classification must not depend on its callers",
     },
-    Only {
+    AllowedImports {
         name: "xtask",
         imports: &[],
         reason: "the checks must build even when nothing else does",
@@ -82,25 +82,25 @@ pub const ONLY: &[Only] = &[
 ];
 
 /// Forbids some crates from depending on certain packages, even transitively.
-pub struct Wall {
+pub struct ForbiddenDeps {
     /// The crates that the rule applies to.
-    pub names: &'static [&'static str],
+    pub crates: &'static [&'static str],
     /// The forbidden packages. `tonic*` matches every package with that prefix.
-    pub refused: &'static [&'static str],
+    pub forbidden: &'static [&'static str],
     /// The rationale, shown in findings.
     pub reason: &'static str,
 }
 
 /// The forbidden dependencies. Only normal dependencies are checked.
-pub const WALLS: &[Wall] = &[
-    Wall {
-        names: &["pb"],
-        refused: &["tonic*", "tokio*", "hyper*"],
+pub const FORBIDDEN_DEPS: &[ForbiddenDeps] = &[
+    ForbiddenDeps {
+        crates: &["pb"],
+        forbidden: &["tonic*", "tokio*", "hyper*"],
         reason: "messages are plain data that tools must be able to read without a network stack",
     },
-    Wall {
-        names: &["conversation", "router", "channels", "api"],
-        refused: &["raft", "store", "openraft", "sled"],
+    ForbiddenDeps {
+        crates: &["conversation", "router", "channels", "api"],
+        forbidden: &["raft", "store", "openraft", "sled"],
         reason: "these crates use the traits in `ports`, so tests and the simulation can substitute implementations",
     },
 ];
@@ -115,11 +115,11 @@ pub enum Sections {
 }
 
 /// Allows only certain workspace crates to depend directly on an external package.
-pub struct NamedBy {
+pub struct ConfinedPackage {
     /// The package. `openraft*` matches every package with that prefix.
     pub package: &'static str,
     /// The crates that may depend on it.
-    pub by: &'static [&'static str],
+    pub allowed_in: &'static [&'static str],
     /// The manifest sections in which other crates must not list it.
     pub sections: Sections,
     /// The rationale, shown in findings.
@@ -127,53 +127,53 @@ pub struct NamedBy {
 }
 
 /// The external packages that are confined to certain crates.
-pub const NAMED_BY: &[NamedBy] = &[
-    NamedBy {
+pub const CONFINED_PACKAGES: &[ConfinedPackage] = &[
+    ConfinedPackage {
         package: "openraft*",
-        by: &["raft"],
+        allowed_in: &["raft"],
         sections: Sections::All,
         reason: "an openraft API change must affect only one crate",
     },
-    NamedBy {
+    ConfinedPackage {
         package: "sled",
-        by: &["store"],
+        allowed_in: &["store"],
         sections: Sections::All,
         reason: "the archive index must be replaceable within one crate",
     },
-    NamedBy {
+    ConfinedPackage {
         package: "tonic*",
-        by: &["rpc", "client", "raft", "api", "node", "cli", "sim", "fuzz"],
+        allowed_in: &["rpc", "client", "raft", "api", "node", "cli", "sim", "fuzz"],
         sections: Sections::All,
         reason: "gRPC types must not leak past the transport layer",
     },
-    NamedBy {
+    ConfinedPackage {
         package: "rand*",
-        by: &["runtime", "sim"],
+        allowed_in: &["runtime", "sim"],
         sections: Sections::All,
         reason: "each node has one seeded random generator, which `Env` provides",
     },
-    NamedBy {
+    ConfinedPackage {
         package: "turmoil*",
-        by: &["sim"],
+        allowed_in: &["sim"],
         sections: Sections::All,
         reason: "the simulation replaces what `Env` provides and never changes production code",
     },
-    NamedBy {
+    ConfinedPackage {
         package: "mad-turmoil",
-        by: &["sim"],
+        allowed_in: &["sim"],
         sections: Sections::All,
         reason: "it overrides the clock and randomness of the whole process",
     },
-    NamedBy {
+    ConfinedPackage {
         package: "anyhow",
-        by: &["cli", "sim", "chaos", "xtask"],
+        allowed_in: &["cli", "sim", "chaos", "xtask"],
         sections: Sections::Product,
         reason: "callers need typed errors in order to handle them",
     },
 ];
 
 /// Restricts the transitive normal dependencies of a deterministic crate to an allowlist.
-pub struct Pure {
+pub struct PureCrate {
     /// The deterministic crate.
     pub name: &'static str,
     /// Every package that it may depend on. None of them uses a clock, randomness, an async
@@ -183,12 +183,12 @@ pub struct Pure {
 
 /// The crates that must be deterministic, because the same log must produce the same bytes on every
 /// replica.
-pub const PURE: &[Pure] = &[
-    Pure {
+pub const PURE: &[PureCrate] = &[
+    PureCrate {
         name: "domain",
         allowed: &["mutants", "thiserror", "thiserror-impl", "xxhash-rust"],
     },
-    Pure {
+    PureCrate {
         name: "wire",
         allowed: &[
             "arrayvec",

@@ -7,7 +7,7 @@
 mod finding;
 mod gate;
 #[cfg(test)]
-mod house_test;
+mod repo_test;
 mod layers;
 mod rust_code;
 mod tidy;

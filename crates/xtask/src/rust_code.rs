@@ -11,9 +11,9 @@ use syn::visit::{self, Visit};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TokenKind {
     /// An identifier or keyword.
-    Word,
+    Ident,
     /// A single punctuation character.
-    Mark,
+    Punct,
     /// A string, number or character literal.
     Literal,
     /// The start of a bracketed group.
@@ -35,34 +35,34 @@ pub struct Token {
 
 /// An inclusive range of lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Lines {
+pub struct LineRange {
     /// The first line, 1-based.
     pub first: usize,
     /// The last line, inclusive.
     pub last: usize,
 }
 
-impl Lines {
+impl LineRange {
     /// Returns the number of lines in the range.
     pub fn count(self) -> usize {
         self.last + 1 - self.first
     }
 
     /// Returns true if `line` is in the range.
-    pub fn hold(self, line: usize) -> bool {
+    pub fn contains(self, line: usize) -> bool {
         (self.first..=self.last).contains(&line)
     }
 }
 
 /// The kind of clock that a function runs on, according to its test attribute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Clock {
+pub enum TestClock {
     /// An async test with `start_paused = true`, in which sleeping takes no real time.
     Paused,
     /// An async test that runs in real time.
     Running,
     /// Not an async test, so the function uses its caller's clock.
-    Callers,
+    Inherited,
 }
 
 /// A function with a body.
@@ -71,14 +71,14 @@ pub struct Function {
     /// The function name.
     pub name: String,
     /// The lines from `fn` to the closing brace.
-    pub lines: Lines,
+    pub lines: LineRange,
     /// The clock that the function runs on, according to its attributes.
-    pub clock: Clock,
+    pub clock: TestClock,
 }
 
 /// The name of a type, trait or module that the file declares.
 #[derive(Clone, Debug)]
-pub struct Named {
+pub struct DeclaredName {
     /// The declared name.
     pub name: String,
     /// The line of the declaration.
@@ -93,9 +93,9 @@ pub struct RustCode {
     /// All functions that have a body, including nested functions.
     pub functions: Vec<Function>,
     /// The line ranges of the inline `#[cfg(test)]` modules.
-    pub test_modules: Vec<Lines>,
+    pub test_modules: Vec<LineRange>,
     /// The declared types, traits and modules.
-    pub names: Vec<Named>,
+    pub names: Vec<DeclaredName>,
 }
 
 impl RustCode {
@@ -117,34 +117,34 @@ impl RustCode {
         let around = self
             .functions
             .iter()
-            .filter(|function| function.lines.hold(line));
+            .filter(|function| function.lines.contains(line));
         around.min_by_key(|function| function.lines.count())
     }
 
     /// Returns the clock in effect at `line`. A non-test function counts as paused if all async
     /// tests in the file are paused.
-    pub fn clock_at(&self, line: usize) -> Clock {
+    pub fn clock_at(&self, line: usize) -> TestClock {
         let own = self
             .function_at(line)
-            .map_or(Clock::Callers, |function| function.clock);
-        let has = |clock: Clock| {
+            .map_or(TestClock::Inherited, |function| function.clock);
+        let has = |clock: TestClock| {
             self.functions
                 .iter()
                 .any(|function| function.clock == clock)
         };
         match own {
-            Clock::Callers if has(Clock::Paused) && !has(Clock::Running) => Clock::Paused,
+            TestClock::Inherited if has(TestClock::Paused) && !has(TestClock::Running) => TestClock::Paused,
             own => own,
         }
     }
 
     /// Returns true if `line` is inside an inline test module.
     pub fn in_test_module(&self, line: usize) -> bool {
-        self.test_modules.iter().any(|lines| lines.hold(line))
+        self.test_modules.iter().any(|lines| lines.contains(line))
     }
 
     /// Returns the lines on which the token sequence `pattern` starts.
-    pub fn lines_of(&self, pattern: &[&str]) -> Vec<usize> {
+    pub fn find_sequence(&self, pattern: &[&str]) -> Vec<usize> {
         let same = |window: &&[Token]| {
             window
                 .iter()
@@ -159,19 +159,19 @@ impl RustCode {
     }
 
     fn add_function(&mut self, sig: &syn::Signature, attrs: &[syn::Attribute], body: &syn::Block) {
-        let lines = Lines {
+        let lines = LineRange {
             first: sig.fn_token.span.start().line,
             last: body.brace_token.span.close().end().line,
         };
         self.functions.push(Function {
             name: sig.ident.to_string(),
             lines,
-            clock: clock_of(attrs),
+            clock: clock_from_attrs(attrs),
         });
     }
 
     fn add_name(&mut self, ident: &syn::Ident) {
-        self.names.push(Named {
+        self.names.push(DeclaredName {
             name: ident.to_string(),
             line: ident.span().start().line,
         });
@@ -200,7 +200,7 @@ impl<'a> Visit<'a> for RustCode {
         self.add_name(&item.ident);
         if let (Some((brace, _)), true) = (&item.content, item.attrs.iter().any(is_cfg_test)) {
             let first = item.mod_token.span.start().line;
-            self.test_modules.push(Lines {
+            self.test_modules.push(LineRange {
                 first,
                 last: brace.span.close().end().line,
             });
@@ -233,9 +233,9 @@ fn flatten(stream: TokenStream, tokens: &mut Vec<Token>) {
     for tree in stream {
         let line = tree.span().start().line;
         match tree {
-            TokenTree::Ident(word) => push(tokens, TokenKind::Word, word.to_string(), line),
+            TokenTree::Ident(word) => push(tokens, TokenKind::Ident, word.to_string(), line),
             TokenTree::Punct(mark) => {
-                push(tokens, TokenKind::Mark, mark.as_char().to_string(), line)
+                push(tokens, TokenKind::Punct, mark.as_char().to_string(), line)
             }
             TokenTree::Literal(literal) => {
                 push(tokens, TokenKind::Literal, literal.to_string(), line)
@@ -269,15 +269,15 @@ fn brackets(delimiter: Delimiter) -> (&'static str, &'static str) {
 }
 
 /// Determines a function's clock from attributes such as `#[tokio::test(start_paused = true)]`.
-fn clock_of(attrs: &[syn::Attribute]) -> Clock {
+fn clock_from_attrs(attrs: &[syn::Attribute]) -> TestClock {
     let mut async_tests = attrs.iter().filter(|attr| {
         let segments = &attr.path().segments;
         segments.len() > 1 && segments.last().is_some_and(|last| last.ident == "test")
     });
     match async_tests.next() {
-        None => Clock::Callers,
-        Some(attr) if starts_paused(attr) => Clock::Paused,
-        Some(_) => Clock::Running,
+        None => TestClock::Inherited,
+        Some(attr) if starts_paused(attr) => TestClock::Paused,
+        Some(_) => TestClock::Running,
     }
 }
 

@@ -7,9 +7,9 @@
 mod calls;
 mod links;
 mod manifests;
-mod planted;
+mod mutant_guard;
 mod proto;
-mod seams;
+mod isolation;
 mod shape;
 mod text;
 mod waivers;
@@ -34,7 +34,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
         links::check(tree, file, &mut findings);
     }
     manifests::check(tree, &mut findings);
-    planted::check(tree, &mut findings);
+    mutant_guard::check(tree, &mut findings);
     findings.sort();
     findings
 }
@@ -46,7 +46,7 @@ fn check_rust(file: &TextFile, findings: &mut Vec<Finding>) {
         Ok(code) => {
             shape::check_code(file, &code, &mut found);
             calls::check(file, &code, &mut found);
-            seams::check(file, &code, &mut found);
+            isolation::check(file, &code, &mut found);
         }
         Err((line, error)) => found.push(Finding::at(&file.path, line, "parse", error)),
     }
@@ -66,7 +66,7 @@ mod fixture {
 
     /// Runs tidy on a single file and returns the findings as (line, rule).
     pub fn found(path: &str, text: &str) -> Vec<(usize, &'static str)> {
-        let findings = check(&Tree::of(&[(path, text)]));
+        let findings = check(&Tree::from_pairs(&[(path, text)]));
         findings
             .iter()
             .map(|finding| (finding.line, finding.rule))

@@ -33,9 +33,9 @@ impl Tree {
     /// Loads the tracked and non-ignored files under `root`. Without git, walks the directory
     /// instead.
     pub fn read(root: &Path) -> Result<Self> {
-        let names = match git_names(root) {
+        let names = match git_paths(root) {
             Some(names) => names,
-            None => walked_names(root)?,
+            None => walk_paths(root)?,
         };
         let mut tree = Self::default();
         for name in names {
@@ -54,7 +54,7 @@ impl Tree {
 
     /// Builds a test tree from (path, text) pairs.
     #[cfg(test)]
-    pub fn of(pairs: &[(&str, &str)]) -> Self {
+    pub fn from_pairs(pairs: &[(&str, &str)]) -> Self {
         let file = |(path, text): &(&str, &str)| TextFile {
             path: (*path).into(),
             text: (*text).into(),
@@ -83,7 +83,7 @@ impl Tree {
     }
 
     /// Returns true if `path` is a file or directory in the tree.
-    pub fn holds(&self, path: &str) -> bool {
+    pub fn contains(&self, path: &str) -> bool {
         let folder = format!("{path}/");
         path.is_empty()
             || self.names.contains(path)
@@ -105,7 +105,7 @@ pub fn file_name(path: &str) -> &str {
 
 /// Lists the tracked files and the untracked files that are not ignored. Returns `None` if git is
 /// unavailable or `root` is not in a repository.
-fn git_names(root: &Path) -> Option<BTreeSet<String>> {
+fn git_paths(root: &Path) -> Option<BTreeSet<String>> {
     let listing = [
         "ls-files",
         "-z",
@@ -132,7 +132,7 @@ fn git_names(root: &Path) -> Option<BTreeSet<String>> {
     )
 }
 
-fn walked_names(root: &Path) -> Result<BTreeSet<String>> {
+fn walk_paths(root: &Path) -> Result<BTreeSet<String>> {
     let mut names = BTreeSet::new();
     let mut folders = vec![String::new()];
     while let Some(folder) = folders.pop() {
@@ -180,11 +180,11 @@ mod tests {
         let paths: Vec<&str> = tree.files().iter().map(|file| file.path.as_str()).collect();
         assert_eq!(paths, ["crates/a/src/lib.rs"]);
         assert!(
-            tree.holds("picture.png"),
+            tree.contains("picture.png"),
             "binary files are listed by path"
         );
-        assert!(tree.holds("crates/a"), "directories are part of the tree");
-        assert!(!tree.holds("crates/b"));
+        assert!(tree.contains("crates/a"), "directories are part of the tree");
+        assert!(!tree.contains("crates/b"));
     }
 
     #[test]

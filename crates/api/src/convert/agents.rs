@@ -5,33 +5,33 @@
 
 use std::collections::BTreeMap;
 
-use domain::cell::agent::{Agent, Attendance};
-use pb::api::v1::{AgentAttendance, AgentFloor};
+use domain::cell::agent::{Agent, Availability};
+use pb::api::v1::{AgentAvailability, AgentStats};
 
-use super::Moment;
-use super::figures::occupancy;
+use super::StateAt;
+use super::kpis::occupancy;
 
 /// Returns a row for every agent that the cell knows. Agents who are logged in to another cell are
 /// included because they may have handled this cell's conversations.
-pub(crate) fn agent_floors(state: Moment<'_>) -> Vec<AgentFloor> {
+pub(crate) fn agent_stats_rows(state: StateAt<'_>) -> Vec<AgentStats> {
     let agents = state.agents();
-    agents.map(|agent| agent_floor(state, agent)).collect()
+    agents.map(|agent| agent_stats_row(state, agent)).collect()
 }
 
-fn agent_floor(state: Moment<'_>, agent: &Agent) -> AgentFloor {
+fn agent_stats_row(state: StateAt<'_>, agent: &Agent) -> AgentStats {
     let view = state.agent_view(&agent.name);
-    let (own_line, held) = view.map_or_else(Default::default, |view| {
-        (view.own_line, view.conversations.len() + view.elsewhere)
+    let (personal_queue, held) = view.map_or_else(Default::default, |view| {
+        (view.personal_queue, view.conversations.len() + view.remote_conversations)
     });
-    let waiting = own_line.iter().filter_map(|id| state.conversation(*id));
+    let waiting = personal_queue.iter().filter_map(|id| state.conversation(*id));
     let longest = waiting.map(|found| state.now().since_ms(found.entered_at));
-    AgentFloor {
+    AgentStats {
         agent: agent.name.to_string(),
         site: agent.profile.site.to_string(),
-        attendance: attendance(agent.attendance()).into(),
+        availability: availability(agent.availability()).into(),
         occupancy: Some(occupancy(state.occupancy(agent))),
         conversations: u32::try_from(held).unwrap_or(u32::MAX),
-        waiting: u32::try_from(own_line.len()).unwrap_or(u32::MAX),
+        waiting: u32::try_from(personal_queue.len()).unwrap_or(u32::MAX),
         longest_wait_ms: longest.max().unwrap_or(0),
         idle_ms: state.now().since_ms(agent.idle_since),
         handled: agent.handled,
@@ -39,21 +39,21 @@ fn agent_floor(state: Moment<'_>, agent: &Agent) -> AgentFloor {
     }
 }
 
-fn attendance(attendance: Option<Attendance>) -> AgentAttendance {
-    match attendance {
-        None => AgentAttendance::Unspecified,
-        Some(Attendance::Ready) => AgentAttendance::Ready,
-        Some(Attendance::NotReady) => AgentAttendance::NotReady,
-        Some(Attendance::NotResponding) => AgentAttendance::NotResponding,
-        Some(Attendance::Silent) => AgentAttendance::Silent,
-        Some(Attendance::OffShift) => AgentAttendance::OffShift,
+fn availability(availability: Option<Availability>) -> AgentAvailability {
+    match availability {
+        None => AgentAvailability::Unspecified,
+        Some(Availability::Ready) => AgentAvailability::Ready,
+        Some(Availability::NotReady) => AgentAvailability::NotReady,
+        Some(Availability::NotResponding) => AgentAvailability::NotResponding,
+        Some(Availability::Unreachable) => AgentAvailability::Unreachable,
+        Some(Availability::OffShift) => AgentAvailability::OffShift,
     }
 }
 
 /// Merges rows from several cells into one row per logged-in agent. Availability comes from the
 /// cell where the agent is logged in. Waiting customers and work time are summed over all cells.
-pub(super) fn merged_agents(rows: impl IntoIterator<Item = AgentFloor>) -> Vec<AgentFloor> {
-    let mut agents: BTreeMap<String, AgentFloor> = BTreeMap::new();
+pub(super) fn merge_agents(rows: impl IntoIterator<Item = AgentStats>) -> Vec<AgentStats> {
+    let mut agents: BTreeMap<String, AgentStats> = BTreeMap::new();
     for row in rows {
         let known = agents.entry(row.agent.clone()).or_default();
         let (waiting, longest_wait_ms, worked_ms) = (
@@ -61,19 +61,19 @@ pub(super) fn merged_agents(rows: impl IntoIterator<Item = AgentFloor>) -> Vec<A
             known.longest_wait_ms.max(row.longest_wait_ms),
             known.worked_ms.saturating_add(row.worked_ms),
         );
-        let stands = if is_there(&row) { row } else { known.clone() };
-        *known = AgentFloor {
+        let base = if is_logged_in(&row) { row } else { known.clone() };
+        *known = AgentStats {
             waiting,
             longest_wait_ms,
             worked_ms,
-            ..stands
+            ..base
         };
     }
-    agents.into_values().filter(is_there).collect()
+    agents.into_values().filter(is_logged_in).collect()
 }
 
-fn is_there(row: &AgentFloor) -> bool {
-    row.attendance() != AgentAttendance::Unspecified
+fn is_logged_in(row: &AgentStats) -> bool {
+    row.attendance() != AgentAvailability::Unspecified
 }
 
 #[cfg(test)]
@@ -82,16 +82,16 @@ mod tests {
 
     #[test]
     fn merge_sums_work_across_cells_and_omits_logged_out_agents() {
-        let row = |agent: &str, attendance: AgentAttendance, worked_ms| AgentFloor {
+        let row = |agent: &str, availability: AgentAvailability, worked_ms| AgentStats {
             agent: agent.to_owned(),
-            attendance: attendance.into(),
-            conversations: u32::from(attendance == AgentAttendance::Ready),
+            availability: availability.into(),
+            conversations: u32::from(availability == AgentAvailability::Ready),
             waiting: 1,
             longest_wait_ms: worked_ms,
             worked_ms,
-            ..AgentFloor::default()
+            ..AgentStats::default()
         };
-        let (away, ready) = (AgentAttendance::Unspecified, AgentAttendance::Ready);
+        let (away, ready) = (AgentAvailability::Unspecified, AgentAvailability::Ready);
         let rows = [
             row("ben", away, 5),
             row("ana", away, 300),
@@ -99,11 +99,11 @@ mod tests {
             row("ana", away, 20),
             row("ben", away, 5),
         ];
-        let ana = AgentFloor {
+        let ana = AgentStats {
             waiting: 3,
             worked_ms: 1_320,
             ..row("ana", ready, 1_000)
         };
-        assert_eq!(merged_agents(rows), [ana]);
+        assert_eq!(merge_agents(rows), [ana]);
     }
 }

@@ -6,67 +6,67 @@
 use std::str::FromStr;
 
 use domain::cell::command::{
-    Accept, Actor, AgentTarget, Close, Command, Decline, Instance, Intent, LogIn, LogOut, Note,
-    OfferRef, Open, OwnerAct, Rate, Send, SetIntent, Target, Transfer,
+    Accept, Actor, AgentTarget, Close, Command, Decline, ClientInstance, AgentStatus, LogIn, LogOut, Note,
+    OfferRef, Open, OwnerAction, Rate, Send, SetStatus, TransferTarget, Transfer,
 };
 use domain::ids::{
     AgentId, Body, ConversationId, DeviceId, IdError, LogIndex, OwnerEpoch, Session, SiteId,
     StaffId,
 };
-use domain::plan::CustomerAttribute;
-use pb::api::v1::work_request::Request;
+use domain::routing_config::CustomerAttribute;
+use pb::api::v1::agent_session_request::Request;
 use pb::api::v1::{
     CloseRequest, EndConversationRequest, LogInRequest, OpenRequest, RateRequest, Refusal,
     SendRequest, TransferConversationRequest, transfer_conversation_request,
 };
 
-use crate::check;
+use crate::validate;
 use crate::errors::field_invalid;
 
 /// Parses a required name, reporting errors against `field`.
-pub(super) fn parsed<T: FromStr<Err = IdError>>(
+pub(super) fn parse_field<T: FromStr<Err = IdError>>(
     field: &'static str,
     text: &str,
 ) -> Result<T, Refusal> {
-    text.parse().map_err(|wrong| field_invalid(field, wrong))
+    text.parse().map_err(|error| field_invalid(field, error))
 }
 
 /// Parses an optional name. Returns `None` if `text` is empty.
-fn optional<T: FromStr<Err = IdError>>(
+fn parse_optional<T: FromStr<Err = IdError>>(
     field: &'static str,
     text: &str,
 ) -> Result<Option<T>, Refusal> {
     if text.is_empty() {
         Ok(None)
     } else {
-        parsed(field, text).map(Some)
+        parse_field(field, text).map(Some)
     }
 }
 
 /// Parses an agent name.
 pub fn agent_name(text: &str) -> Result<AgentId, Refusal> {
-    parsed("agent", text)
+    parse_field("agent", text)
 }
 
-fn instance(device_id: &str, counter: u64) -> Result<Option<Instance>, Refusal> {
-    let device: Option<DeviceId> = optional("device_id", device_id)?;
-    Ok(device.map(|device| Instance { device, counter }))
+fn instance(device_id: &str, counter: u64) -> Result<Option<ClientInstance>, Refusal> {
+    let device: Option<DeviceId> = parse_optional("device_id", device_id)?;
+    Ok(device.map(|device| ClientInstance { device, counter }))
 }
 
 /// Builds the command that opens a conversation. `site` is the site of the edge that received the
 /// request.
 pub fn open(request: OpenRequest, site: &str) -> Result<Open, Refusal> {
-    check::open(&request)?;
-    let said = request.attributes.iter().map(attribute);
-    let attributes = said.collect::<Result<Vec<_>, Refusal>>()?;
+    validate::open(&request)?;
+    let given = request.attributes.iter().map(attribute);
+    let attributes = given.collect::<Result<Vec<_>, Refusal>>()?;
     Ok(Open {
-        request_id: check::parsed_request_id(&request.request_id)?,
-        account: parsed("account", &request.account)?,
-        customer: parsed("customer", &request.customer)?,
+        request_id: validate::parse_request_id(&request.request_id)?,
+        account: parse_field("account", &request.account)?,
+        customer: parse_field("customer", &request.customer)?,
         display_name: request.display_name,
-        site: parsed::<SiteId>("site", site)?,
-        queue: optional("queue", &request.queue)?,
-        language: optional("language", &request.language)?,
+        site: parse_field::<SiteId>("site", site)?,
+        queue: parse_optional("queue", &request.queue)?,
+        language: parse_optional("language", &request.language)?,
         topics: request.topics,
         attributes,
         boost_ms: 0,
@@ -74,35 +74,35 @@ pub fn open(request: OpenRequest, site: &str) -> Result<Open, Refusal> {
         body: if request.text.is_empty() {
             None
         } else {
-            Some(Body::clear(&request.text))
+            Some(Body::plaintext(&request.text))
         },
         sent_ms: request.sent_ms,
         instance: instance(&request.device_id, request.device_counter)?,
         previous: None,
-        served_by: None,
+        last_agent: None,
         staffed_elsewhere: false,
-        free_in: None,
+        cleared_by_cell: None,
         closed: None,
-        says: None,
-        decided: None,
+        intake_matches: None,
+        hook_result: None,
     })
 }
 
-fn attribute(said: &pb::api::v1::CustomerAttribute) -> Result<CustomerAttribute, Refusal> {
+fn attribute(given: &pb::api::v1::CustomerAttribute) -> Result<CustomerAttribute, Refusal> {
     Ok(CustomerAttribute {
-        name: parsed("attributes", &said.name)?,
-        value: said.value.as_str().into(),
+        name: parse_field("attributes", &given.name)?,
+        value: given.value.as_str().into(),
     })
 }
 
 /// Builds the command that adds a customer message to `conversation`.
 pub fn send(request: &SendRequest, conversation: ConversationId) -> Result<Command, Refusal> {
-    check::text(&request.text)?;
+    validate::text(&request.text)?;
     Ok(Command::Send(Send {
         conversation,
-        request_id: check::parsed_request_id(&request.request_id)?,
+        request_id: validate::parse_request_id(&request.request_id)?,
         author: Actor::Customer,
-        body: Body::clear(&request.text),
+        body: Body::plaintext(&request.text),
         sent_ms: request.sent_ms,
         instance: instance(&request.device_id, request.device_counter)?,
     }))
@@ -110,10 +110,10 @@ pub fn send(request: &SendRequest, conversation: ConversationId) -> Result<Comma
 
 /// Builds the command for a customer closing a conversation.
 pub fn close(request: CloseRequest) -> Result<Command, Refusal> {
-    check::close(&request)?;
+    validate::close(&request)?;
     Ok(Command::Close(Close {
-        conversation: check::conversation(&request.conversation_id)?,
-        request_id: check::parsed_request_id(&request.request_id)?,
+        conversation: validate::conversation(&request.conversation_id)?,
+        request_id: validate::parse_request_id(&request.request_id)?,
         by: Actor::Customer,
         reason: request.reason,
         wrap_up: false,
@@ -123,10 +123,10 @@ pub fn close(request: CloseRequest) -> Result<Command, Refusal> {
 /// Builds the command for a supervisor ending a conversation.
 pub fn end(request: EndConversationRequest) -> Result<Command, Refusal> {
     Ok(Command::Close(Close {
-        conversation: check::conversation(&request.conversation_id)?,
-        request_id: check::parsed_request_id(&request.request_id)?,
-        by: Actor::Staff {
-            staff: parsed::<StaffId>("staff", &request.staff)?,
+        conversation: validate::conversation(&request.conversation_id)?,
+        request_id: validate::parse_request_id(&request.request_id)?,
+        by: Actor::Supervisor {
+            staff: parse_field::<StaffId>("staff", &request.supervisor)?,
         },
         reason: request.reason,
         wrap_up: false,
@@ -135,10 +135,10 @@ pub fn end(request: EndConversationRequest) -> Result<Command, Refusal> {
 
 /// Builds the command for a customer rating a conversation.
 pub fn rate(request: RateRequest) -> Result<Command, Refusal> {
-    check::rate(&request)?;
+    validate::rate(&request)?;
     Ok(Command::Rate(Rate {
-        conversation: check::conversation(&request.conversation_id)?,
-        request_id: check::parsed_request_id(&request.request_id)?,
+        conversation: validate::conversation(&request.conversation_id)?,
+        request_id: validate::parse_request_id(&request.request_id)?,
         score: request.score,
         comment: request.comment,
     }))
@@ -149,34 +149,34 @@ pub fn rate(request: RateRequest) -> Result<Command, Refusal> {
 pub fn log_in(request: &LogInRequest, site: &str) -> Result<LogIn, Refusal> {
     Ok(LogIn {
         agent: agent_name(&request.agent)?,
-        request_id: check::parsed_request_id(&request.request_id)?,
-        device: parsed("device_id", &request.device_id)?,
+        request_id: validate::parse_request_id(&request.request_id)?,
+        device: parse_field("device_id", &request.device_id)?,
         session: if request.session == 0 {
             None
         } else {
             Some(Session(request.session))
         },
-        intent: intent(request.intent.as_ref()),
-        site: parsed("site", site)?,
-        seat: LogIndex(0),
+        status: agent_status(request.status.as_ref()),
+        site: parse_field("site", site)?,
+        placement: LogIndex(0),
     })
 }
 
 /// The agent performing an action, taken from the stream or, for a unary call, from the request.
 #[derive(Debug, Clone)]
-pub struct Whose {
+pub struct AgentIdentity {
     /// The ID of the agent.
     pub agent: AgentId,
     /// The session to use if the action does not specify one.
     pub session: Session,
 }
 
-impl Whose {
-    fn session(&self, said: u64) -> Session {
-        if said == 0 {
+impl AgentIdentity {
+    fn session(&self, given: u64) -> Session {
+        if given == 0 {
             self.session
         } else {
-            Session(said)
+            Session(given)
         }
     }
 
@@ -190,7 +190,7 @@ impl Whose {
 
     fn offer(&self, session: u64, offer_id: &str) -> Result<OfferRef, Refusal> {
         Ok(OfferRef {
-            offer: check::offer(offer_id)?,
+            offer: validate::offer(offer_id)?,
             agent: self.agent.clone(),
             session: self.session(session),
         })
@@ -201,12 +201,12 @@ impl Whose {
 /// not logged.
 ///
 /// `current_status` returns the agent's current status. It is used to cancel a pending next status.
-pub fn act(
+pub fn action(
     request: &Request,
-    whose: &Whose,
-    present: impl FnOnce() -> Intent,
+    identity: &AgentIdentity,
+    current_status: impl FnOnce() -> AgentStatus,
 ) -> Result<Option<Command>, Refusal> {
-    check::act(request)?;
+    validate::action(request)?;
     let command = match request {
         Request::Hello(_) => {
             return Err(field_invalid(
@@ -214,140 +214,140 @@ pub fn act(
                 "must be an agent action, not a login",
             ));
         }
-        Request::Heartbeat(_) | Request::Mark(_) => return Ok(None),
-        Request::OfferShown(_) | Request::Accept(_) | Request::Decline(_) => {
-            offer_act(request, whose)?
+        Request::Heartbeat(_) | Request::Indicator(_) => return Ok(None),
+        Request::AckOffer(_) | Request::Accept(_) | Request::Decline(_) => {
+            offer_action(request, identity)?
         }
-        Request::SetIntent(act) => {
-            let choice = intent(act.intent.as_ref());
-            Command::SetIntent(chosen(whose, &act.request_id, act.session, choice)?)
+        Request::SetStatus(action) => {
+            let choice = agent_status(action.status.as_ref());
+            Command::SetStatus(status_change(identity, &action.request_id, action.session, choice)?)
         }
-        Request::SetNextStatus(act) => {
-            let choice = act
-                .intent
+        Request::SetNextStatus(action) => {
+            let choice = action
+                .status
                 .as_ref()
-                .map_or_else(present, |choice| intent(Some(choice)));
-            Command::SetNextStatus(chosen(whose, &act.request_id, act.session, choice)?)
+                .map_or_else(current_status, |choice| agent_status(Some(choice)));
+            Command::SetNextStatus(status_change(identity, &action.request_id, action.session, choice)?)
         }
-        Request::LogOut(act) => Command::LogOut(LogOut {
-            agent: whose.agent.clone(),
-            request_id: check::parsed_request_id(&act.request_id)?,
-            session: whose.session(act.session),
-            device: optional("device_id", &act.device_id)?,
+        Request::LogOut(action) => Command::LogOut(LogOut {
+            agent: identity.agent.clone(),
+            request_id: validate::parse_request_id(&action.request_id)?,
+            session: identity.session(action.session),
+            device: parse_optional("device_id", &action.device_id)?,
         }),
-        _ => conversation_act(request, whose)?,
+        _ => conversation_action(request, identity)?,
     };
     Ok(Some(command))
 }
 
 /// Converts an action on an offer: accept, decline or acknowledge.
-fn offer_act(request: &Request, whose: &Whose) -> Result<Command, Refusal> {
+fn offer_action(request: &Request, identity: &AgentIdentity) -> Result<Command, Refusal> {
     let command = match request {
-        Request::Accept(act) => Command::Accept(Accept {
-            request_id: check::parsed_request_id(&act.request_id)?,
-            offer: whose.offer(act.session, &act.offer_id)?,
-            owner_epoch: OwnerEpoch(act.owner_epoch),
+        Request::Accept(action) => Command::Accept(Accept {
+            request_id: validate::parse_request_id(&action.request_id)?,
+            offer: identity.offer(action.session, &action.offer_id)?,
+            owner_epoch: OwnerEpoch(action.owner_epoch),
         }),
-        Request::Decline(act) => Command::Decline(Decline {
-            request_id: check::parsed_request_id(&act.request_id)?,
-            offer: whose.offer(act.session, &act.offer_id)?,
-            reason: act.reason.clone(),
+        Request::Decline(action) => Command::Decline(Decline {
+            request_id: validate::parse_request_id(&action.request_id)?,
+            offer: identity.offer(action.session, &action.offer_id)?,
+            reason: action.reason.clone(),
         }),
-        Request::OfferShown(act) => Command::OfferShown(whose.offer(act.session, &act.offer_id)?),
+        Request::AckOffer(action) => Command::AckOffer(identity.offer(action.session, &action.offer_id)?),
         _ => return Err(field_invalid("request", "is not an action on an offer")),
     };
     Ok(command)
 }
 
 /// Converts an action by the assignee on a conversation.
-fn conversation_act(request: &Request, whose: &Whose) -> Result<Command, Refusal> {
-    macro_rules! owner_act {
-        ($kind:ident, $act:expr) => {
-            Command::$kind(OwnerAct {
-                conversation: check::conversation(&$act.conversation_id)?,
-                request_id: check::parsed_request_id(&$act.request_id)?,
-                by: whose.actor($act.session, $act.owner_epoch),
+fn conversation_action(request: &Request, identity: &AgentIdentity) -> Result<Command, Refusal> {
+    macro_rules! owner_action {
+        ($kind:ident, $action:expr) => {
+            Command::$kind(OwnerAction {
+                conversation: validate::conversation(&$action.conversation_id)?,
+                request_id: validate::parse_request_id(&$action.request_id)?,
+                by: identity.actor($action.session, $action.owner_epoch),
             })
         };
     }
     let command = match request {
-        Request::Reply(act) => Command::Send(Send {
-            conversation: check::conversation(&act.conversation_id)?,
-            request_id: check::parsed_request_id(&act.request_id)?,
-            author: whose.actor(act.session, act.owner_epoch),
-            body: Body::clear(&act.text),
-            sent_ms: act.sent_ms,
+        Request::Reply(action) => Command::Send(Send {
+            conversation: validate::conversation(&action.conversation_id)?,
+            request_id: validate::parse_request_id(&action.request_id)?,
+            author: identity.actor(action.session, action.owner_epoch),
+            body: Body::plaintext(&action.text),
+            sent_ms: action.sent_ms,
             instance: None,
         }),
-        Request::Note(act) => Command::Note(Note {
-            conversation: check::conversation(&act.conversation_id)?,
-            request_id: check::parsed_request_id(&act.request_id)?,
-            author: whose.actor(act.session, act.owner_epoch),
-            body: Body::clear(&act.text),
+        Request::Note(action) => Command::Note(Note {
+            conversation: validate::conversation(&action.conversation_id)?,
+            request_id: validate::parse_request_id(&action.request_id)?,
+            author: identity.actor(action.session, action.owner_epoch),
+            body: Body::plaintext(&action.text),
         }),
-        Request::Hold(act) => owner_act!(Hold, act),
-        Request::Resume(act) => owner_act!(Resume, act),
-        Request::FinishWrapUp(act) => owner_act!(FinishWrapUp, act),
-        Request::Transfer(act) => transfer(act, whose)?,
-        Request::Close(act) => Command::Close(Close {
-            conversation: check::conversation(&act.conversation_id)?,
-            request_id: check::parsed_request_id(&act.request_id)?,
-            by: whose.actor(act.session, act.owner_epoch),
-            reason: act.reason.clone(),
-            wrap_up: act.wrap_up,
+        Request::Hold(action) => owner_action!(Hold, action),
+        Request::Resume(action) => owner_action!(Resume, action),
+        Request::FinishWrapUp(action) => owner_action!(FinishWrapUp, action),
+        Request::Transfer(action) => transfer(action, identity)?,
+        Request::Close(action) => Command::Close(Close {
+            conversation: validate::conversation(&action.conversation_id)?,
+            request_id: validate::parse_request_id(&action.request_id)?,
+            by: identity.actor(action.session, action.owner_epoch),
+            reason: action.reason.clone(),
+            wrap_up: action.wrap_up,
         }),
         _ => return Err(field_invalid("request", "is not an action on a conversation")),
     };
     Ok(command)
 }
 
-fn transfer(act: &TransferConversationRequest, whose: &Whose) -> Result<Command, Refusal> {
-    let target = match &act.target {
+fn transfer(action: &TransferConversationRequest, identity: &AgentIdentity) -> Result<Command, Refusal> {
+    let target = match &action.target {
         Some(transfer_conversation_request::Target::ToAgent(agent)) => {
-            Target::Agent(AgentTarget::new(parsed("to_agent", agent)?, act.wait))
+            TransferTarget::Agent(AgentTarget::new(parse_field("to_agent", agent)?, action.wait))
         }
         Some(transfer_conversation_request::Target::ToQueue(queue)) => {
-            Target::Queue(parsed("to_queue", queue)?)
+            TransferTarget::Queue(parse_field("to_queue", queue)?)
         }
         None => return Err(field_invalid("target", IdError::Empty)),
     };
     Ok(Command::Transfer(Transfer {
-        conversation: check::conversation(&act.conversation_id)?,
-        request_id: check::parsed_request_id(&act.request_id)?,
-        by: whose.actor(act.session, act.owner_epoch),
+        conversation: validate::conversation(&action.conversation_id)?,
+        request_id: validate::parse_request_id(&action.request_id)?,
+        by: identity.actor(action.session, action.owner_epoch),
         target,
-        note: if act.note.is_empty() {
+        note: if action.note.is_empty() {
             None
         } else {
-            Some(Body::clear(&act.note))
+            Some(Body::plaintext(&action.note))
         },
     }))
 }
 
-fn chosen(
-    whose: &Whose,
+fn status_change(
+    identity: &AgentIdentity,
     request_id: &str,
     session: u64,
-    intent: Intent,
-) -> Result<SetIntent, Refusal> {
-    Ok(SetIntent {
-        agent: whose.agent.clone(),
-        request_id: check::parsed_request_id(request_id)?,
-        session: Some(whose.session(session)),
-        staff: None,
-        intent,
-        why: String::new(),
+    agent_status: AgentStatus,
+) -> Result<SetStatus, Refusal> {
+    Ok(SetStatus {
+        agent: identity.agent.clone(),
+        request_id: validate::parse_request_id(request_id)?,
+        session: Some(identity.session(session)),
+        supervisor: None,
+        status: agent_status,
+        reason: String::new(),
     })
 }
 
 /// Converts an agent status. A missing status means not ready.
-pub(super) fn intent(intent: Option<&pb::api::v1::Intent>) -> Intent {
-    match intent {
-        Some(intent) if intent.ready => Intent::Ready,
-        Some(intent) => Intent::NotReady {
-            reason: intent.reason.clone(),
+pub(super) fn agent_status(agent_status: Option<&pb::api::v1::AgentStatus>) -> AgentStatus {
+    match agent_status {
+        Some(agent_status) if agent_status.ready => AgentStatus::Ready,
+        Some(agent_status) => AgentStatus::NotReady {
+            reason: agent_status.reason.clone(),
         },
-        None => Intent::NotReady {
+        None => AgentStatus::NotReady {
             reason: String::new(),
         },
     }

@@ -4,29 +4,29 @@
 //! The ACD determines the causes and the CLI turns them into sentences.
 
 use domain::cell::conversation::{Conversation, Phase};
-use domain::cell::explain::{IdleCause, Standing, WaitCause, Work, WorkWhy};
-use domain::cell::receipts::Exclusion;
-use domain::ids::{AgentId, CellTime, SiteId};
-use domain::plan::Requirement;
-use pb::api::v1::{self as api, WhyNot, idle_cause, wait_cause};
+use domain::cell::explain::{IdleCause, CandidateStatus, WaitCause, WaitingWork, NotOfferedReason};
+use domain::cell::routing_decisions::Exclusion;
+use domain::ids::{AgentId, CellTimeChecker, SiteId};
+use domain::routing_config::Requirement;
+use pb::api::v1::{self as api, IneligibleReason, idle_cause, wait_cause};
 
 use super::{
-    Moment, Names, Speakers, agent_display_name, agent_summary, conversation_summary, item, receipt,
+    StateAt, CellNameFn, AuthorCache, agent_display_name, agent_summary, conversation_summary, item, routing_decision,
 };
 use crate::limits;
 
 /// Explains why a conversation is waiting and lists its routing decisions.
 pub(crate) fn explain_conversation(
-    state: Moment<'_>,
+    state: StateAt<'_>,
     found: &Conversation,
-    names: Names<'_>,
+    names: CellNameFn<'_>,
 ) -> api::ExplainConversationResponse {
-    let waits = state.waits(found);
-    let receipts = found.receipts.iter();
+    let waits = state.explain_wait(found);
+    let receipts = found.routing_decisions.iter();
     let mut explained = api::ExplainConversationResponse {
         conversation: Some(conversation_summary(state, found)),
-        state_ms: state.now().since_ms(stands_since(found)),
-        receipts: receipts.map(|one| receipt(one, names)).collect(),
+        time_in_state_ms: state.now().since_ms(state_entered_at(found)),
+        routing_decisions: receipts.map(|one| routing_decision(one, names)).collect(),
         changes: changes(state, found),
         applied_index: state.meta().applied.0,
         at_ms: state.now().0,
@@ -43,23 +43,23 @@ pub(crate) fn explain_conversation(
                 level: 0,
             });
         }
-        explained.line = waits.line;
+        explained.queue_depth = waits.queue_length;
         explained.eligible = waits.eligible;
         explained.logged_in = waits.logged_in;
         let agents = waits.agents.iter();
-        explained.agents = agents.map(|standing| verdict(state, standing)).collect();
-        explained.agents_more = waits.agents_more;
+        explained.agents = agents.map(|eligibility| verdict(state, eligibility)).collect();
+        explained.agents_omitted = waits.agents_more;
         // An overflow step that is already due takes effect with the next log entry, so report at
         // least 1 ms.
-        explained.widens_in_ms = waits
-            .widens_at
+        explained.next_overflow_in_ms = waits
+            .next_overflow_at
             .map_or(0, |at| at.since_ms(state.now()).max(1));
     }
     explained
 }
 
 /// Returns the time at which a conversation entered its current state.
-fn stands_since(found: &Conversation) -> CellTime {
+fn state_entered_at(found: &Conversation) -> CellTimeChecker {
     match &found.phase {
         Phase::Bot => found.created_at,
         Phase::Queued(_) => found.entered_at.max(found.returned_at),
@@ -72,13 +72,13 @@ fn stands_since(found: &Conversation) -> CellTime {
 }
 
 /// Returns the most recent state changes in a transcript, oldest first.
-fn changes(state: Moment<'_>, found: &Conversation) -> Vec<api::Item> {
-    let mut speakers = Speakers::of(found);
+fn changes(state: StateAt<'_>, found: &Conversation) -> Vec<api::TranscriptItem> {
+    let mut speakers = AuthorCache::for_conversation(found);
     let changes = found.items.iter().rev();
     let changes = changes
         .filter(|item| item.message().is_none())
         .take(limits::CHANGES_EXPLAINED_MAX);
-    let mut shown: Vec<api::Item> = changes
+    let mut shown: Vec<api::TranscriptItem> = changes
         .map(|one| {
             item(&one, &mut speakers, |agent| {
                 agent_display_name(&state, agent)
@@ -89,7 +89,7 @@ fn changes(state: Moment<'_>, found: &Conversation) -> Vec<api::Item> {
     shown
 }
 
-fn wait_cause(state: Moment<'_>, cause: &WaitCause<'_>) -> api::WaitCause {
+fn wait_cause(state: StateAt<'_>, cause: &WaitCause<'_>) -> api::WaitCause {
     use wait_cause::Kind;
     let of = |kind: Kind| api::WaitCause {
         kind: kind.into(),
@@ -100,61 +100,61 @@ fn wait_cause(state: Moment<'_>, cause: &WaitCause<'_>) -> api::WaitCause {
         ..of(kind)
     };
     match cause {
-        WaitCause::SetAside(index) => api::WaitCause {
+        WaitCause::Quarantined(index) => api::WaitCause {
             log_index: index.0,
-            ..of(Kind::SetAside)
+            ..of(Kind::Quarantined)
         },
-        WaitCause::PausedByStaff(steered) => api::WaitCause {
-            staff: steered.by.to_string(),
-            reason: steered.why.to_string(),
-            ms: state.now().since_ms(steered.at),
+        WaitCause::PausedBySupervisor(steered) => api::WaitCause {
+            supervisor: steered.by.to_string(),
+            reason: steered.reason.to_string(),
+            duration_ms: state.now().since_ms(steered.at),
             ..of(Kind::PausedBySupervisor)
         },
-        WaitCause::PausedByPlan => of(Kind::PausedByPlan),
-        WaitCause::KeptFor(agent, until) => api::WaitCause {
-            ms: until.since_ms(state.now()),
-            ..about(Kind::KeptForAgent, agent)
+        WaitCause::PausedByConfig => of(Kind::PausedByConfig),
+        WaitCause::ExclusiveTo(agent, until) => api::WaitCause {
+            duration_ms: until.since_ms(state.now()),
+            ..about(Kind::PreferredAgent, agent)
         },
-        WaitCause::OwnLine(agent) => about(Kind::OwnLine, agent),
-        WaitCause::NobodyEligible => of(Kind::NobodyEligible),
-        WaitCause::NobodyLoggedIn => of(Kind::NobodyLoggedIn),
-        WaitCause::NobodyFree => of(Kind::NobodyFree),
+        WaitCause::PersonalQueue(agent) => about(Kind::PersonalQueue, agent),
+        WaitCause::NoEligibleAgents => of(Kind::NoEligibleAgents),
+        WaitCause::NoAgentsLoggedIn => of(Kind::NoAgentsLoggedIn),
+        WaitCause::NoAgentsAvailable => of(Kind::NoAgentsAvailable),
         WaitCause::BehindOthers(ahead) => api::WaitCause {
             ahead: *ahead,
             ..of(Kind::BehindOthers)
         },
-        WaitCause::KeptWithin(residency) => api::WaitCause {
+        WaitCause::RestrictedTo(residency) => api::WaitCause {
             sites: residency.sites().map(ToString::to_string).collect(),
             ..of(Kind::Residency)
         },
     }
 }
 
-fn verdict(state: Moment<'_>, standing: &Standing<'_>) -> api::AgentVerdict {
-    api::AgentVerdict {
-        agent: agent_summary(state, &standing.agent.name),
-        why: standing.why.map_or(WhyNot::Unspecified, why_not).into(),
-        ends_in_ms: ends_in(state, standing.until),
+fn verdict(state: StateAt<'_>, eligibility: &CandidateStatus<'_>) -> api::AgentEligibility {
+    api::AgentEligibility {
+        agent: agent_summary(state, &eligibility.agent.name),
+        ineligible_reason: eligibility.exclusion.map_or(IneligibleReason::Unspecified, ineligible_reason).into(),
+        ends_in_ms: ends_in(state, eligibility.until),
     }
 }
 
-fn ends_in(state: Moment<'_>, until: Option<CellTime>) -> u64 {
+fn ends_in(state: StateAt<'_>, until: Option<CellTimeChecker>) -> u64 {
     until.map_or(0, |until| until.since_ms(state.now()))
 }
 
-fn why_not(why: Exclusion) -> WhyNot {
+fn ineligible_reason(why: Exclusion) -> IneligibleReason {
     match why {
-        Exclusion::NotReady => WhyNot::NotReady,
-        Exclusion::Unreachable => WhyNot::Unreachable,
-        Exclusion::AtCapacity => WhyNot::AtCapacity,
-        Exclusion::NotResponding => WhyNot::NotResponding,
-        Exclusion::BackOff => WhyNot::BackOff,
-        Exclusion::PassedOver => WhyNot::Declined,
-        Exclusion::Retired => WhyNot::Retired,
-        Exclusion::OffShift => WhyNot::OffShift,
-        Exclusion::Residency => WhyNot::Residency,
-        Exclusion::Contract => WhyNot::Contract,
-        Exclusion::Ramp => WhyNot::Ramp,
+        Exclusion::NotReady => IneligibleReason::NotReady,
+        Exclusion::Unreachable => IneligibleReason::Unreachable,
+        Exclusion::AtCapacity => IneligibleReason::AtCapacity,
+        Exclusion::NotResponding => IneligibleReason::NotResponding,
+        Exclusion::BackOff => IneligibleReason::Backoff,
+        Exclusion::RecentlyDeclined => IneligibleReason::Declined,
+        Exclusion::Retired => IneligibleReason::NotConfigured,
+        Exclusion::OffShift => IneligibleReason::OffShift,
+        Exclusion::Residency => IneligibleReason::Residency,
+        Exclusion::Contract => IneligibleReason::ContractLimit,
+        Exclusion::Ramp => IneligibleReason::LoginRampUp,
     }
 }
 
@@ -162,9 +162,9 @@ fn requirement(requirement: &Requirement) -> api::Requirement {
     let (kind, name, level) = match requirement {
         Requirement::Skill(skill, level) => ("skill", skill.to_string(), level.0),
         Requirement::Language(language, level) => ("language", language.to_string(), level.0),
-        Requirement::Sites(sites) => ("site", joined(sites.iter().map(SiteId::as_str)), 0),
+        Requirement::Sites(sites) => ("site", join_names(sites.iter().map(SiteId::as_str)), 0),
         Requirement::Tier(tier) => ("tier", String::new(), *tier),
-        Requirement::Pools(pools) => ("pool", joined(pools.iter().map(|pool| pool.word())), 0),
+        Requirement::Pools(pools) => ("pool", join_names(pools.iter().map(|pool| pool.name())), 0),
         Requirement::Condition(condition) => ("condition", condition.source().to_owned(), 0),
     };
     api::Requirement {
@@ -174,33 +174,33 @@ fn requirement(requirement: &Requirement) -> api::Requirement {
     }
 }
 
-fn joined<'a>(names: impl Iterator<Item = &'a str>) -> String {
+fn join_names<'a>(names: impl Iterator<Item = &'a str>) -> String {
     names.collect::<Vec<_>>().join(", ")
 }
 
 /// Explains why an agent is not receiving work. Returns `None` if the cell does not know the agent.
 pub(crate) fn explain_agent(
-    state: Moment<'_>,
+    state: StateAt<'_>,
     name: &AgentId,
-    names: Names<'_>,
+    names: CellNameFn<'_>,
 ) -> Option<api::ExplainAgentResponse> {
-    let idle = state.idle(name)?;
+    let idle = state.explain_idle(name)?;
     let agent = state.agent(name)?;
-    let pauses = agent.channels.iter().map(|pause| api::AgentPause {
+    let pauses = agent.backoffs.iter().map(|pause| api::AgentBackoff {
         channel: pause.channel.to_string(),
-        misses: pause.misses,
+        missed_offers: pause.misses,
         ends_in_ms: pause.until.since_ms(state.now()),
         not_responding: pause.not_responding,
     });
-    let mentions = idle.mentions.iter().map(|(id, one)| api::AgentReceipt {
+    let mentions = idle.mentions.iter().map(|(id, one)| api::AgentRoutingDecision {
         conversation_id: id.to_string(),
-        receipt: Some(receipt(one, names)),
+        decision: Some(routing_decision(one, names)),
     });
     let channels = idle.channels.iter();
-    let channels = channels.map(|(channel, busy)| api::ChannelVerdict {
+    let channels = channels.map(|(channel, busy)| api::ChannelEligibility {
         channel: channel.to_string(),
-        why: busy
-            .map_or(WhyNot::Unspecified, |(why, _)| why_not(why))
+        ineligible_reason: busy
+            .map_or(IneligibleReason::Unspecified, |(why, _)| ineligible_reason(why))
             .into(),
         ends_in_ms: ends_in(state, busy.and_then(|(_, until)| until)),
     });
@@ -211,9 +211,9 @@ pub(crate) fn explain_agent(
             .iter()
             .map(|one| idle_cause(state, one))
             .collect(),
-        pauses: pauses.collect(),
-        work: idle.work.iter().map(|one| work(state, one)).collect(),
-        receipts: mentions.collect(),
+        backoffs: pauses.collect(),
+        work: idle.work.iter().map(|one| waiting_work(state, one)).collect(),
+        routing_decisions: mentions.collect(),
         applied_index: state.meta().applied.0,
         at_ms: state.now().0,
         channels: channels.collect(),
@@ -221,52 +221,52 @@ pub(crate) fn explain_agent(
     })
 }
 
-fn idle_cause(state: Moment<'_>, cause: &IdleCause<'_>) -> api::IdleCause {
+fn idle_cause(state: StateAt<'_>, cause: &IdleCause<'_>) -> api::IdleCause {
     use idle_cause::Kind;
     let of = |kind: Kind| api::IdleCause {
         kind: kind.into(),
         ..Default::default()
     };
-    let since = |kind: Kind, since: CellTime| api::IdleCause {
-        for_ms: state.now().since_ms(since),
+    let since = |kind: Kind, since: CellTimeChecker| api::IdleCause {
+        duration_ms: state.now().since_ms(since),
         ..of(kind)
     };
     match cause {
-        IdleCause::Retired => of(Kind::Retired),
+        IdleCause::Retired => of(Kind::NotConfigured),
         IdleCause::LoggedOut(at) => since(Kind::LoggedOut, *at),
         IdleCause::Unreachable(_, at) => since(Kind::Unreachable, *at),
         IdleCause::NotReady(reason, at, set_by) => api::IdleCause {
             reason: (*reason).to_owned(),
-            staff: set_by.map(|by| by.staff.to_string()).unwrap_or_default(),
-            why: set_by.map(|by| by.why.to_string()).unwrap_or_default(),
+            supervisor: set_by.map(|by| by.supervisor.to_string()).unwrap_or_default(),
+            supervisor_reason: set_by.map(|by| by.reason.to_string()).unwrap_or_default(),
             ..since(Kind::NotReady, *at)
         },
         IdleCause::NotReadyNext(reason) => api::IdleCause {
             reason: (*reason).to_owned(),
             ..of(Kind::NotReadyNext)
         },
-        IdleCause::NothingWaits => of(Kind::NothingWaits),
-        IdleCause::NothingFits => of(Kind::NothingFits),
+        IdleCause::NoWaitingWork => of(Kind::NoWaitingWork),
+        IdleCause::NoMatchingWork => of(Kind::NoMatchingWork),
     }
 }
 
-fn work(state: Moment<'_>, work: &Work<'_>) -> api::WaitingWork {
-    let (why, until, lacks) = match work.why {
-        WorkWhy::Lacks(lacks) => (WhyNot::Lacks, None, Some(requirement(lacks))),
-        WorkWhy::Paused => (WhyNot::QueuePaused, None, None),
-        WorkWhy::Busy(why, until) => (why_not(why), until, None),
-        WorkWhy::Declined(until) => (WhyNot::Declined, Some(until), None),
-        WorkWhy::KeptForOthers => (WhyNot::KeptForOthers, None, None),
-        WorkWhy::Next => (WhyNot::Unspecified, None, None),
+fn waiting_work(state: StateAt<'_>, waiting_work: &WaitingWork<'_>) -> api::WaitingWork {
+    let (why, until, missing_requirement) = match waiting_work.reason {
+        NotOfferedReason::Lacks(missing_requirement) => (IneligibleReason::MissingRequirement, None, Some(requirement(missing_requirement))),
+        NotOfferedReason::Paused => (IneligibleReason::QueuePaused, None, None),
+        NotOfferedReason::Excluded(why, until) => (ineligible_reason(why), until, None),
+        NotOfferedReason::Declined(until) => (IneligibleReason::Declined, Some(until), None),
+        NotOfferedReason::ExclusiveToOthers => (IneligibleReason::WaitingForOtherAgent, None, None),
+        NotOfferedReason::Next => (IneligibleReason::Unspecified, None, None),
     };
     api::WaitingWork {
-        queue: work.queue.to_string(),
-        channel: work.channel.to_string(),
-        waiting: work.waiting,
-        conversation_id: work.first.to_string(),
-        why: why.into(),
+        queue: waiting_work.queue.to_string(),
+        channel: waiting_work.channel.to_string(),
+        waiting: waiting_work.waiting,
+        conversation_id: waiting_work.first.to_string(),
+        ineligible_reason: why.into(),
         ends_in_ms: ends_in(state, until),
-        lacks,
+        missing_requirement,
         cell: String::new(),
     }
 }

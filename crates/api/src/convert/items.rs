@@ -11,18 +11,18 @@ use domain::cell::transcript::{
 };
 use domain::ids::{AgentId, Body};
 use pb::api::v1::author::Kind;
-use pb::api::v1::change::Kind as ChangeKind;
-use pb::api::v1::{self as api, Author, Change, InternalNote};
+use pb::api::v1::conversation_change::Kind as ChangeKind;
+use pb::api::v1::{self as api, Author, ConversationChange, InternalNote};
 
 /// Caches the display names of a conversation's authors for one stream or listing.
-pub(crate) struct Speakers {
+pub(crate) struct AuthorCache {
     customer: Author,
     agents: BTreeMap<AgentId, String>,
 }
 
-impl Speakers {
+impl AuthorCache {
     /// Creates a cache that contains the conversation's customer.
-    pub(crate) fn of(conversation: &Conversation) -> Self {
+    pub(crate) fn for_conversation(conversation: &Conversation) -> Self {
         let customer = Author {
             kind: Kind::Customer.into(),
             name: conversation.customer.to_string(),
@@ -57,12 +57,12 @@ impl Speakers {
                 kind: Kind::Bot.into(),
                 ..Author::default()
             },
-            By::Staff(staff) => Author {
-                kind: Kind::Staff.into(),
+            By::Supervisor(staff) => Author {
+                kind: Kind::Supervisor.into(),
                 name: staff.to_string(),
                 display_name: staff.to_string(),
             },
-            By::Machine => Author {
+            By::System => Author {
                 kind: Kind::System.into(),
                 ..Author::default()
             },
@@ -73,15 +73,15 @@ impl Speakers {
 /// Converts a transcript item into its API form.
 pub(crate) fn item(
     item: &Item,
-    speakers: &mut Speakers,
+    speakers: &mut AuthorCache,
     look_up: impl FnOnce(&AgentId) -> String,
-) -> api::Item {
-    use api::item::Content;
+) -> api::TranscriptItem {
+    use api::transcript_item::Content;
     let content = match &item.kind {
         ItemKind::Message(message) => Content::Message(self::message(message, speakers, look_up)),
         kind => Content::Change(change(kind, speakers, look_up)),
     };
-    api::Item {
+    api::TranscriptItem {
         sequence: item.sequence.0,
         at_ms: item.at.0,
         wall_ms: item.wall_ms,
@@ -91,7 +91,7 @@ pub(crate) fn item(
 
 fn message(
     message: &Message,
-    speakers: &mut Speakers,
+    speakers: &mut AuthorCache,
     look_up: impl FnOnce(&AgentId) -> String,
 ) -> api::Message {
     api::Message {
@@ -104,17 +104,17 @@ fn message(
 
 fn change(
     kind: &ItemKind,
-    speakers: &mut Speakers,
+    speakers: &mut AuthorCache,
     look_up: impl FnOnce(&AgentId) -> String,
-) -> Change {
-    let change = |kind: ChangeKind, text: String| Change {
+) -> ConversationChange {
+    let change = |kind: ChangeKind, text: String| ConversationChange {
         kind: kind.into(),
         text,
-        ..Change::default()
+        ..ConversationChange::default()
     };
     match kind {
         // Unreachable: `item` handles messages itself.
-        ItemKind::Message(_) => Change::default(),
+        ItemKind::Message(_) => ConversationChange::default(),
         ItemKind::Joined {
             agent,
             display_name,
@@ -124,15 +124,15 @@ fn change(
                 name: agent.to_string(),
                 display_name: display_name.to_string(),
             };
-            Change {
+            ConversationChange {
                 by: Some(by),
                 ..change(ChangeKind::Joined, String::new())
             }
         }
         ItemKind::Requeued { reason } => {
-            change(ChangeKind::Requeued, requeue_word(*reason).to_owned())
+            change(ChangeKind::Requeued, requeue_reason_text(*reason).to_owned())
         }
-        ItemKind::Held { reason } => change(ChangeKind::Held, hold_word(*reason).to_owned()),
+        ItemKind::Held { reason } => change(ChangeKind::Held, hold_reason_text(*reason).to_owned()),
         ItemKind::Resumed => change(ChangeKind::Resumed, String::new()),
         ItemKind::TransferredToQueue { queue } => {
             change(ChangeKind::Transferred, queue.to_string())
@@ -141,12 +141,12 @@ fn change(
             let by = speakers.author(&By::Agent(agent.clone()), look_up);
             change(ChangeKind::Transferred, by.display_name)
         }
-        ItemKind::Continued { to } => Change {
+        ItemKind::Continued { to } => ConversationChange {
             conversation_id: to.to_string(),
             ..change(ChangeKind::Continued, String::new())
         },
         ItemKind::Notice { text, .. } => change(ChangeKind::Notice, text.to_string()),
-        ItemKind::Closed { by, .. } => Change {
+        ItemKind::Closed { by, .. } => ConversationChange {
             by: Some(speakers.author(by, look_up)),
             ..change(ChangeKind::Closed, String::new())
         },
@@ -156,7 +156,7 @@ fn change(
 /// Converts an internal note, which only agents and supervisors see, into its API form.
 pub(crate) fn note(
     note: &RemarkItem,
-    speakers: &mut Speakers,
+    speakers: &mut AuthorCache,
     look_up: impl FnOnce(&AgentId) -> String,
 ) -> InternalNote {
     InternalNote {
@@ -175,7 +175,7 @@ fn text(body: &Body) -> String {
     String::from_utf8_lossy(&body.bytes).into_owned()
 }
 
-fn requeue_word(reason: RequeueReason) -> &'static str {
+fn requeue_reason_text(reason: RequeueReason) -> &'static str {
     match reason {
         RequeueReason::AgentLost => "agent disconnected",
         RequeueReason::AgentLeft => "agent logged out",
@@ -186,7 +186,7 @@ fn requeue_word(reason: RequeueReason) -> &'static str {
     }
 }
 
-fn hold_word(reason: HoldReason) -> &'static str {
+fn hold_reason_text(reason: HoldReason) -> &'static str {
     match reason {
         HoldReason::ByAgent => "by the agent",
         HoldReason::CustomerSilent => "customer idle",

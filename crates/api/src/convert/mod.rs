@@ -4,33 +4,33 @@
 //! guessed. Storage formats are in `codec`, and refusals are mapped in `errors`.
 
 mod agents;
-mod busy;
+mod occupancy_report;
 mod commands;
 mod explain;
-mod figures;
-mod floor;
+mod kpis;
+mod stats;
 mod items;
-mod moment;
-mod receipts;
+mod state_at;
+mod routing_decisions;
 mod recent;
-mod staff;
+mod supervisor;
 mod summaries;
 
-pub(crate) use agents::agent_floors;
-pub(crate) use busy::busy_rows;
-pub use commands::{Whose, act, agent_name, close, end, log_in, open, rate, send};
+pub(crate) use agents::agent_stats_rows;
+pub(crate) use occupancy_report::occupancy_rows;
+pub use commands::{AgentIdentity, action, agent_name, close, end, log_in, open, rate, send};
 pub(crate) use explain::{explain_agent, explain_conversation};
-pub use floor::merged_floors;
-pub(crate) use floor::{
-    floor_view, measure, merged_queues, merged_report, queue_view, queue_views_worst_first,
+pub use stats::merge_stats;
+pub(crate) use stats::{
+    realtime_stats, set_service_levels, merge_queues, merge_report, queue_view, queue_views_worst_first,
 };
-pub(crate) use items::{Speakers, item, note};
-pub(crate) use moment::Moment;
-pub(crate) use receipts::{Names, receipt};
-pub use staff::{
-    assign, pause, release, requeue, resume, set_agent_group, set_agent_intent, transfer,
+pub(crate) use items::{AuthorCache, item, note};
+pub(crate) use state_at::StateAt;
+pub(crate) use routing_decisions::{CellNameFn, routing_decision};
+pub use supervisor::{
+    assign, pause, unquarantine, requeue, resume, reassign_agent, set_agent_status, transfer,
 };
 pub(crate) use summaries::{
-    agent_display_name, agent_of, agent_summary, conversation_state, conversation_summaries,
+    agent_display_name, phase_agent, agent_summary, conversation_state, conversation_summaries,
     conversation_summary, warning,
 };

@@ -6,17 +6,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use domain::cell::State;
-use domain::cell::command::{Intent, LeaseState};
+use domain::cell::command::{AgentStatus, LeaseState};
 use domain::cell::conversation::{Closed, Conversation, Ending, Phase};
 use domain::cell::event::Warning;
 use domain::ids::{AgentId, ConversationId, QueueId};
 use pb::api::v1 as api;
 use pb::api::v1::{AgentSummary, ConversationState, ConversationSummary, CustomerAttribute};
 
-use super::Moment;
+use super::StateAt;
 
 /// Returns the summary of a conversation, including its queue position.
-pub(crate) fn conversation_summary(state: Moment<'_>, found: &Conversation) -> ConversationSummary {
+pub(crate) fn conversation_summary(state: StateAt<'_>, found: &Conversation) -> ConversationSummary {
     let waits = matches!(found.phase, Phase::Queued(_));
     let position = waits.then(|| state.position(found.id)).flatten();
     summary_at(state, found, position.unwrap_or(0))
@@ -25,22 +25,22 @@ pub(crate) fn conversation_summary(state: Moment<'_>, found: &Conversation) -> C
 /// Returns the summaries of several conversations, in the given order. Scans each queue once to
 /// find the queue positions, rather than once per conversation.
 pub(crate) fn conversation_summaries(
-    state: Moment<'_>,
+    state: StateAt<'_>,
     ids: &[ConversationId],
 ) -> Vec<ConversationSummary> {
     let found = ids.iter().filter_map(|id| state.conversation(*id));
     let mut waiting: BTreeMap<&QueueId, BTreeSet<ConversationId>> = BTreeMap::new();
     for conversation in found.clone() {
         if matches!(conversation.phase, Phase::Queued(_)) {
-            let of_queue = waiting.entry(&conversation.queue).or_default();
-            of_queue.insert(conversation.id);
+            let queue_request = waiting.entry(&conversation.queue).or_default();
+            queue_request.insert(conversation.id);
         }
     }
     let mut positions = BTreeMap::new();
     for (queue, wanted) in waiting {
-        let line = (1..).zip(state.line(queue));
-        let places = line.filter(|(_, id)| wanted.contains(id));
-        positions.extend(places.take(wanted.len()).map(|(place, id)| (id, place)));
+        let line = (1..).zip(state.queued_conversations(queue));
+        let ranks = line.filter(|(_, id)| wanted.contains(id));
+        positions.extend(ranks.take(wanted.len()).map(|(rank, id)| (id, rank)));
     }
     let position = |conversation: &Conversation| positions.get(&conversation.id).copied();
     found
@@ -49,7 +49,7 @@ pub(crate) fn conversation_summaries(
 }
 
 /// Returns the summary of a conversation with the given queue position (0 if it is not queued).
-fn summary_at(state: Moment<'_>, found: &Conversation, position: u64) -> ConversationSummary {
+fn summary_at(state: StateAt<'_>, found: &Conversation, position: u64) -> ConversationSummary {
     let now = state.now();
     let waits = matches!(found.phase, Phase::Queued(_));
     let known = found.attributes.iter().map(|known| CustomerAttribute {
@@ -74,7 +74,7 @@ fn summary_at(state: Moment<'_>, found: &Conversation, position: u64) -> Convers
             .map(ToString::to_string)
             .unwrap_or_default(),
         topics: found.topics.iter().map(ToString::to_string).collect(),
-        agent: agent_of(&found.phase)
+        agent: phase_agent(&found.phase)
             .map(ToString::to_string)
             .unwrap_or_default(),
         owner_epoch: found.owner_epoch.0,
@@ -116,7 +116,7 @@ pub(crate) fn conversation_state(phase: &Phase) -> ConversationState {
 
 /// Returns the conversation's assignee, the first agent it is offered to, or its last assignee if
 /// it is closed.
-pub(crate) fn agent_of(phase: &Phase) -> Option<&AgentId> {
+pub(crate) fn phase_agent(phase: &Phase) -> Option<&AgentId> {
     match phase {
         Phase::Closed(closed) => closed.agent.as_ref(),
         phase => phase.holder(),
@@ -132,25 +132,25 @@ pub(crate) fn agent_display_name(state: &State, agent: &AgentId) -> String {
 }
 
 /// Returns the summary of an agent, or `None` if the cell does not know the agent.
-pub(crate) fn agent_summary(state: Moment<'_>, name: &AgentId) -> Option<AgentSummary> {
+pub(crate) fn agent_summary(state: StateAt<'_>, name: &AgentId) -> Option<AgentSummary> {
     let view = state.agent_view(name)?;
     let agent = view.agent;
     let profile = &agent.profile;
-    let set_by = agent.set_by.as_deref();
-    let moved = agent.moved.as_deref();
-    let not_responding = agent.channels.iter().filter(|pause| pause.not_responding);
+    let set_by = agent.status_override.as_deref();
+    let moved = agent.assignment_override.as_deref();
+    let not_responding = agent.backoffs.iter().filter(|pause| pause.not_responding);
     Some(AgentSummary {
         agent: agent.name.to_string(),
         display_name: profile.display_name.clone(),
         site: profile.site.to_string(),
         session: agent.session.map_or(0, |session| session.0),
-        intent: Some(intent(&agent.intent)),
-        next_status: agent.next.as_ref().map(intent),
+        status: Some(agent_status(&agent.status)),
+        next_status: agent.next_status.as_ref().map(agent_status),
         lease: lease(agent.session.is_some(), agent.lease).into(),
-        used: view.load.used,
+        used_units: view.load.used,
         capacity: profile.capacity,
-        conversations: u32::try_from(view.conversations.len() + view.elsewhere).unwrap_or(u32::MAX),
-        not_responding: not_responding
+        conversations: u32::try_from(view.conversations.len() + view.remote_conversations).unwrap_or(u32::MAX),
+        not_responding_channels: not_responding
             .map(|pause| pause.channel.to_string())
             .collect(),
         idle_ms: state.now().since_ms(agent.idle_since),
@@ -166,28 +166,28 @@ pub(crate) fn agent_summary(state: Moment<'_>, name: &AgentId) -> Option<AgentSu
             .map(|(name, level)| (name.to_string(), u32::from(level.0)))
             .collect(),
         team: profile.team.clone(),
-        pool: profile.pool.word().to_owned(),
-        moved_by: moved
-            .map(|moved| moved.staff.to_string())
+        pool: profile.pool.name().to_owned(),
+        reassigned_by: moved
+            .map(|moved| moved.supervisor.to_string())
             .unwrap_or_default(),
-        moved_why: moved.map(|moved| moved.why.to_string()).unwrap_or_default(),
-        set_by: set_by
-            .map(|set_by| set_by.staff.to_string())
+        reassign_reason: moved.map(|moved| moved.reason.to_string()).unwrap_or_default(),
+        status_set_by: set_by
+            .map(|set_by| set_by.supervisor.to_string())
             .unwrap_or_default(),
-        set_why: set_by
-            .map(|set_by| set_by.why.to_string())
+        status_set_reason: set_by
+            .map(|set_by| set_by.reason.to_string())
             .unwrap_or_default(),
     })
 }
 
 /// Converts an agent status into its API form.
-fn intent(intent: &Intent) -> api::Intent {
-    match intent {
-        Intent::Ready => api::Intent {
+fn agent_status(agent_status: &AgentStatus) -> api::AgentStatus {
+    match agent_status {
+        AgentStatus::Ready => api::AgentStatus {
             ready: true,
             reason: String::new(),
         },
-        Intent::NotReady { reason } => api::Intent {
+        AgentStatus::NotReady { reason } => api::AgentStatus {
             ready: false,
             reason: reason.clone(),
         },
@@ -195,11 +195,11 @@ fn intent(intent: &Intent) -> api::Intent {
 }
 
 /// Converts a warning for an agent into its API form.
-pub(crate) fn warning(warning: Warning) -> api::work_warned::Warning {
+pub(crate) fn warning(warning: Warning) -> api::conversation_warning::Warning {
     match warning {
-        Warning::FirstReply => api::work_warned::Warning::FirstReply,
-        Warning::CustomerSilent => api::work_warned::Warning::CustomerSilent,
-        Warning::OwnerLost => api::work_warned::Warning::OwnerLost,
+        Warning::FirstReply => api::conversation_warning::Warning::FirstReply,
+        Warning::CustomerSilent => api::conversation_warning::Warning::CustomerIdle,
+        Warning::OwnerLost => api::conversation_warning::Warning::OwnerLost,
     }
 }
 

@@ -3,42 +3,42 @@
 //! A unary call is forwarded as the equivalent stream action to the cell that handles it. The
 //! handlers are in `leader`.
 
-use pb::api::v1::work_request::Request as Act;
+use pb::api::v1::agent_session_request::Request as Action;
 use pb::api::v1::*;
-use pb::raft::v1::WorkAnswer;
+use pb::raft::v1::AgentActionResponse;
 use rpc::api::v1::agent_service_server::AgentService;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::Edge;
-use super::calls::{ask, patience};
+use super::calls::{ask, call_options};
 use super::stream::{self, Responses};
-use super::work::WorkKind;
-use crate::browsers::saying;
-use crate::check;
+use super::agent_stream::AgentStreamKind;
+use crate::grpc_web::inbound_stream;
+use crate::validate;
 use crate::errors::{field_invalid, internal, status};
-use crate::metrics::asked;
+use crate::metrics::trace_parent;
 
 /// Implements `AgentService` on one node.
 #[derive(Clone)]
-pub struct Agents(pub Edge);
+pub struct AgentApi(pub Edge);
 
-impl Agents {
+impl AgentApi {
     /// Validates a unary action and forwards it to the leader of its cell.
-    async fn act<T>(&self, request: Request<T>, act: fn(T) -> Act) -> Result<WorkAnswer, Status> {
-        let patience = patience(request.metadata());
+    async fn forward_action<T>(&self, request: Request<T>, act: fn(T) -> Action) -> Result<AgentActionResponse, Status> {
+        let options = call_options(request.metadata());
         let act = act(request.into_inner());
-        let group = self.judge(&act).map_err(status)?;
+        let group = self.target_group(&act).map_err(status)?;
         ask!(
             self.0,
             group,
-            patience,
-            Work(WorkRequest { request: Some(act) })
+            options,
+            AgentAction(AgentSessionRequest { request: Some(act) })
         )
     }
 
-    /// Forwards a unary action and returns its `WorkDone` result.
-    async fn done<T>(&self, request: Request<T>, act: fn(T) -> Act) -> Result<WorkDone, Status> {
-        let answer = self.act(request, act).await?;
+    /// Forwards a unary action and returns its `ActionDone` result.
+    async fn perform<T>(&self, request: Request<T>, act: fn(T) -> Action) -> Result<ActionDone, Status> {
+        let answer = self.forward_action(request, act).await?;
         answer
             .done
             .ok_or_else(|| status(internal("the leader's response has no action result")))
@@ -46,66 +46,66 @@ impl Agents {
 
     /// Validates an action and returns the Raft group that handles it: the cell of its conversation
     /// or offer, or else the agent's home cell.
-    fn judge(&self, act: &Act) -> Result<u32, Refusal> {
-        check::act(act)?;
-        let said = check::described(act);
-        if said.agent.is_empty() {
+    fn target_group(&self, act: &Action) -> Result<u32, Refusal> {
+        validate::action(act)?;
+        let fields = validate::action_fields(act);
+        if fields.agent.is_empty() {
             return Err(field_invalid("agent", "is required"));
         }
-        let judge = check::judged_by(act);
-        Ok(judge
-            .unwrap_or_else(|| self.0.homes().of_agent(said.agent))
+        let target_group = validate::target_cell(act);
+        Ok(target_group
+            .unwrap_or_else(|| self.0.locator().cell_for_agent(fields.agent))
             .0)
     }
 }
 
 /// The result of a unary RPC.
-type Answer<T> = Result<Response<T>, Status>;
+type RpcResult<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
-impl AgentService for Agents {
-    type WorkStream = Responses<WorkResponse>;
+impl AgentService for AgentApi {
+    type AgentSessionStream = Responses<AgentSessionResponse>;
 
-    async fn work(&self, request: Request<Streaming<WorkRequest>>) -> Answer<Self::WorkStream> {
-        let asked = asked(request.metadata().as_ref());
-        stream::start::<WorkKind>(&self.0, saying(request), asked).map(Response::new)
+    async fn agent_session(&self, request: Request<Streaming<AgentSessionRequest>>) -> RpcResult<Self::AgentSessionStream> {
+        let asked = trace_parent(request.metadata().as_ref());
+        stream::start::<AgentStreamKind>(&self.0, inbound_stream(request), asked).map(Response::new)
     }
 
-    async fn log_in(&self, request: Request<LogInRequest>) -> Answer<LogInResponse> {
-        let answer = self.act(request, Act::Hello).await?;
+    async fn log_in(&self, request: Request<LogInRequest>) -> RpcResult<LogInResponse> {
+        let answer = self.forward_action(request, Action::Hello).await?;
         let logged_in = answer
             .log_in
             .ok_or_else(|| status(internal("the leader's response to a login has no session")))?;
         Ok(Response::new(logged_in))
     }
 
-    async fn log_out(&self, request: Request<LogOutRequest>) -> Answer<LogOutResponse> {
-        self.done(request, Act::LogOut)
+    async fn log_out(&self, request: Request<LogOutRequest>) -> RpcResult<LogOutResponse> {
+        self.perform(request, Action::LogOut)
             .await
             .map(|_| Response::new(LogOutResponse {}))
     }
 
-    async fn heartbeat(&self, request: Request<HeartbeatRequest>) -> Answer<HeartbeatResponse> {
-        self.done(request, Act::Heartbeat)
+    async fn heartbeat(&self, request: Request<HeartbeatRequest>) -> RpcResult<HeartbeatResponse> {
+        self.perform(request, Action::Heartbeat)
             .await
             .map(|_| Response::new(HeartbeatResponse {}))
     }
 
-    async fn show_offer(&self, request: Request<ShowOfferRequest>) -> Answer<ShowOfferResponse> {
-        self.done(request, Act::OfferShown)
+    async fn ack_offer(&self, request: Request<AckOfferRequest>) -> RpcResult<AckOfferResponse> {
+        self.perform(request, Action::AckOffer)
             .await
-            .map(|_| Response::new(ShowOfferResponse {}))
+            .map(|_| Response::new(AckOfferResponse {}))
     }
 
     async fn accept_offer(
         &self,
         request: Request<AcceptOfferRequest>,
-    ) -> Answer<AcceptOfferResponse> {
-        let WorkDone {
+    ) -> RpcResult<AcceptOfferResponse> {
+        let ActionDone {
             conversation_id,
             owner_epoch,
             ..
-        } = self.done(request, Act::Accept).await?;
+        } = self.perform(request, Action::Accept).await?;
         Ok(Response::new(AcceptOfferResponse {
             conversation_id,
             owner_epoch,
@@ -115,37 +115,37 @@ impl AgentService for Agents {
     async fn decline_offer(
         &self,
         request: Request<DeclineOfferRequest>,
-    ) -> Answer<DeclineOfferResponse> {
-        self.done(request, Act::Decline)
+    ) -> RpcResult<DeclineOfferResponse> {
+        self.perform(request, Action::Decline)
             .await
             .map(|_| Response::new(DeclineOfferResponse {}))
     }
 
-    async fn reply(&self, request: Request<ReplyRequest>) -> Answer<ReplyResponse> {
-        let WorkDone { sequence, .. } = self.done(request, Act::Reply).await?;
+    async fn reply(&self, request: Request<ReplyRequest>) -> RpcResult<ReplyResponse> {
+        let ActionDone { sequence, .. } = self.perform(request, Action::Reply).await?;
         Ok(Response::new(ReplyResponse { sequence }))
     }
 
-    async fn add_note(&self, request: Request<AddNoteRequest>) -> Answer<AddNoteResponse> {
-        self.done(request, Act::Note)
+    async fn add_note(&self, request: Request<AddNoteRequest>) -> RpcResult<AddNoteResponse> {
+        self.perform(request, Action::Note)
             .await
             .map(|_| Response::new(AddNoteResponse {}))
     }
 
-    async fn mark_conversation(
+    async fn send_indicator(
         &self,
-        request: Request<MarkConversationRequest>,
-    ) -> Answer<MarkConversationResponse> {
-        self.done(request, Act::Mark)
+        request: Request<AgentServiceSendIndicatorRequest>,
+    ) -> RpcResult<AgentServiceSendIndicatorResponse> {
+        self.perform(request, Action::Indicator)
             .await
-            .map(|_| Response::new(MarkConversationResponse {}))
+            .map(|_| Response::new(AgentServiceSendIndicatorResponse {}))
     }
 
     async fn hold_conversation(
         &self,
         request: Request<HoldConversationRequest>,
-    ) -> Answer<HoldConversationResponse> {
-        self.done(request, Act::Hold)
+    ) -> RpcResult<HoldConversationResponse> {
+        self.perform(request, Action::Hold)
             .await
             .map(|_| Response::new(HoldConversationResponse {}))
     }
@@ -153,16 +153,16 @@ impl AgentService for Agents {
     async fn resume_conversation(
         &self,
         request: Request<ResumeConversationRequest>,
-    ) -> Answer<ResumeConversationResponse> {
-        let WorkDone { owner_epoch, .. } = self.done(request, Act::Resume).await?;
+    ) -> RpcResult<ResumeConversationResponse> {
+        let ActionDone { owner_epoch, .. } = self.perform(request, Action::Resume).await?;
         Ok(Response::new(ResumeConversationResponse { owner_epoch }))
     }
 
     async fn transfer_conversation(
         &self,
         request: Request<TransferConversationRequest>,
-    ) -> Answer<TransferConversationResponse> {
-        self.done(request, Act::Transfer)
+    ) -> RpcResult<TransferConversationResponse> {
+        self.perform(request, Action::Transfer)
             .await
             .map(|_| Response::new(TransferConversationResponse {}))
     }
@@ -170,8 +170,8 @@ impl AgentService for Agents {
     async fn close_conversation(
         &self,
         request: Request<CloseConversationRequest>,
-    ) -> Answer<CloseConversationResponse> {
-        self.done(request, Act::Close)
+    ) -> RpcResult<CloseConversationResponse> {
+        self.perform(request, Action::Close)
             .await
             .map(|_| Response::new(CloseConversationResponse {}))
     }
@@ -179,23 +179,23 @@ impl AgentService for Agents {
     async fn finish_wrap_up(
         &self,
         request: Request<FinishWrapUpRequest>,
-    ) -> Answer<FinishWrapUpResponse> {
-        self.done(request, Act::FinishWrapUp)
+    ) -> RpcResult<FinishWrapUpResponse> {
+        self.perform(request, Action::FinishWrapUp)
             .await
             .map(|_| Response::new(FinishWrapUpResponse {}))
     }
 
-    async fn set_intent(&self, request: Request<SetIntentRequest>) -> Answer<SetIntentResponse> {
-        self.done(request, Act::SetIntent)
+    async fn set_status(&self, request: Request<SetStatusRequest>) -> RpcResult<SetStatusResponse> {
+        self.perform(request, Action::SetStatus)
             .await
-            .map(|_| Response::new(SetIntentResponse {}))
+            .map(|_| Response::new(SetStatusResponse {}))
     }
 
     async fn set_next_status(
         &self,
         request: Request<SetNextStatusRequest>,
-    ) -> Answer<SetNextStatusResponse> {
-        self.done(request, Act::SetNextStatus)
+    ) -> RpcResult<SetNextStatusResponse> {
+        self.perform(request, Action::SetNextStatus)
             .await
             .map(|_| Response::new(SetNextStatusResponse {}))
     }
@@ -203,10 +203,10 @@ impl AgentService for Agents {
     async fn list_earlier_conversations(
         &self,
         request: Request<ListEarlierConversationsRequest>,
-    ) -> Answer<ListEarlierConversationsResponse> {
-        let patience = patience(request.metadata());
+    ) -> RpcResult<ListEarlierConversationsResponse> {
+        let options = call_options(request.metadata());
         let request = request.into_inner();
-        let conversation = check::conversation(&request.conversation_id).map_err(status)?;
-        ask!(self.0, conversation.cell.0, patience, ListEarlier(request)).map(Response::new)
+        let conversation = validate::conversation(&request.conversation_id).map_err(status)?;
+        ask!(self.0, conversation.cell.0, options, ListEarlier(request)).map(Response::new)
     }
 }

@@ -7,15 +7,15 @@
 use std::time::Duration;
 
 use pb::api::v1::{ErrorReason, Refusal};
-use pb::raft::v1::forward_call::Request as Asked;
-use pb::raft::v1::{ForwardCall, forward_answer};
-use runtime::trace::{TRACEPARENT, Trace};
+use pb::raft::v1::forward_call::Request as ForwardedRequest;
+use pb::raft::v1::{ForwardCall, forward_reply};
+use runtime::trace::{TRACEPARENT, TraceContext};
 use tokio::time::timeout;
 use tonic::metadata::MetadataMap;
 use tracing::{Instrument, Span};
 
 use super::Edge;
-use crate::errors::{self, RefusalWith, refusal};
+use crate::errors::{self, RefusalExt, refusal};
 use crate::limits;
 
 /// The Raft group ID of the control group.
@@ -25,13 +25,13 @@ impl Edge {
     /// Forwards a request to the leader of `group` and waits up to the timeout in the call options.
     ///
     /// On timeout, a read fails with `QUORUM_LOST` and a write with `OUTCOME_UNKNOWN`.
-    pub(crate) async fn ask(
+    pub(crate) async fn forward(
         &self,
         group: u32,
-        request: Asked,
-        Patience { time, trace }: Patience,
-    ) -> Result<forward_answer::Response, Refusal> {
-        let reads = is_read(&request);
+        request: ForwardedRequest,
+        CallOptions { time, trace }: CallOptions,
+    ) -> Result<forward_reply::Response, Refusal> {
+        let is_read_only = is_read(&request);
         let deadline_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let call = ForwardCall {
             group,
@@ -42,10 +42,10 @@ impl Edge {
             ..ForwardCall::default()
         };
         let logged = trace.map_or_else(Span::none, |trace| trace.log_span());
-        let asking = self.door().call(call).instrument(logged);
-        match timeout(time, asking).await {
+        let pending = self.leader_client().call(call).instrument(logged);
+        match timeout(time, pending).await {
             Ok(answer) => answer,
-            Err(_) if !reads => Err(errors::outcome_unknown()),
+            Err(_) if !is_read_only => Err(errors::outcome_unknown()),
             Err(_) => Err(refusal(
                 ErrorReason::QuorumLost,
                 format!("the leader did not respond within {deadline_ms} ms; retry the request"),
@@ -58,42 +58,42 @@ impl Edge {
 
 /// Returns true if a call does not change state and is therefore always safe to retry after a lost
 /// response.
-pub fn is_read(request: &Asked) -> bool {
+pub fn is_read(request: &ForwardedRequest) -> bool {
     matches!(
         request,
-        Asked::Mark(_)
-            | Asked::GetTranscript(_)
-            | Asked::ListEarlier(_)
-            | Asked::ListQueues(_)
-            | Asked::GetQueue(_)
-            | Asked::ListAgents(_)
-            | Asked::GetAgent(_)
-            | Asked::ListConversations(_)
-            | Asked::GetConversation(_)
-            | Asked::SearchArchive(_)
-            | Asked::GetReport(_)
-            | Asked::ExplainConversation(_)
-            | Asked::ExplainAgent(_)
-            | Asked::GetFloorPlan(_)
-            | Asked::ListFloorPlans(_)
-            | Asked::GetLayout(_)
-            | Asked::NodeStatus(_)
-            | Asked::GetLogLevel(_)
-            | Asked::GetNodeReport(_)
-            | Asked::ListStoredMessages(_)
+        ForwardedRequest::Indicator(_)
+            | ForwardedRequest::GetTranscript(_)
+            | ForwardedRequest::ListEarlier(_)
+            | ForwardedRequest::ListQueues(_)
+            | ForwardedRequest::GetQueue(_)
+            | ForwardedRequest::ListAgents(_)
+            | ForwardedRequest::GetAgent(_)
+            | ForwardedRequest::ListConversations(_)
+            | ForwardedRequest::GetConversation(_)
+            | ForwardedRequest::SearchArchive(_)
+            | ForwardedRequest::GetReport(_)
+            | ForwardedRequest::ExplainConversation(_)
+            | ForwardedRequest::ExplainAgent(_)
+            | ForwardedRequest::GetRoutingConfig(_)
+            | ForwardedRequest::ListRoutingConfigs(_)
+            | ForwardedRequest::GetLayout(_)
+            | ForwardedRequest::NodeStatus(_)
+            | ForwardedRequest::GetLogLevel(_)
+            | ForwardedRequest::GetSupportBundle(_)
+            | ForwardedRequest::ListSpooledMessages(_)
     )
 }
 
 /// The timeout and trace context for a call forwarded on behalf of a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Patience {
+pub(crate) struct CallOptions {
     /// How long to wait for the response.
     pub(crate) time: Duration,
     /// The trace that the call belongs to, if it is traced.
-    pub(crate) trace: Option<Trace>,
+    pub(crate) trace: Option<TraceContext>,
 }
 
-impl Patience {
+impl CallOptions {
     /// Returns these options with the timeout capped at `time`.
     pub(crate) fn at_most(self, time: Duration) -> Self {
         Self {
@@ -104,25 +104,25 @@ impl Patience {
 }
 
 /// Reads the timeout and trace context from a request's metadata.
-pub(crate) fn patience(metadata: &MetadataMap) -> Patience {
+pub(crate) fn call_options(metadata: &MetadataMap) -> CallOptions {
     let trace = metadata.get(TRACEPARENT);
-    Patience {
+    CallOptions {
         time: time(metadata),
-        trace: trace.and_then(|text| Trace::read(text.to_str().ok()?)),
+        trace: trace.and_then(|text| TraceContext::parse_sampled(text.to_str().ok()?)),
     }
 }
 
 /// Returns the client's `grpc-timeout` minus a margin for delivering the response, capped at 10 s.
 fn time(metadata: &MetadataMap) -> Duration {
-    let asked = metadata
+    let requested = metadata
         .get("grpc-timeout")
         .and_then(|value| value.to_str().ok())
         .and_then(grpc_timeout);
-    let Some(asked) = asked else {
+    let Some(requested) = requested else {
         return limits::UNARY_DEADLINE;
     };
-    let margin = limits::DEADLINE_MARGIN.min(asked / 4);
-    (asked - margin).min(limits::UNARY_DEADLINE)
+    let margin = limits::DEADLINE_MARGIN.min(requested / 4);
+    (requested - margin).min(limits::UNARY_DEADLINE)
 }
 
 /// Parses a `grpc-timeout` value: up to eight digits followed by a unit.
@@ -148,8 +148,8 @@ fn grpc_timeout(text: &str) -> Option<Duration> {
 macro_rules! ask {
     ($edge:expr, $group:expr, $patience:expr, $kind:ident ( $request:expr )) => {{
         let request = ::pb::raft::v1::forward_call::Request::$kind($request);
-        match $edge.ask($group, request, $patience).await {
-            Ok(::pb::raft::v1::forward_answer::Response::$kind(answer)) => Ok(answer),
+        match $edge.forward($group, request, $patience).await {
+            Ok(::pb::raft::v1::forward_reply::Response::$kind(answer)) => Ok(answer),
             Ok(_) => Err($crate::errors::status($crate::errors::internal(
                 "the leader's response does not match the request type",
             ))),

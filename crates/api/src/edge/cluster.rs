@@ -9,23 +9,23 @@ use rpc::api::v1::cluster_service_server::ClusterService;
 use tonic::{Request, Response, Status};
 
 use super::Edge;
-use super::calls::{CONTROL_GROUP, ask, patience};
+use super::calls::{CONTROL_GROUP, ask, call_options};
 use crate::errors::status;
-use crate::{check, hours, limits, plan_changes};
+use crate::{validate, shifts, limits, config_diff};
 
 /// Implements `ClusterService` on one node.
 #[derive(Clone)]
-pub struct Clusters(pub Edge);
+pub struct ClusterApi(pub Edge);
 
 /// Sends an admin request to the node that it names and unwraps the response of the same kind.
 macro_rules! act {
     ($edge:expr, $kind:ident ( $request:expr )) => {{
         let request = $request;
-        check::name_or_empty("node", &request.node).map_err(status)?;
+        validate::name_or_empty("node", &request.node).map_err(status)?;
         let node = request.node.clone();
         let asked = ::pb::raft::v1::forward_call::Request::$kind(request);
-        match $edge.hands().act(&node, asked).await {
-            Ok(::pb::raft::v1::forward_answer::Response::$kind(answer)) => {
+        match $edge.node_admin().execute(&node, asked).await {
+            Ok(::pb::raft::v1::forward_reply::Response::$kind(answer)) => {
                 Ok(Response::new(answer))
             }
             Ok(_) => Err(status(crate::errors::internal(
@@ -37,265 +37,265 @@ macro_rules! act {
 }
 
 /// The result of a unary RPC.
-type Answer<T> = Result<Response<T>, Status>;
+type RpcResult<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
-impl ClusterService for Clusters {
-    async fn get_status(&self, _request: Request<GetStatusRequest>) -> Answer<GetStatusResponse> {
-        Ok(Response::new(self.0.operator().status().await))
+impl ClusterService for ClusterApi {
+    async fn get_status(&self, _request: Request<GetStatusRequest>) -> RpcResult<GetStatusResponse> {
+        Ok(Response::new(self.0.cluster_admin().status().await))
     }
 
-    async fn get_floor_plan(
+    async fn get_routing_config(
         &self,
-        request: Request<GetFloorPlanRequest>,
-    ) -> Answer<GetFloorPlanResponse> {
-        let patience = patience(request.metadata());
+        request: Request<GetRoutingConfigRequest>,
+    ) -> RpcResult<GetRoutingConfigResponse> {
+        let options = call_options(request.metadata());
         ask!(
             self.0,
             CONTROL_GROUP,
-            patience,
-            GetFloorPlan(request.into_inner())
+            options,
+            GetRoutingConfig(request.into_inner())
         )
         .map(Response::new)
     }
 
-    async fn check_floor_plan(
+    async fn check_routing_config(
         &self,
-        request: Request<CheckFloorPlanRequest>,
-    ) -> Answer<CheckFloorPlanResponse> {
-        let patience = patience(request.metadata()).at_most(limits::CHECK_PLAN_WAIT);
+        request: Request<CheckRoutingConfigRequest>,
+    ) -> RpcResult<CheckRoutingConfigResponse> {
+        let options = call_options(request.metadata()).at_most(limits::CHECK_CONFIG_WAIT);
         let request = request.into_inner();
-        check::bytes("toml", &request.toml, limits::PLAN_BYTES_MAX).map_err(status)?;
-        let in_force: Result<GetFloorPlanResponse, Status> = ask!(
+        validate::max_bytes("toml", &request.toml, limits::ROUTING_CONFIG_BYTES_MAX).map_err(status)?;
+        let active: Result<GetRoutingConfigResponse, Status> = ask!(
             self.0,
             CONTROL_GROUP,
-            patience,
-            GetFloorPlan(GetFloorPlanRequest { version: 0 })
+            options,
+            GetRoutingConfig(GetRoutingConfigRequest { version: 0 })
         );
         // If the control group is unreachable, fall back to the configuration that the local cell
         // has adopted.
-        let (current_version, current) = match in_force {
-            Ok(plan) => (plan.version, wire::floor::parse_unchecked(&plan.toml).ok()),
-            Err(_) => match self.0.floor().plan() {
+        let (current_version, current) = match active {
+            Ok(plan) => (plan.version, wire::routing_toml::parse_unchecked(&plan.toml).ok()),
+            Err(_) => match self.0.stats_source().routing_config() {
                 Some(plan) => (plan.version.0, Some((*plan.plan).clone())),
                 None => (0, None),
             },
         };
-        let mut checked = CheckFloorPlanResponse {
+        let mut checked = CheckRoutingConfigResponse {
             current_version,
-            ..CheckFloorPlanResponse::default()
+            ..CheckRoutingConfigResponse::default()
         };
-        let misplaced = |plan: &domain::plan::FloorPlan| self.0.homes().misplaced(plan);
-        match plan_changes::parse_placed(&request.toml, misplaced) {
+        let misplaced = |plan: &domain::routing_config::RoutingConfig| self.0.locator().placement_errors(plan);
+        match config_diff::parse_with_placement(&request.toml, misplaced) {
             Ok(plan) => {
-                checked.remarks = plan_changes::remarks(current.as_ref(), &plan);
-                let of_shifts = hours::remarks(&plan, self.0.clock().now_ms());
-                checked.remarks.extend(of_shifts);
-                checked.changes = plan_changes::between(current.as_ref(), &plan);
-                (checked.differences, checked.differences_left_out) =
-                    plan_changes::listed(current.as_ref(), &plan);
+                checked.warnings = config_diff::warnings(current.as_ref(), &plan);
+                let shift_warnings = shifts::warnings(&plan, self.0.clock().now_ms());
+                checked.warnings.extend(shift_warnings);
+                checked.changes = config_diff::summarize(current.as_ref(), &plan);
+                (checked.differences, checked.differences_omitted) =
+                    config_diff::list_differences(current.as_ref(), &plan);
             }
-            Err(faults) => checked.faults = faults,
+            Err(faults) => checked.errors = faults,
         }
         Ok(Response::new(checked))
     }
 
-    async fn apply_floor_plan(
+    async fn apply_routing_config(
         &self,
-        request: Request<ApplyFloorPlanRequest>,
-    ) -> Answer<ApplyFloorPlanResponse> {
-        let patience = patience(request.metadata());
+        request: Request<ApplyRoutingConfigRequest>,
+    ) -> RpcResult<ApplyRoutingConfigResponse> {
+        let options = call_options(request.metadata());
         let request = request.into_inner();
-        check::request_id(&request.request_id).map_err(status)?;
-        check::name_or_empty("staff", &request.staff).map_err(status)?;
-        check::bytes("toml", &request.toml, limits::PLAN_BYTES_MAX).map_err(status)?;
-        ask!(self.0, CONTROL_GROUP, patience, ApplyFloorPlan(request)).map(Response::new)
+        validate::request_id(&request.request_id).map_err(status)?;
+        validate::name_or_empty("staff", &request.requested_by).map_err(status)?;
+        validate::max_bytes("toml", &request.toml, limits::ROUTING_CONFIG_BYTES_MAX).map_err(status)?;
+        ask!(self.0, CONTROL_GROUP, options, ApplyRoutingConfig(request)).map(Response::new)
     }
 
-    async fn list_floor_plans(
+    async fn list_routing_configs(
         &self,
-        request: Request<ListFloorPlansRequest>,
-    ) -> Answer<ListFloorPlansResponse> {
-        let patience = patience(request.metadata());
+        request: Request<ListRoutingConfigsRequest>,
+    ) -> RpcResult<ListRoutingConfigsResponse> {
+        let options = call_options(request.metadata());
         let request = request.into_inner();
-        ask!(self.0, CONTROL_GROUP, patience, ListFloorPlans(request)).map(Response::new)
+        ask!(self.0, CONTROL_GROUP, options, ListRoutingConfigs(request)).map(Response::new)
     }
 
-    async fn revert_floor_plan(
+    async fn revert_routing_config(
         &self,
-        request: Request<RevertFloorPlanRequest>,
-    ) -> Answer<RevertFloorPlanResponse> {
-        let patience = patience(request.metadata());
+        request: Request<RevertRoutingConfigRequest>,
+    ) -> RpcResult<RevertRoutingConfigResponse> {
+        let options = call_options(request.metadata());
         let request = request.into_inner();
-        check::request_id(&request.request_id).map_err(status)?;
-        check::name_or_empty("staff", &request.staff).map_err(status)?;
-        ask!(self.0, CONTROL_GROUP, patience, RevertFloorPlan(request)).map(Response::new)
+        validate::request_id(&request.request_id).map_err(status)?;
+        validate::name_or_empty("staff", &request.requested_by).map_err(status)?;
+        ask!(self.0, CONTROL_GROUP, options, RevertRoutingConfig(request)).map(Response::new)
     }
 
-    async fn remove_node(&self, request: Request<RemoveNodeRequest>) -> Answer<RemoveNodeResponse> {
-        let patience = patience(request.metadata());
+    async fn remove_node(&self, request: Request<RemoveNodeRequest>) -> RpcResult<RemoveNodeResponse> {
+        let options = call_options(request.metadata());
         let request = request.into_inner();
-        check::request_id(&request.request_id).map_err(status)?;
-        check::name("node", &request.node).map_err(status)?;
-        check::name_or_empty("successor", &request.successor).map_err(status)?;
-        check::name_or_empty("staff", &request.staff).map_err(status)?;
-        ask!(self.0, CONTROL_GROUP, patience, RemoveNode(request)).map(Response::new)
+        validate::request_id(&request.request_id).map_err(status)?;
+        validate::name("node", &request.node).map_err(status)?;
+        validate::name_or_empty("successor", &request.successor).map_err(status)?;
+        validate::name_or_empty("staff", &request.requested_by).map_err(status)?;
+        ask!(self.0, CONTROL_GROUP, options, RemoveNode(request)).map(Response::new)
     }
 
     async fn replace_site(
         &self,
         request: Request<ReplaceSiteRequest>,
-    ) -> Answer<ReplaceSiteResponse> {
-        let patience = patience(request.metadata());
+    ) -> RpcResult<ReplaceSiteResponse> {
+        let options = call_options(request.metadata());
         let request = request.into_inner();
-        check::request_id(&request.request_id).map_err(status)?;
-        check::name("site", &request.site).map_err(status)?;
-        check::name_or_empty("successor", &request.successor).map_err(status)?;
-        check::name_or_empty("staff", &request.staff).map_err(status)?;
-        ask!(self.0, CONTROL_GROUP, patience, ReplaceSite(request)).map(Response::new)
+        validate::request_id(&request.request_id).map_err(status)?;
+        validate::name("site", &request.site).map_err(status)?;
+        validate::name_or_empty("successor", &request.successor).map_err(status)?;
+        validate::name_or_empty("staff", &request.requested_by).map_err(status)?;
+        ask!(self.0, CONTROL_GROUP, options, ReplaceSite(request)).map(Response::new)
     }
 
-    async fn give_up_cell(
+    async fn abandon_cell(
         &self,
-        request: Request<GiveUpCellRequest>,
-    ) -> Answer<GiveUpCellResponse> {
-        let patience = patience(request.metadata());
+        request: Request<AbandonCellRequest>,
+    ) -> RpcResult<AbandonCellResponse> {
+        let options = call_options(request.metadata());
         let request = request.into_inner();
-        check::request_id(&request.request_id).map_err(status)?;
-        check::name("cell", &request.cell).map_err(status)?;
-        check::name_or_empty("staff", &request.staff).map_err(status)?;
-        ask!(self.0, CONTROL_GROUP, patience, GiveUpCell(request)).map(Response::new)
+        validate::request_id(&request.request_id).map_err(status)?;
+        validate::name("cell", &request.cell).map_err(status)?;
+        validate::name_or_empty("staff", &request.requested_by).map_err(status)?;
+        ask!(self.0, CONTROL_GROUP, options, AbandonCell(request)).map(Response::new)
     }
 
-    async fn drain(&self, request: Request<DrainRequest>) -> Answer<DrainResponse> {
-        let patience = patience(request.metadata());
+    async fn drain(&self, request: Request<DrainRequest>) -> RpcResult<DrainResponse> {
+        let options = call_options(request.metadata());
         let request = request.into_inner();
-        check::request_id(&request.request_id).map_err(status)?;
-        check::staff::why(&request.reason).map_err(status)?;
-        check::name_or_empty("staff", &request.staff).map_err(status)?;
-        ask!(self.0, CONTROL_GROUP, patience, Drain(request)).map(Response::new)
+        validate::request_id(&request.request_id).map_err(status)?;
+        validate::supervisor::audit_reason(&request.reason).map_err(status)?;
+        validate::name_or_empty("staff", &request.requested_by).map_err(status)?;
+        ask!(self.0, CONTROL_GROUP, options, Drain(request)).map(Response::new)
     }
 
-    async fn resume(&self, request: Request<ResumeRequest>) -> Answer<ResumeResponse> {
-        let patience = patience(request.metadata());
+    async fn resume(&self, request: Request<ResumeRequest>) -> RpcResult<ResumeResponse> {
+        let options = call_options(request.metadata());
         let request = request.into_inner();
-        check::request_id(&request.request_id).map_err(status)?;
-        check::name_or_empty("staff", &request.staff).map_err(status)?;
-        ask!(self.0, CONTROL_GROUP, patience, Resume(request)).map(Response::new)
+        validate::request_id(&request.request_id).map_err(status)?;
+        validate::name_or_empty("staff", &request.requested_by).map_err(status)?;
+        ask!(self.0, CONTROL_GROUP, options, Resume(request)).map(Response::new)
     }
 
-    async fn get_layout(&self, request: Request<GetLayoutRequest>) -> Answer<GetLayoutResponse> {
-        let patience = patience(request.metadata());
+    async fn get_layout(&self, request: Request<GetLayoutRequest>) -> RpcResult<GetLayoutResponse> {
+        let options = call_options(request.metadata());
         let request = request.into_inner();
-        ask!(self.0, CONTROL_GROUP, patience, GetLayout(request)).map(Response::new)
+        ask!(self.0, CONTROL_GROUP, options, GetLayout(request)).map(Response::new)
     }
 
     async fn stage_layout(
         &self,
         request: Request<StageLayoutRequest>,
-    ) -> Answer<StageLayoutResponse> {
-        let patience = patience(request.metadata());
+    ) -> RpcResult<StageLayoutResponse> {
+        let options = call_options(request.metadata());
         let request = request.into_inner();
-        check::request_id(&request.request_id).map_err(status)?;
-        check::name_or_empty("staff", &request.staff).map_err(status)?;
-        ask!(self.0, CONTROL_GROUP, patience, StageLayout(request)).map(Response::new)
+        validate::request_id(&request.request_id).map_err(status)?;
+        validate::name_or_empty("staff", &request.requested_by).map_err(status)?;
+        ask!(self.0, CONTROL_GROUP, options, StageLayout(request)).map(Response::new)
     }
 
     async fn apply_layout(
         &self,
         request: Request<ApplyLayoutRequest>,
-    ) -> Answer<ApplyLayoutResponse> {
-        let patience = patience(request.metadata());
+    ) -> RpcResult<ApplyLayoutResponse> {
+        let options = call_options(request.metadata());
         let request = request.into_inner();
-        check::request_id(&request.request_id).map_err(status)?;
-        check::name_or_empty("staff", &request.staff).map_err(status)?;
-        ask!(self.0, CONTROL_GROUP, patience, ApplyLayout(request)).map(Response::new)
+        validate::request_id(&request.request_id).map_err(status)?;
+        validate::name_or_empty("staff", &request.requested_by).map_err(status)?;
+        ask!(self.0, CONTROL_GROUP, options, ApplyLayout(request)).map(Response::new)
     }
 
     async fn get_log_level(
         &self,
         request: Request<GetLogLevelRequest>,
-    ) -> Answer<GetLogLevelResponse> {
+    ) -> RpcResult<GetLogLevelResponse> {
         act!(self.0, GetLogLevel(request.into_inner()))
     }
 
     async fn set_log_level(
         &self,
         request: Request<SetLogLevelRequest>,
-    ) -> Answer<SetLogLevelResponse> {
+    ) -> RpcResult<SetLogLevelResponse> {
         let request = request.into_inner();
-        check::name_or_empty("staff", &request.staff).map_err(status)?;
+        validate::name_or_empty("staff", &request.requested_by).map_err(status)?;
         act!(self.0, SetLogLevel(request))
     }
 
     async fn reload_config(
         &self,
         request: Request<ReloadConfigRequest>,
-    ) -> Answer<ReloadConfigResponse> {
+    ) -> RpcResult<ReloadConfigResponse> {
         let request = request.into_inner();
-        check::name_or_empty("staff", &request.staff).map_err(status)?;
+        validate::name_or_empty("staff", &request.requested_by).map_err(status)?;
         act!(self.0, ReloadConfig(request))
     }
 
-    async fn get_node_report(
+    async fn get_support_bundle(
         &self,
-        request: Request<GetNodeReportRequest>,
-    ) -> Answer<GetNodeReportResponse> {
-        act!(self.0, GetNodeReport(request.into_inner()))
+        request: Request<GetSupportBundleRequest>,
+    ) -> RpcResult<GetSupportBundleResponse> {
+        act!(self.0, GetSupportBundle(request.into_inner()))
     }
 
-    async fn list_stored_messages(
+    async fn list_spooled_messages(
         &self,
-        request: Request<ListStoredMessagesRequest>,
-    ) -> Answer<ListStoredMessagesResponse> {
-        act!(self.0, ListStoredMessages(request.into_inner()))
+        request: Request<ListSpooledMessagesRequest>,
+    ) -> RpcResult<ListSpooledMessagesResponse> {
+        act!(self.0, ListSpooledMessages(request.into_inner()))
     }
 
-    async fn drop_stored_message(
+    async fn drop_spooled_message(
         &self,
-        request: Request<DropStoredMessageRequest>,
-    ) -> Answer<DropStoredMessageResponse> {
+        request: Request<DropSpooledMessageRequest>,
+    ) -> RpcResult<DropSpooledMessageResponse> {
         let request = request.into_inner();
-        check::name("message_id", &request.message_id).map_err(status)?;
-        check::name("account", &request.account).map_err(status)?;
-        check::name("customer", &request.customer).map_err(status)?;
-        check::name_or_empty("staff", &request.staff).map_err(status)?;
-        act!(self.0, DropStoredMessage(request))
+        validate::name("message_id", &request.message_id).map_err(status)?;
+        validate::name("account", &request.account).map_err(status)?;
+        validate::name("customer", &request.customer).map_err(status)?;
+        validate::name_or_empty("staff", &request.requested_by).map_err(status)?;
+        act!(self.0, DropSpooledMessage(request))
     }
 
-    async fn verify_cell(&self, request: Request<VerifyCellRequest>) -> Answer<VerifyCellResponse> {
+    async fn verify_cell(&self, request: Request<VerifyCellRequest>) -> RpcResult<VerifyCellResponse> {
         let request = request.into_inner();
-        check::name("cell", &request.cell).map_err(status)?;
-        check::name("proof", &request.proof).map_err(status)?;
-        let asked = self.0.operator().verify_cell(request).await;
-        asked.map(Response::new).map_err(status)
+        validate::name("cell", &request.cell).map_err(status)?;
+        validate::name("proof", &request.verification_id).map_err(status)?;
+        let result = self.0.cluster_admin().verify_cell(request).await;
+        result.map(Response::new).map_err(status)
     }
 
-    async fn withdraw_site(
+    async fn start_drill(
         &self,
-        request: Request<WithdrawSiteRequest>,
-    ) -> Answer<WithdrawSiteResponse> {
+        request: Request<StartDrillRequest>,
+    ) -> RpcResult<StartDrillResponse> {
         let request = request.into_inner();
-        check::name("site", &request.site).map_err(status)?;
-        check::name_or_empty("staff", &request.staff).map_err(status)?;
-        let withdrawn = self.0.operator().withdraw_site(request).await;
+        validate::name("site", &request.site).map_err(status)?;
+        validate::name_or_empty("staff", &request.requested_by).map_err(status)?;
+        let withdrawn = self.0.cluster_admin().start_drill(request).await;
         withdrawn.map(Response::new).map_err(status)
     }
 
-    async fn end_drill(&self, request: Request<EndDrillRequest>) -> Answer<EndDrillResponse> {
+    async fn end_drill(&self, request: Request<EndDrillRequest>) -> RpcResult<EndDrillResponse> {
         let request = request.into_inner();
-        check::name("site", &request.site).map_err(status)?;
-        check::name_or_empty("staff", &request.staff).map_err(status)?;
-        let ended = self.0.operator().end_drill(request).await;
+        validate::name("site", &request.site).map_err(status)?;
+        validate::name_or_empty("staff", &request.requested_by).map_err(status)?;
+        let ended = self.0.cluster_admin().end_drill(request).await;
         ended.map(Response::new).map_err(status)
     }
 
-    async fn skip_entry(&self, request: Request<SkipEntryRequest>) -> Answer<SkipEntryResponse> {
+    async fn skip_entry(&self, request: Request<SkipEntryRequest>) -> RpcResult<SkipEntryResponse> {
         let request = request.into_inner();
-        check::name("cell", &request.cell).map_err(status)?;
-        check::name("staff", &request.staff).map_err(status)?;
-        check::staff::why(&request.reason).map_err(status)?;
-        let skipped = self.0.operator().skip_entry(request).await;
+        validate::name("cell", &request.cell).map_err(status)?;
+        validate::name("staff", &request.requested_by).map_err(status)?;
+        validate::supervisor::audit_reason(&request.reason).map_err(status)?;
+        let skipped = self.0.cluster_admin().skip_entry(request).await;
         skipped.map(Response::new).map_err(status)
     }
 }

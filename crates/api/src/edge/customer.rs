@@ -4,78 +4,78 @@
 //! `leader`.
 
 use pb::api::v1::{
-    AttachRequest, AttachResponse, CloseRequest, CloseResponse, GetTranscriptRequest,
-    GetTranscriptResponse, MarkRequest, MarkResponse, OpenRequest, OpenResponse, RateRequest,
+    StreamConversationRequest, StreamConversationResponse, CloseRequest, CloseResponse, GetTranscriptRequest,
+    GetTranscriptResponse, SendIndicatorRequest, SendIndicatorResponse, OpenRequest, OpenResponse, RateRequest,
     RateResponse, SendRequest, SendResponse,
 };
 use rpc::api::v1::conversation_service_server::ConversationService;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::Edge;
-use super::attach::AttachKind;
-use super::calls::{ask, patience};
+use super::customer_stream::CustomerStreamKind;
+use super::calls::{ask, call_options};
 use super::stream::{self, Responses};
-use crate::browsers::saying;
-use crate::check;
+use crate::grpc_web::inbound_stream;
+use crate::validate;
 use crate::errors::status;
-use crate::metrics::asked;
+use crate::metrics::trace_parent;
 
 /// Implements `ConversationService` on one node.
 #[derive(Clone)]
-pub struct Conversations(pub Edge);
+pub struct ConversationApi(pub Edge);
 
 #[tonic::async_trait]
-impl ConversationService for Conversations {
+impl ConversationService for ConversationApi {
     async fn open(&self, request: Request<OpenRequest>) -> Result<Response<OpenResponse>, Status> {
-        let patience = patience(request.metadata());
+        let options = call_options(request.metadata());
         let request = request.into_inner();
-        check::open(&request).map_err(status)?;
+        validate::open(&request).map_err(status)?;
         let cell = self
             .0
-            .homes()
-            .of_customer(&request.account, &request.customer)
+            .locator()
+            .cell_for_customer(&request.account, &request.customer)
             .map_err(status)?;
-        let mut opened = ask!(self.0, cell.0, patience, Open(request))?;
+        let mut opened = ask!(self.0, cell.0, options, Open(request))?;
         opened.endpoints = self.0.cluster().endpoints();
         Ok(Response::new(opened))
     }
 
     async fn send(&self, request: Request<SendRequest>) -> Result<Response<SendResponse>, Status> {
-        let patience = patience(request.metadata());
+        let options = call_options(request.metadata());
         let request = request.into_inner();
-        let conversation = check::conversation(&request.conversation_id).map_err(status)?;
-        check::send(&request).map_err(status)?;
-        ask!(self.0, conversation.cell.0, patience, Send(request)).map(Response::new)
+        let conversation = validate::conversation(&request.conversation_id).map_err(status)?;
+        validate::send(&request).map_err(status)?;
+        ask!(self.0, conversation.cell.0, options, Send(request)).map(Response::new)
     }
 
-    type AttachStream = Responses<AttachResponse>;
+    type StreamConversationStream = Responses<StreamConversationResponse>;
 
-    async fn attach(
+    async fn stream_conversation(
         &self,
-        request: Request<Streaming<AttachRequest>>,
-    ) -> Result<Response<Self::AttachStream>, Status> {
-        let asked = asked(request.metadata().as_ref());
-        stream::start::<AttachKind>(&self.0, saying(request), asked).map(Response::new)
+        request: Request<Streaming<StreamConversationRequest>>,
+    ) -> Result<Response<Self::StreamConversationStream>, Status> {
+        let asked = trace_parent(request.metadata().as_ref());
+        stream::start::<CustomerStreamKind>(&self.0, inbound_stream(request), asked).map(Response::new)
     }
 
-    async fn mark(&self, request: Request<MarkRequest>) -> Result<Response<MarkResponse>, Status> {
-        let patience = patience(request.metadata());
+    async fn send_indicator(&self, request: Request<SendIndicatorRequest>) -> Result<Response<SendIndicatorResponse>, Status> {
+        let options = call_options(request.metadata());
         let request = request.into_inner();
-        let conversation = check::conversation(&request.conversation_id).map_err(status)?;
-        ask!(self.0, conversation.cell.0, patience, Mark(request)).map(Response::new)
+        let conversation = validate::conversation(&request.conversation_id).map_err(status)?;
+        ask!(self.0, conversation.cell.0, options, Indicator(request)).map(Response::new)
     }
 
     async fn get_transcript(
         &self,
         request: Request<GetTranscriptRequest>,
     ) -> Result<Response<GetTranscriptResponse>, Status> {
-        let patience = patience(request.metadata());
+        let options = call_options(request.metadata());
         let request = request.into_inner();
-        let conversation = check::conversation(&request.conversation_id).map_err(status)?;
+        let conversation = validate::conversation(&request.conversation_id).map_err(status)?;
         ask!(
             self.0,
             conversation.cell.0,
-            patience,
+            options,
             GetTranscript(request)
         )
         .map(Response::new)
@@ -85,18 +85,18 @@ impl ConversationService for Conversations {
         &self,
         request: Request<CloseRequest>,
     ) -> Result<Response<CloseResponse>, Status> {
-        let patience = patience(request.metadata());
+        let options = call_options(request.metadata());
         let request = request.into_inner();
-        let conversation = check::conversation(&request.conversation_id).map_err(status)?;
-        check::close(&request).map_err(status)?;
-        ask!(self.0, conversation.cell.0, patience, Close(request)).map(Response::new)
+        let conversation = validate::conversation(&request.conversation_id).map_err(status)?;
+        validate::close(&request).map_err(status)?;
+        ask!(self.0, conversation.cell.0, options, Close(request)).map(Response::new)
     }
 
     async fn rate(&self, request: Request<RateRequest>) -> Result<Response<RateResponse>, Status> {
-        let patience = patience(request.metadata());
+        let options = call_options(request.metadata());
         let request = request.into_inner();
-        let conversation = check::conversation(&request.conversation_id).map_err(status)?;
-        check::rate(&request).map_err(status)?;
-        ask!(self.0, conversation.cell.0, patience, Rate(request)).map(Response::new)
+        let conversation = validate::conversation(&request.conversation_id).map_err(status)?;
+        validate::rate(&request).map_err(status)?;
+        ask!(self.0, conversation.cell.0, options, Rate(request)).map(Response::new)
     }
 }

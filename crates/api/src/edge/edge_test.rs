@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use pb::api::v1::*;
-use pb::raft::v1::{WorkAnswer, forward_answer, forward_call};
+use pb::raft::v1::{AgentActionResponse, forward_reply, forward_call};
 use rpc::api::v1::agent_service_server::AgentService;
 use rpc::api::v1::cluster_service_server::ClusterService;
 use rpc::api::v1::conversation_service_server::ConversationService;
-use rpc::api::v1::floor_service_server::FloorService;
+use rpc::api::v1::supervisor_service_server::SupervisorService;
 use tonic::{Code, Request, Status};
 use tonic_types::StatusExt;
 
-use super::fake::{edge, elsewhere};
-use super::{Agents, Clusters, Conversations, Floors};
+use super::fake::{edge, remote_endpoint};
+use super::{AgentApi, ClusterApi, ConversationApi, SupervisorApi};
 use crate::errors;
 
 fn reason_of(status: &Status) -> String {
@@ -44,17 +44,17 @@ async fn open_is_routed_to_customers_cell_and_returns_endpoints() {
     fake.answers
         .lock()
         .expect("lock is not poisoned")
-        .push_back(Ok(forward_answer::Response::Open(answer)));
+        .push_back(Ok(forward_reply::Response::Open(answer)));
     let mut request = Request::new(an_open());
     request.set_timeout(Duration::from_secs(2));
-    let opened = Conversations(edge)
+    let opened = ConversationApi(edge)
         .open(request)
         .await
         .expect("open")
         .into_inner();
     assert_eq!(
         (opened.conversation_id.as_str(), opened.endpoints),
-        ("c1-7", vec![elsewhere()])
+        ("c1-7", vec![remote_endpoint()])
     );
     let calls = fake.calls.lock().expect("lock is not poisoned");
     assert_eq!(
@@ -66,7 +66,7 @@ async fn open_is_routed_to_customers_cell_and_returns_endpoints() {
 #[tokio::test]
 async fn invalid_request_is_not_forwarded() {
     let (edge, fake) = edge();
-    let conversations = Conversations(edge);
+    let conversations = ConversationApi(edge);
     let empty = SendRequest {
         conversation_id: "c1-7".into(),
         request_id: "r1".into(),
@@ -107,7 +107,7 @@ async fn leader_refusal_keeps_its_reason_and_retry_hint() {
         .lock()
         .expect("lock is not poisoned")
         .push_back(Err(errors::not_leader(Some("sha-n1"))));
-    let refused = Conversations(edge)
+    let refused = ConversationApi(edge)
         .open(Request::new(an_open()))
         .await
         .expect_err("not the leader");
@@ -121,8 +121,8 @@ async fn leader_refusal_keeps_its_reason_and_retry_hint() {
 #[tokio::test(start_paused = true)]
 async fn timeout_is_outcome_unknown_for_writes_and_quorum_lost_for_reads() {
     let (edge, fake) = edge();
-    fake.silent.store(true, Ordering::Relaxed);
-    let conversations = Conversations(edge);
+    fake.unresponsive.store(true, Ordering::Relaxed);
+    let conversations = ConversationApi(edge);
     let unknown = conversations
         .open(Request::new(an_open()))
         .await
@@ -148,20 +148,20 @@ async fn timeout_is_outcome_unknown_for_writes_and_quorum_lost_for_reads() {
 #[tokio::test]
 async fn unary_action_is_forwarded_as_stream_action() {
     let (edge, fake) = edge();
-    let done = WorkDone {
+    let done = ActionDone {
         conversation_id: "c1-7".into(),
         owner_epoch: 4,
-        ..WorkDone::default()
+        ..ActionDone::default()
     };
-    let answer = WorkAnswer {
+    let answer = AgentActionResponse {
         done: Some(done),
         log_in: None,
     };
     fake.answers
         .lock()
         .expect("lock is not poisoned")
-        .push_back(Ok(forward_answer::Response::Work(answer)));
-    let agents = Agents(edge);
+        .push_back(Ok(forward_reply::Response::AgentAction(answer)));
+    let agents = AgentApi(edge);
     let accept = AcceptOfferRequest {
         agent: "ana".into(),
         session: 3,
@@ -175,17 +175,17 @@ async fn unary_action_is_forwarded_as_stream_action() {
         .expect("taken")
         .into_inner();
     assert_eq!(accepted.owner_epoch, 4);
-    let asked = fake.calls.lock().expect("lock is not poisoned")[0].request.clone();
-    let expected = WorkRequest {
-        request: Some(work_request::Request::Accept(accept.clone())),
+    let forwarded = fake.calls.lock().expect("lock is not poisoned")[0].request.clone();
+    let expected = AgentSessionRequest {
+        request: Some(agent_session_request::Request::Accept(accept.clone())),
     };
-    assert_eq!(asked, Some(forward_call::Request::Work(expected)));
-    let nobody = AcceptOfferRequest {
+    assert_eq!(forwarded, Some(forward_call::Request::AgentAction(expected)));
+    let anonymous = AcceptOfferRequest {
         agent: String::new(),
         ..accept
     };
     let refused = agents
-        .accept_offer(Request::new(nobody))
+        .accept_offer(Request::new(anonymous))
         .await
         .expect_err("no agent");
     assert_eq!(reason_of(&refused), "FIELD_INVALID");
@@ -194,9 +194,9 @@ async fn unary_action_is_forwarded_as_stream_action() {
 #[tokio::test(start_paused = true)]
 async fn stats_stream_reports_index_and_ends_with_endpoints_on_drain() {
     let (edge, _fake) = edge();
-    let floors = Floors(edge.clone());
-    let mut views = floors
-        .watch_floor(Request::new(WatchFloorRequest::default()))
+    let service = SupervisorApi(edge.clone());
+    let mut views = service
+        .watch_realtime_stats(Request::new(WatchRealtimeStatsRequest::default()))
         .await
         .expect("on")
         .into_inner();
@@ -207,10 +207,10 @@ async fn stats_stream_reports_index_and_ends_with_endpoints_on_drain() {
         .expect("no error status")
         .response
         .expect("a response");
-    let watch_floor_response::Response::Floor(view) = first else {
+    let watch_realtime_stats_response::Response::Stats(view) = first else {
         panic!("not a view")
     };
-    assert_eq!((view.applied_index, view.endpoints), (7, vec![elsewhere()]));
+    assert_eq!((view.applied_index, view.endpoints), (7, vec![remote_endpoint()]));
     edge.streams().drain(Duration::ZERO).await;
     let last = views
         .next()
@@ -219,25 +219,25 @@ async fn stats_stream_reports_index_and_ends_with_endpoints_on_drain() {
         .expect("no error status")
         .response
         .expect("a response");
-    let watch_floor_response::Response::Ended(ended) = last else {
+    let watch_realtime_stats_response::Response::Ended(ended) = last else {
         panic!("not the end")
     };
     assert_eq!(
         (ended.reason(), ended.endpoints),
-        (ErrorReason::NodeDraining, vec![elsewhere()])
+        (ErrorReason::NodeDraining, vec![remote_endpoint()])
     );
 }
 
 #[tokio::test(start_paused = true)]
 async fn idle_stats_stream_sends_update_within_advertised_interval() {
-    for every_ms in [250, 0, 60_000] {
+    for interval_ms in [250, 0, 60_000] {
         let (edge, _fake) = edge();
-        let floors = Floors(edge);
-        let request = Request::new(WatchFloorRequest {
-            every_ms,
-            ..WatchFloorRequest::default()
+        let service = SupervisorApi(edge);
+        let request = Request::new(WatchRealtimeStatsRequest {
+            interval_ms,
+            ..WatchRealtimeStatsRequest::default()
         });
-        let views = floors.watch_floor(request).await.expect("on");
+        let views = service.watch_realtime_stats(request).await.expect("on");
         let mut views = views.into_inner();
         let first = views.next().await.expect("a view").expect("no error status");
         let within = Duration::from_millis(first.next_within_ms);
@@ -259,16 +259,16 @@ async fn admin_call_is_routed_by_node_name_and_rejects_control_characters() {
             ..LogLevelView::default()
         }),
     };
-    let answered = Ok(forward_answer::Response::GetLogLevel(answer.clone()));
+    let answered = Ok(forward_reply::Response::GetLogLevel(answer.clone()));
     fake.answers.lock().expect("lock is not poisoned").push_back(answered);
     let ask = |node: &str| {
         let request = Request::new(GetLogLevelRequest { node: node.into() });
-        let clusters = Clusters(edge.clone());
+        let clusters = ClusterApi(edge.clone());
         async move { clusters.get_log_level(request).await }
     };
-    let told = ask("fra-n1").await.expect("an answer").into_inner();
-    assert_eq!(told, answer);
-    assert_eq!(fake.acts.lock().expect("lock is not poisoned")[0].0, "fra-n1");
+    let actual = ask("fra-n1").await.expect("an answer").into_inner();
+    assert_eq!(actual, answer);
+    assert_eq!(fake.admin_calls.lock().expect("lock is not poisoned")[0].0, "fra-n1");
     let refused = ask("fra\n").await.expect_err("invalid node name");
     assert_eq!(reason_of(&refused), "FIELD_INVALID");
 }

@@ -10,44 +10,44 @@ use std::task::{Context, Poll};
 use domain::ids::CellId;
 use futures::{Stream, StreamExt};
 use pb::api::v1::{
-    EndDrillRequest, EndDrillResponse, Endpoint, FloorView, GetStatusResponse, Refusal,
+    EndDrillRequest, EndDrillResponse, Endpoint, RealtimeStats, GetStatusResponse, Refusal,
     SkipEntryRequest, SkipEntryResponse, VerifyCellRequest, VerifyCellResponse,
-    WithdrawSiteRequest, WithdrawSiteResponse,
+    StartDrillRequest, StartDrillResponse,
 };
-use pb::raft::v1::{ForwardCall, ForwardUp, forward_call};
-use ports::{CallAnswer, Cluster, Door, Hands, Opened, Operator, StreamDown, StreamUp};
-use runtime::{Lane, mailbox};
+use pb::raft::v1::{ForwardCall, ForwardStreamRequest, forward_call};
+use ports::{CallResult, ClusterInfo, LeaderClient, NodeAdmin, OpenedStream, ClusterAdmin, StreamResponse, StreamRequest};
+use runtime::{Executor, mailbox};
 use tokio::sync::watch;
 use tonic::Status;
 
-use super::{Edge, EdgeParts, Floor, FloorDetail, Homes, OneCell, Streams};
+use super::{Edge, EdgeDeps, StatsSource, StatsDetail, CellLocator, SingleCell, StreamRegistry};
 
 /// The leader's ends of a forwarded stream.
-pub(crate) struct Owned {
-    pub first: ForwardUp,
-    pub up: mailbox::Receiver<StreamUp>,
-    pub down: mailbox::Sender<StreamDown>,
+pub(crate) struct LeaderEnds {
+    pub first: ForwardStreamRequest,
+    pub up: mailbox::Receiver<StreamRequest>,
+    pub down: mailbox::Sender<StreamResponse>,
 }
 
 /// Fake edge dependencies that record requests and return responses scripted by the test.
 #[derive(Default)]
-pub(crate) struct Fake {
+pub(crate) struct FakeDeps {
     pub calls: Mutex<Vec<ForwardCall>>,
     /// The admin requests received, each with its target node.
-    pub acts: Mutex<Vec<(String, forward_call::Request)>>,
-    pub answers: Mutex<VecDeque<CallAnswer>>,
+    pub admin_calls: Mutex<Vec<(String, forward_call::Request)>>,
+    pub answers: Mutex<VecDeque<CallResult>>,
     pub refuse_open: Mutex<Option<Refusal>>,
-    pub opened: Mutex<VecDeque<Owned>>,
+    pub opened: Mutex<VecDeque<LeaderEnds>>,
     pub draining: AtomicBool,
-    pub silent: AtomicBool,
+    pub unresponsive: AtomicBool,
     pub applied: watch::Sender<u64>,
 }
 
 #[async_trait::async_trait]
-impl Door for Fake {
-    async fn call(&self, call: ForwardCall) -> CallAnswer {
+impl LeaderClient for FakeDeps {
+    async fn call(&self, call: ForwardCall) -> CallResult {
         self.calls.lock().expect("lock is not poisoned").push(call);
-        if self.silent.load(Ordering::Relaxed) {
+        if self.unresponsive.load(Ordering::Relaxed) {
             std::future::pending::<()>().await;
         }
         self.answers
@@ -57,24 +57,24 @@ impl Door for Fake {
             .expect("the test queued a response")
     }
 
-    async fn open(&self, first: ForwardUp) -> Result<Opened, Refusal> {
+    async fn open(&self, first: ForwardStreamRequest) -> Result<OpenedStream, Refusal> {
         if let Some(refusal) = self.refuse_open.lock().expect("lock is not poisoned").take() {
             return Err(refusal);
         }
         let (up, up_end) = mailbox::bounded("fake.up", 8);
         let (down_end, mut down) = mailbox::bounded("fake.down", 8);
-        self.opened.lock().expect("lock is not poisoned").push_back(Owned {
+        self.opened.lock().expect("lock is not poisoned").push_back(LeaderEnds {
             first,
             up: up_end,
             down: down_end,
         });
-        Ok(Opened::new(move |mut ups| {
+        Ok(OpenedStream::new(move |mut ups| {
             let pulling = async move {
                 while let Some(message) = ups.next().await
                     && up.send(message).await.is_ok()
                 {}
             };
-            let lane = Lane::new("edge", tokio::runtime::Handle::current());
+            let lane = Executor::new("edge", tokio::runtime::Handle::current());
             let pulling = lane.spawn("fake leader", pulling).abort_on_drop();
             Box::pin(futures::stream::poll_fn(move |context| {
                 // The leader stops reading when its stream is dropped.
@@ -86,7 +86,7 @@ impl Door for Fake {
 }
 
 /// Returns the endpoint of a node at another site.
-pub(crate) fn elsewhere() -> Endpoint {
+pub(crate) fn remote_endpoint() -> Endpoint {
     Endpoint {
         site: "sha".into(),
         node: "sha-n1".into(),
@@ -94,9 +94,9 @@ pub(crate) fn elsewhere() -> Endpoint {
     }
 }
 
-impl Cluster for Fake {
+impl ClusterInfo for FakeDeps {
     fn endpoints(&self) -> Vec<Endpoint> {
-        vec![elsewhere()]
+        vec![remote_endpoint()]
     }
 
     fn site(&self) -> String {
@@ -113,7 +113,7 @@ impl Cluster for Fake {
 }
 
 #[async_trait::async_trait]
-impl Operator for Fake {
+impl ClusterAdmin for FakeDeps {
     async fn status(&self) -> GetStatusResponse {
         GetStatusResponse {
             cluster: "test".into(),
@@ -128,11 +128,11 @@ impl Operator for Fake {
         })
     }
 
-    async fn withdraw_site(
+    async fn start_drill(
         &self,
-        _request: WithdrawSiteRequest,
-    ) -> Result<WithdrawSiteResponse, Refusal> {
-        Ok(WithdrawSiteResponse::default())
+        _request: StartDrillRequest,
+    ) -> Result<StartDrillResponse, Refusal> {
+        Ok(StartDrillResponse::default())
     }
 
     async fn end_drill(&self, _request: EndDrillRequest) -> Result<EndDrillResponse, Refusal> {
@@ -141,33 +141,33 @@ impl Operator for Fake {
 
     async fn skip_entry(&self, request: SkipEntryRequest) -> Result<SkipEntryResponse, Refusal> {
         Ok(SkipEntryResponse {
-            logged: request.index + 1,
+            marker_index: request.index + 1,
             ..SkipEntryResponse::default()
         })
     }
 }
 
 #[async_trait::async_trait]
-impl Hands for Fake {
-    async fn act(&self, node: &str, request: forward_call::Request) -> CallAnswer {
+impl NodeAdmin for FakeDeps {
+    async fn execute(&self, node: &str, request: forward_call::Request) -> CallResult {
         let asked = (node.to_owned(), request);
-        self.acts.lock().expect("lock is not poisoned").push(asked);
+        self.admin_calls.lock().expect("lock is not poisoned").push(asked);
         let answer = self.answers.lock().expect("lock is not poisoned").pop_front();
         answer.expect("the test queued a response")
     }
 }
 
 #[tonic::async_trait]
-impl Floor for Fake {
-    async fn floor(&self, _detail: FloorDetail) -> Option<FloorView> {
-        Some(FloorView {
+impl StatsSource for FakeDeps {
+    async fn realtime_stats(&self, _detail: StatsDetail) -> Option<RealtimeStats> {
+        Some(RealtimeStats {
             cell: "main".into(),
             applied_index: 7,
-            ..FloorView::default()
+            ..RealtimeStats::default()
         })
     }
 
-    fn plan(&self) -> Option<domain::plan::VersionedPlan> {
+    fn routing_config(&self) -> Option<domain::routing_config::VersionedRoutingConfig> {
         None
     }
 
@@ -177,21 +177,21 @@ impl Floor for Fake {
 }
 
 /// Returns an edge for a single cell, and the fake that controls it.
-pub(crate) fn edge() -> (Edge, Arc<Fake>) {
-    edge_of(Arc::new(OneCell(CellId(1))))
+pub(crate) fn edge() -> (Edge, Arc<FakeDeps>) {
+    edge_with_locator(Arc::new(SingleCell(CellId(1))))
 }
 
 /// Returns an edge that uses the given cell locator, and the fake that controls it.
-pub(crate) fn edge_of(homes: Arc<dyn Homes>) -> (Edge, Arc<Fake>) {
-    let fake = Arc::new(Fake::default());
-    let edge = Edge::new(EdgeParts {
-        door: fake.clone(),
+pub(crate) fn edge_with_locator(locator: Arc<dyn CellLocator>) -> (Edge, Arc<FakeDeps>) {
+    let fake = Arc::new(FakeDeps::default());
+    let edge = Edge::new(EdgeDeps {
+        leader_client: fake.clone(),
         cluster: fake.clone(),
-        operator: fake.clone(),
-        hands: fake.clone(),
-        floor: fake.clone(),
-        homes,
-        streams: Streams::new(2),
+        cluster_admin: fake.clone(),
+        node_admin: fake.clone(),
+        stats_source: fake.clone(),
+        locator,
+        streams: StreamRegistry::new(2),
         rpc: Arc::new(crate::metrics::RpcMetrics::new().expect("compiled in")),
         tracer: runtime::Tracer::default(),
         clock: Arc::new(runtime::memory::ManualClock::default()),
@@ -203,12 +203,12 @@ pub(crate) fn edge_of(homes: Arc<dyn Homes>) -> (Edge, Arc<Fake>) {
 pub(crate) struct Client<Up>(pub mailbox::Sender<Result<Up, Status>>);
 
 /// The edge's receiving end of a client's stream.
-pub(crate) struct Sent<Up>(mailbox::Receiver<Result<Up, Status>>);
+pub(crate) struct ClientMessages<Up>(mailbox::Receiver<Result<Up, Status>>);
 
 /// Returns a connected pair: the client's sender and the stream that the edge reads.
-pub(crate) fn client<Up>() -> (Client<Up>, Sent<Up>) {
+pub(crate) fn client<Up>() -> (Client<Up>, ClientMessages<Up>) {
     let (client, sent) = mailbox::bounded("fake.client", 64);
-    (Client(client), Sent(sent))
+    (Client(client), ClientMessages(sent))
 }
 
 impl<Up: Send + 'static> Client<Up> {
@@ -220,7 +220,7 @@ impl<Up: Send + 'static> Client<Up> {
     }
 }
 
-impl<Up> Stream for Sent<Up> {
+impl<Up> Stream for ClientMessages<Up> {
     type Item = Result<Up, Status>;
 
     fn poll_next(

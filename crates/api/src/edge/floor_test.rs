@@ -2,28 +2,28 @@
 
 use std::sync::Arc;
 
-use pb::raft::v1::forward_answer::Response as Said;
+use pb::raft::v1::forward_reply::Response as ForwardedResponse;
 use tonic_types::StatusExt;
 
 use super::*;
-use crate::edge::Homes;
-use crate::edge::fake::{Fake, edge_of};
-use crate::errors::{domain, not_leader, outcome_unknown};
+use crate::edge::CellLocator;
+use crate::edge::fake::{FakeDeps, edge_with_locator};
+use crate::errors::{acd_refusal, not_leader, outcome_unknown};
 
 /// Three cells. An agent's home cell is the number at the end of the agent's name.
-struct Three;
+struct ThreeCells;
 
-impl Homes for Three {
-    fn of_customer(&self, _account: &str, _customer: &str) -> Result<CellId, Refusal> {
+impl CellLocator for ThreeCells {
+    fn cell_for_customer(&self, _account: &str, _customer: &str) -> Result<CellId, Refusal> {
         Ok(CellId(1))
     }
 
-    fn of_agent(&self, agent: &str) -> CellId {
+    fn cell_for_agent(&self, agent: &str) -> CellId {
         let number = agent.rsplit('-').next();
         CellId(number.and_then(|number| number.parse().ok()).unwrap_or(1))
     }
 
-    fn of_floor(&self) -> CellId {
+    fn default_cell(&self) -> CellId {
         CellId(1)
     }
 
@@ -31,60 +31,60 @@ impl Homes for Three {
         vec![CellId(1), CellId(2), CellId(3)]
     }
 
-    fn name_of(&self, cell: CellId) -> String {
+    fn cell_name(&self, cell: CellId) -> String {
         format!("s{cell}-c1")
     }
 }
 
 /// The same cluster as seen by a newly started node that knows only the first cell.
-struct Young;
+struct JustStarted;
 
-impl Homes for Young {
-    fn of_customer(&self, account: &str, customer: &str) -> Result<CellId, Refusal> {
-        Three.of_customer(account, customer)
+impl CellLocator for JustStarted {
+    fn cell_for_customer(&self, account: &str, customer: &str) -> Result<CellId, Refusal> {
+        ThreeCells.cell_for_customer(account, customer)
     }
 
-    fn of_agent(&self, agent: &str) -> CellId {
-        Three.of_agent(agent)
+    fn cell_for_agent(&self, agent: &str) -> CellId {
+        ThreeCells.cell_for_agent(agent)
     }
 
-    fn of_floor(&self) -> CellId {
-        Three.of_floor()
+    fn default_cell(&self) -> CellId {
+        ThreeCells.default_cell()
     }
 
     fn cells(&self) -> Vec<CellId> {
         vec![CellId(1)]
     }
 
-    fn name_of(&self, cell: CellId) -> String {
-        Three.name_of(cell)
+    fn cell_name(&self, cell: CellId) -> String {
+        ThreeCells.cell_name(cell)
     }
 
-    fn untold(&self) -> Option<String> {
+    fn unsynced_source(&self) -> Option<String> {
         Some("control".to_owned())
     }
 }
 
 #[tokio::test]
 async fn list_reports_control_group_missing_until_cells_are_known() {
-    let (edge, fake) = edge_of(Arc::new(Young));
-    let answer = Ok(Said::ListQueues(ListQueuesResponse::default()));
+    let (edge, fake) = edge_with_locator(Arc::new(JustStarted));
+    let answer = Ok(ForwardedResponse::ListQueues(ListQueuesResponse::default()));
     fake.answers.lock().expect("lock is not poisoned").push_back(answer);
-    let floors = Floors(edge);
-    let listed = floors.list_queues(Request::new(ListQueuesRequest {}));
+    let service = SupervisorApi(edge);
+    let listed = service.list_queues(Request::new(ListQueuesRequest {}));
     let listed = listed.await.expect("the known cell responds");
     assert_eq!(listed.into_inner().missing_cells, ["control"]);
 }
 
 /// Returns a supervisor service whose cells give these responses, in order.
-fn floors(answers: impl IntoIterator<Item = Result<Said, Refusal>>) -> (Floors, Arc<Fake>) {
-    let (edge, fake) = edge_of(Arc::new(Three));
+fn service(answers: impl IntoIterator<Item = Result<ForwardedResponse, Refusal>>) -> (SupervisorApi, Arc<FakeDeps>) {
+    let (edge, fake) = edge_with_locator(Arc::new(ThreeCells));
     fake.answers.lock().expect("lock is not poisoned").extend(answers);
-    (Floors(edge), fake)
+    (SupervisorApi(edge), fake)
 }
 
 fn paused_already() -> Refusal {
-    domain(&::domain::cell::refusal::Refusal::QueuePausedAlready {
+    acd_refusal(&::domain::cell::refusal::Refusal::QueueAlreadyPaused {
         queue: ::domain::ids::QueueId::new("sales").expect("valid name"),
         by: ::domain::ids::StaffId::new("mia").expect("valid name"),
         why: "maintenance".into(),
@@ -92,11 +92,11 @@ fn paused_already() -> Refusal {
 }
 
 async fn pause(cells: [Result<(), Refusal>; 3]) -> Result<(), Status> {
-    let paused = |said: Result<(), _>| said.map(|()| Said::PauseQueue(PauseQueueResponse {}));
-    let (floors, _fake) = floors(cells.map(paused));
+    let paused = |outcome: Result<(), _>| outcome.map(|()| ForwardedResponse::PauseQueue(PauseQueueResponse {}));
+    let (floors, _fake) = service(cells.map(paused));
     let request = PauseQueueRequest {
         queue: "sales".into(),
-        staff: "mia".into(),
+        supervisor: "mia".into(),
         reason: "maintenance".into(),
         request_id: "r1".into(),
     };
@@ -137,7 +137,7 @@ async fn empty_agent_page_from_unresponsive_cell_still_has_next_token() {
         ..AgentSummary::default()
     };
     let page = |names: [&str; 2], next: &str| {
-        Ok(Said::ListAgents(ListAgentsResponse {
+        Ok(ForwardedResponse::ListAgents(ListAgentsResponse {
             agents: names.map(named).into(),
             next_page_token: next.to_owned(),
             ..ListAgentsResponse::default()
@@ -149,7 +149,7 @@ async fn empty_agent_page_from_unresponsive_cell_still_has_next_token() {
         page(["al-3", "cy-2"], "cy-2"),
         Err(not_leader(None)),
     ];
-    let (floors, _fake) = floors(pages);
+    let (floors, _fake) = service(pages);
     let request = ListAgentsRequest {
         page_size: 2,
         ..ListAgentsRequest::default()
@@ -170,12 +170,12 @@ async fn agent_list_reports_home_cell_that_is_not_running_yet() {
         ..AgentSummary::default()
     };
     let page = || {
-        Ok(Said::ListAgents(ListAgentsResponse {
+        Ok(ForwardedResponse::ListAgents(ListAgentsResponse {
             agents: ["al-1", "bo-4"].map(named).into(),
             ..ListAgentsResponse::default()
         }))
     };
-    let (floors, _fake) = floors([page(), page(), page()]);
+    let (floors, _fake) = service([page(), page(), page()]);
     let listed = floors.list_agents(Request::new(ListAgentsRequest::default()));
     let listed = listed.await.expect("a page").into_inner();
     assert_eq!(listed.agents, [named("al-1")]);
@@ -184,8 +184,8 @@ async fn agent_list_reports_home_cell_that_is_not_running_yet() {
 
 #[tokio::test]
 async fn get_queue_reports_missing_cells() {
-    let shown = || Ok(Said::GetQueue(GetQueueResponse::default()));
-    let (floors, _fake) = floors([shown(), Err(not_leader(None)), shown()]);
+    let shown = || Ok(ForwardedResponse::GetQueue(GetQueueResponse::default()));
+    let (floors, _fake) = service([shown(), Err(not_leader(None)), shown()]);
     let queue = "sales".to_owned();
     let shown = floors
         .get_queue(Request::new(GetQueueRequest { queue }))

@@ -1,34 +1,34 @@
 //! Tests for an agent stream that spans two cells. The test acts as the client and both cells.
 
 use domain::ids::CellId;
-use pb::api::v1::work_request::Request as Act;
+use pb::api::v1::agent_session_request::Request as Action;
 use pb::api::v1::{
-    ConversationSummary, ErrorReason, HeldConversation, LogInRequest, Offer, ReplyRequest,
-    StreamEnded, WorkDone, WorkRequest, WorkWelcome,
+    ConversationSummary, ErrorReason, AssignedConversation, LogInRequest, Offer, ReplyRequest,
+    StreamEnded, ActionDone, AgentSessionRequest, AgentSessionWelcome,
 };
-use pb::raft::v1::WorkElsewhere;
+use pb::raft::v1::RemoteWork;
 use tokio::time::timeout;
 
-use super::super::Homes;
-use super::super::fake::{Client, Fake, Owned, client, edge_of};
+use super::super::CellLocator;
+use super::super::fake::{Client, FakeDeps, LeaderEnds, client, edge_with_locator};
 use super::super::stream::{Responses, start};
-use super::super::work::WorkKind;
+use super::super::agent_stream::AgentStreamKind;
 use super::*;
 use crate::errors::refusal;
 
 /// Cell 1 is the home of all agents. Cell 2 has customers.
 struct TwoCells;
 
-impl Homes for TwoCells {
-    fn of_customer(&self, _account: &str, _customer: &str) -> Result<CellId, Refusal> {
+impl CellLocator for TwoCells {
+    fn cell_for_customer(&self, _account: &str, _customer: &str) -> Result<CellId, Refusal> {
         Ok(CellId(2))
     }
 
-    fn of_agent(&self, _agent: &str) -> CellId {
+    fn cell_for_agent(&self, _agent: &str) -> CellId {
         CellId(1)
     }
 
-    fn of_floor(&self) -> CellId {
+    fn default_cell(&self) -> CellId {
         CellId(1)
     }
 
@@ -36,27 +36,27 @@ impl Homes for TwoCells {
         vec![CellId(1), CellId(2)]
     }
 
-    fn name_of(&self, cell: CellId) -> String {
+    fn cell_name(&self, cell: CellId) -> String {
         cell.to_string()
     }
 }
 
-struct Seat {
-    client: Client<WorkRequest>,
-    responses: Responses<WorkResponse>,
-    fake: Arc<Fake>,
-    own: Owned,
+struct TestAgent {
+    client: Client<AgentSessionRequest>,
+    responses: Responses<AgentSessionResponse>,
+    fake: Arc<FakeDeps>,
+    own: LeaderEnds,
     /// Keeps the edge alive, because it must outlive its streams.
     _edge: Edge,
 }
 
-impl Seat {
+impl TestAgent {
     /// Opens the stream of an agent and completes the login in cell 1.
-    async fn take() -> Self {
-        let (edge, fake) = edge_of(Arc::new(TwoCells));
+    async fn log_in() -> Self {
+        let (edge, fake) = edge_with_locator(Arc::new(TwoCells));
         let (client, sent) = client();
-        let responses = start::<WorkKind>(&edge, sent, None).expect("a stream");
-        client.send(asks(Act::Hello(LogInRequest {
+        let responses = start::<AgentStreamKind>(&edge, sent, None).expect("a stream");
+        client.send(work_request(Action::Hello(LogInRequest {
             agent: "ana".into(),
             request_id: "hello".into(),
             device_id: "d".into(),
@@ -64,50 +64,50 @@ impl Seat {
         })));
         let (up, _) = mailbox::bounded("none", 1);
         let (_, down) = mailbox::bounded("none", 1);
-        let own = Owned {
-            first: ForwardUp::default(),
+        let own = LeaderEnds {
+            first: ForwardStreamRequest::default(),
             up: down,
             down: up,
         };
-        let mut seat = Self {
+        let mut agent = Self {
             client,
             responses,
             fake,
             own,
             _edge: edge,
         };
-        seat.own = seat.opened().await;
-        assert_eq!(seat.own.first.group, 1);
-        say(
-            &seat.own,
-            Response::Welcome(WorkWelcome {
+        agent.own = agent.opened().await;
+        assert_eq!(agent.own.first.group, 1);
+        respond(
+            &agent.own,
+            Response::Welcome(AgentSessionWelcome {
                 session: 7,
-                ..WorkWelcome::default()
+                ..AgentSessionWelcome::default()
             }),
         );
-        assert!(matches!(seat.next().await, Response::Welcome(_)));
-        seat
+        assert!(matches!(agent.next().await, Response::Welcome(_)));
+        agent
     }
 
     /// Waits for the edge to open its next stream, asserting that the client receives nothing
     /// meanwhile.
-    async fn opened(&mut self) -> Owned {
+    async fn opened(&mut self) -> LeaderEnds {
         for _ in 0..1_000 {
-            if let Some(owned) = self.fake.opened.lock().expect("lock is not poisoned").pop_front() {
-                return owned;
+            if let Some(ends) = self.fake.opened.lock().expect("lock is not poisoned").pop_front() {
+                return ends;
             }
-            let heard = timeout(Duration::from_millis(10), self.responses.next()).await;
-            assert!(heard.is_err(), "unexpected response: {heard:?}");
+            let received = timeout(Duration::from_millis(10), self.responses.next()).await;
+            assert!(received.is_err(), "unexpected response: {received:?}");
         }
         panic!("the edge did not open a stream")
     }
 
     /// Waits for the edge to open a stream to cell 2, and returns the request and the stream.
-    async fn asked(&mut self) -> (GuestRequest, Owned) {
-        let owned = self.opened().await;
-        assert_eq!(owned.first.group, 2);
-        match owned.first.request.clone() {
-            Some(forward_up::Request::Guest(guest)) => (guest, owned),
+    async fn remote_stream(&mut self) -> (RemoteAgentSessionRequest, LeaderEnds) {
+        let ends = self.opened().await;
+        assert_eq!(ends.first.group, 2);
+        match ends.first.request.clone() {
+            Some(forward_stream_request::Request::RemoteAgent(guest)) => (guest, ends),
             other => panic!("expected a remote agent stream, got {other:?}"),
         }
     }
@@ -122,7 +122,7 @@ impl Seat {
     }
 
     fn reply(&self, request_id: &str, conversation: &str) {
-        self.client.send(asks(Act::Reply(ReplyRequest {
+        self.client.send(work_request(Action::Reply(ReplyRequest {
             request_id: request_id.into(),
             conversation_id: conversation.into(),
             text: "good day".into(),
@@ -132,157 +132,157 @@ impl Seat {
 
     /// Returns the request ID of the next action that reaches a cell, asserting that the client
     /// receives nothing meanwhile.
-    async fn heard_by(&mut self, owned: &mut Owned) -> String {
+    async fn received_by(&mut self, ends: &mut LeaderEnds) -> String {
         let up = tokio::select! {
             biased;
-            up = owned.up.recv() => up.expect("not ended"),
-            heard = self.responses.next() => panic!("unexpected response: {heard:?}"),
+            up = ends.up.recv() => up.expect("not ended"),
+            received = self.responses.next() => panic!("unexpected response: {received:?}"),
         };
-        let act = act_of(&up).expect("an action");
-        check::described(act).request_id.to_owned()
+        let act = action_of(&up).expect("an action");
+        validate::action_fields(act).request_id.to_owned()
     }
 }
 
-fn asks(act: Act) -> WorkRequest {
-    WorkRequest { request: Some(act) }
+fn work_request(act: Action) -> AgentSessionRequest {
+    AgentSessionRequest { request: Some(act) }
 }
 
-fn say(owned: &Owned, response: Response) {
-    owned.down.try_send(told(response)).expect("has capacity");
+fn respond(ends: &LeaderEnds, response: Response) {
+    ends.down.try_send(work_message(response)).expect("has capacity");
 }
 
-fn held(id: &str) -> Response {
-    Response::Conversation(HeldConversation {
+fn assigned(id: &str) -> Response {
+    Response::Conversation(AssignedConversation {
         conversation: Some(ConversationSummary {
             conversation_id: id.into(),
             ..ConversationSummary::default()
         }),
-        ..HeldConversation::default()
+        ..AssignedConversation::default()
     })
 }
 
 fn done(request_id: &str) -> Response {
-    Response::Done(WorkDone {
+    Response::Done(ActionDone {
         request_id: request_id.into(),
-        ..WorkDone::default()
+        ..ActionDone::default()
     })
 }
 
 #[tokio::test(start_paused = true)]
 async fn snapshot_completes_after_every_cell_is_ready() {
-    let mut seat = Seat::take().await;
-    let (asked, other) = seat.asked().await;
+    let mut agent = TestAgent::log_in().await;
+    let (remote_request, other) = agent.remote_stream().await;
     assert_eq!(
-        (&*asked.agent, asked.session, asked.expected),
+        (&*remote_request.agent, remote_request.session, remote_request.expected),
         ("ana", 7, false)
     );
-    say(&seat.own, held("c1-4"));
-    say(&seat.own, Response::Ready(WorkReady::default()));
-    assert!(matches!(seat.next().await, Response::Conversation(_)));
-    say(&other, held("c2-9"));
-    assert!(matches!(seat.next().await, Response::Conversation(_)));
-    let early = timeout(Duration::from_millis(100), seat.responses.next()).await;
+    respond(&agent.own, assigned("c1-4"));
+    respond(&agent.own, Response::SnapshotComplete(SnapshotComplete::default()));
+    assert!(matches!(agent.next().await, Response::Conversation(_)));
+    respond(&other, assigned("c2-9"));
+    assert!(matches!(agent.next().await, Response::Conversation(_)));
+    let early = timeout(Duration::from_millis(100), agent.responses.next()).await;
     assert!(early.is_err(), "{early:?}");
-    say(&other, Response::Ready(WorkReady::default()));
-    assert!(matches!(seat.next().await, Response::Ready(_)));
+    respond(&other, Response::SnapshotComplete(SnapshotComplete::default()));
+    assert!(matches!(agent.next().await, Response::SnapshotComplete(_)));
 }
 
 #[tokio::test(start_paused = true)]
 async fn leaderless_cell_does_not_block_the_snapshot() {
-    let mut seat = Seat::take().await;
-    let (_, other) = seat.asked().await;
+    let mut agent = TestAgent::log_in().await;
+    let (_, other) = agent.remote_stream().await;
     drop(other);
-    say(&seat.own, Response::Ready(WorkReady::default()));
-    assert!(matches!(seat.next().await, Response::Ready(_)));
+    respond(&agent.own, Response::SnapshotComplete(SnapshotComplete::default()));
+    assert!(matches!(agent.next().await, Response::SnapshotComplete(_)));
 }
 
 #[tokio::test(start_paused = true)]
 async fn unresponsive_cell_is_reported_until_it_is_ready() {
-    let mut seat = Seat::take().await;
-    let (_, other) = seat.asked().await;
-    say(&seat.own, Response::Ready(WorkReady::default()));
-    let Response::Ready(ready) = seat.next().await else {
+    let mut agent = TestAgent::log_in().await;
+    let (_, other) = agent.remote_stream().await;
+    respond(&agent.own, Response::SnapshotComplete(SnapshotComplete::default()));
+    let Response::SnapshotComplete(ready) = agent.next().await else {
         panic!("expected Ready after the snapshot timeout");
     };
-    assert_eq!(ready.silent_cells, [2]);
-    say(&other, held("c2-9"));
-    say(&other, Response::Ready(WorkReady::default()));
-    assert!(matches!(seat.next().await, Response::Conversation(_)));
-    assert!(matches!(seat.next().await, Response::Ready(ready) if ready.silent_cells.is_empty()));
+    assert_eq!(ready.missing_cells, [2]);
+    respond(&other, assigned("c2-9"));
+    respond(&other, Response::SnapshotComplete(SnapshotComplete::default()));
+    assert!(matches!(agent.next().await, Response::Conversation(_)));
+    assert!(matches!(agent.next().await, Response::SnapshotComplete(ready) if ready.missing_cells.is_empty()));
 }
 
 #[tokio::test(start_paused = true)]
 async fn action_is_routed_to_its_conversations_cell() {
-    let mut seat = Seat::take().await;
-    let (_, mut other) = seat.asked().await;
-    say(&other, held("c2-9"));
-    assert!(matches!(seat.next().await, Response::Conversation(_)));
-    seat.reply("r-1", "c2-9");
-    seat.reply("r-2", "c1-4");
-    assert_eq!(seat.heard_by(&mut other).await, "r-1");
-    say(&other, done("r-1"));
-    assert!(matches!(seat.next().await, Response::Done(done) if done.request_id == "r-1"));
-    let mut own = std::mem::replace(&mut seat.own, other);
-    assert_eq!(seat.heard_by(&mut own).await, "r-2");
+    let mut agent = TestAgent::log_in().await;
+    let (_, mut other) = agent.remote_stream().await;
+    respond(&other, assigned("c2-9"));
+    assert!(matches!(agent.next().await, Response::Conversation(_)));
+    agent.reply("r-1", "c2-9");
+    agent.reply("r-2", "c1-4");
+    assert_eq!(agent.received_by(&mut other).await, "r-1");
+    respond(&other, done("r-1"));
+    assert!(matches!(agent.next().await, Response::Done(done) if done.request_id == "r-1"));
+    let mut own = std::mem::replace(&mut agent.own, other);
+    assert_eq!(agent.received_by(&mut own).await, "r-2");
 }
 
 #[tokio::test(start_paused = true)]
 async fn disconnect_fails_pending_actions_and_resends_snapshot() {
-    let mut seat = Seat::take().await;
-    let (_, mut other) = seat.asked().await;
-    say(&other, held("c2-8"));
-    say(&other, held("c2-9"));
+    let mut agent = TestAgent::log_in().await;
+    let (_, mut other) = agent.remote_stream().await;
+    respond(&other, assigned("c2-8"));
+    respond(&other, assigned("c2-9"));
     for _ in 0..2 {
-        assert!(matches!(seat.next().await, Response::Conversation(_)));
+        assert!(matches!(agent.next().await, Response::Conversation(_)));
     }
-    seat.reply("r-1", "c2-9");
-    assert_eq!(seat.heard_by(&mut other).await, "r-1");
+    agent.reply("r-1", "c2-9");
+    assert_eq!(agent.received_by(&mut other).await, "r-1");
     drop(other);
-    let Response::Refused(refused) = seat.next().await else {
+    let Response::Refused(refused) = agent.next().await else {
         panic!("expected the pending action to be refused")
     };
     let why = refused.refusal.expect("has error details");
     assert_eq!(why.reason(), ErrorReason::OutcomeUnknown);
     assert_eq!((&*refused.request_id, &*refused.draft), ("r-1", "good day"));
-    assert!(matches!(seat.next().await, Response::Interrupted(_)));
-    let (_, other) = seat.asked().await;
-    say(&other, held("c2-9"));
-    say(&other, Response::Ready(WorkReady::default()));
-    assert!(matches!(seat.next().await, Response::Conversation(_)));
+    assert!(matches!(agent.next().await, Response::Interrupted(_)));
+    let (_, other) = agent.remote_stream().await;
+    respond(&other, assigned("c2-9"));
+    respond(&other, Response::SnapshotComplete(SnapshotComplete::default()));
+    assert!(matches!(agent.next().await, Response::Conversation(_)));
     assert!(
-        matches!(seat.next().await, Response::Gone(gone) if gone.conversation_id == "c2-8"),
+        matches!(agent.next().await, Response::Removed(gone) if gone.conversation_id == "c2-8"),
         "c2-8 ended during the disconnect"
     );
 }
 
 #[tokio::test(start_paused = true)]
 async fn idle_cell_stream_reopens_after_a_reservation() {
-    let mut seat = Seat::take().await;
-    let (_, other) = seat.asked().await;
-    say(&other, Response::Ready(WorkReady::default()));
-    say(&other, Response::Ended(StreamEnded::default()));
-    say(&seat.own, Response::Ready(WorkReady::default()));
-    assert!(matches!(seat.next().await, Response::Ready(_)));
-    let elsewhere = forward_down::Response::Elsewhere(WorkElsewhere { cell: 2 });
-    let elsewhere = StreamDown::Message(Box::new(elsewhere));
-    seat.own.down.try_send(elsewhere).expect("has capacity");
-    let (asked, _other) = seat.asked().await;
-    assert!(asked.expected);
+    let mut agent = TestAgent::log_in().await;
+    let (_, other) = agent.remote_stream().await;
+    respond(&other, Response::SnapshotComplete(SnapshotComplete::default()));
+    respond(&other, Response::Ended(StreamEnded::default()));
+    respond(&agent.own, Response::SnapshotComplete(SnapshotComplete::default()));
+    assert!(matches!(agent.next().await, Response::SnapshotComplete(_)));
+    let elsewhere = forward_stream_response::Response::RemoteWork(RemoteWork { cell: 2 });
+    let elsewhere = StreamResponse::Message(Box::new(elsewhere));
+    agent.own.down.try_send(elsewhere).expect("has capacity");
+    let (remote_request, _other) = agent.remote_stream().await;
+    assert!(remote_request.expected);
 }
 
 #[tokio::test(start_paused = true)]
 async fn offer_from_abandoned_cell_is_withdrawn() {
-    let mut seat = Seat::take().await;
-    let (_, other) = seat.asked().await;
+    let mut agent = TestAgent::log_in().await;
+    let (_, other) = agent.remote_stream().await;
     let offer = Offer {
         offer_id: "o-1".into(),
         ..Offer::default()
     };
-    say(&other, Response::Offer(offer));
-    assert!(matches!(seat.next().await, Response::Offer(_)));
+    respond(&other, Response::Offer(offer));
+    assert!(matches!(agent.next().await, Response::Offer(_)));
     let lost = refusal(ErrorReason::ConversationLost, "the cell was abandoned");
-    *seat.fake.refuse_open.lock().expect("lock is not poisoned") = Some(lost);
+    *agent.fake.refuse_open.lock().expect("lock is not poisoned") = Some(lost);
     drop(other);
-    assert!(matches!(seat.next().await, Response::Interrupted(_)));
-    assert!(matches!(seat.next().await, Response::OfferEnded(ended) if ended.offer_id == "o-1"));
+    assert!(matches!(agent.next().await, Response::Interrupted(_)));
+    assert!(matches!(agent.next().await, Response::OfferEnded(ended) if ended.offer_id == "o-1"));
 }

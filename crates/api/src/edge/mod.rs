@@ -5,68 +5,68 @@
 //! `ports::LeaderClient` finds the leader, and the handlers are in `leader`.
 
 mod agent;
-mod attach;
+mod customer_stream;
 mod calls;
 mod cluster;
 mod customer;
-mod explained;
-mod floor;
-mod joined;
-pub mod merged;
-mod seen;
+mod explain_agent;
+mod supervisor;
+mod agent_fan_in;
+pub mod merge_pages;
+mod delivered;
 mod stream;
-mod streams;
-mod ups;
-mod watching;
-mod work;
+mod registry;
+mod inbound;
+mod stats_stream;
+mod agent_stream;
 
 use std::sync::Arc;
 
 use domain::cell::Cell;
-use domain::control::PlanFault;
-use domain::control::home::Seat;
+use domain::control::RoutingValidationError;
+use domain::control::home::AgentPlacement;
 use domain::ids::{CellId, LogIndex};
-use domain::plan::FloorPlan;
+use domain::routing_config::RoutingConfig;
 use futures::future::{BoxFuture, ready};
-use pb::api::v1::{FloorView, Refusal};
-use ports::{Cluster, Door, Hands, Operator};
+use pb::api::v1::{RealtimeStats, Refusal};
+use ports::{ClusterInfo, LeaderClient, NodeAdmin, ClusterAdmin};
 use runtime::{Tracer, WallClock};
 use tokio::sync::watch;
 
-use crate::convert::Moment;
+use crate::convert::StateAt;
 use crate::metrics::RpcMetrics;
-use crate::owner::{Lines, Quotes};
+use crate::leader::{QueuePositions, EwtAccuracy};
 
-pub use agent::Agents;
+pub use agent::AgentApi;
 pub(crate) use calls::CONTROL_GROUP;
 pub use calls::is_read;
-pub use cluster::Clusters;
-pub use customer::Conversations;
-pub use floor::Floors;
-pub use streams::Streams;
-pub(crate) use work::refused;
+pub use cluster::ClusterApi;
+pub use customer::ConversationApi;
+pub use supervisor::SupervisorApi;
+pub use registry::StreamRegistry;
+pub(crate) use agent_stream::refused;
 
 /// Maps customers and agents to cells, so that requests can be routed.
-pub trait Homes: Send + Sync + 'static {
+pub trait CellLocator: Send + Sync + 'static {
     /// Returns the cell in which a customer's new conversations are created, according to the
     /// bucket map.
     ///
     /// # Errors
     ///
     /// Returns a refusal with a retry hint while no cell can be determined.
-    fn of_customer(&self, account: &str, customer: &str) -> Result<CellId, Refusal>;
+    fn cell_for_customer(&self, account: &str, customer: &str) -> Result<CellId, Refusal>;
     /// Returns the agent's home cell, which manages the agent's capacity. This is the cell of the
     /// agent's site, or the previous cell until that one has released the agent.
-    fn of_agent(&self, agent: &str) -> CellId;
+    fn cell_for_agent(&self, agent: &str) -> CellId;
     /// Returns the agent's home cell together with the log index that authorizes a login there.
-    fn seat_of(&self, agent: &str) -> Seat {
-        Seat {
-            cell: self.of_agent(agent),
+    fn agent_placement(&self, agent: &str) -> AgentPlacement {
+        AgentPlacement {
+            cell: self.cell_for_agent(agent),
             since: LogIndex(0),
         }
     }
     /// Returns the default cell for listing queues, agents and conversations.
-    fn of_floor(&self) -> CellId;
+    fn default_cell(&self) -> CellId;
     /// Returns all running cells, in order.
     fn cells(&self) -> Vec<CellId>;
     /// Returns all running cells and those about to start, in order. Customers may already be
@@ -75,38 +75,38 @@ pub trait Homes: Send + Sync + 'static {
         self.cells()
     }
     /// Returns the display name of a cell.
-    fn name_of(&self, cell: CellId) -> String;
+    fn cell_name(&self, cell: CellId) -> String;
     /// Waits, with a timeout, until this node knows all cells. A node that has just started may not
     /// know them yet.
-    fn settled(&self) -> BoxFuture<'_, ()> {
+    fn wait_until_synced(&self) -> BoxFuture<'_, ()> {
         Box::pin(ready(()))
     }
     /// Returns a validation error for each case in which the current cell placement would store
     /// data outside the sites that the routing configuration allows.
-    fn misplaced(&self, _plan: &FloorPlan) -> Vec<PlanFault> {
+    fn placement_errors(&self, _plan: &RoutingConfig) -> Vec<RoutingValidationError> {
         Vec::new()
     }
     /// Returns the name of the group that has not yet supplied the list of cells, or `None` if the
     /// list is known.
-    fn untold(&self) -> Option<String> {
+    fn unsynced_source(&self) -> Option<String> {
         None
     }
 }
 
 /// A `CellLocator` that routes everything to one cell.
 #[derive(Debug, Clone, Copy)]
-pub struct OneCell(pub CellId);
+pub struct SingleCell(pub CellId);
 
-impl Homes for OneCell {
-    fn of_customer(&self, _account: &str, _customer: &str) -> Result<CellId, Refusal> {
+impl CellLocator for SingleCell {
+    fn cell_for_customer(&self, _account: &str, _customer: &str) -> Result<CellId, Refusal> {
         Ok(self.0)
     }
 
-    fn of_agent(&self, _agent: &str) -> CellId {
+    fn cell_for_agent(&self, _agent: &str) -> CellId {
         self.0
     }
 
-    fn of_floor(&self) -> CellId {
+    fn default_cell(&self) -> CellId {
         self.0
     }
 
@@ -114,26 +114,26 @@ impl Homes for OneCell {
         vec![self.0]
     }
 
-    fn name_of(&self, cell: CellId) -> String {
+    fn cell_name(&self, cell: CellId) -> String {
         cell.to_string()
     }
 }
 
 /// The level of detail in real-time statistics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FloorDetail {
+pub enum StatsDetail {
     /// Totals for queues, sites and cells.
-    Sums,
+    Totals,
     /// The totals plus a row for every logged-in agent.
     Agents,
 }
 
-impl FloorDetail {
+impl StatsDetail {
     /// Returns `Agents` if `agents` is true, otherwise `Totals`.
-    pub fn of(agents: bool) -> Self {
+    pub fn from_agents_flag(agents: bool) -> Self {
         match agents {
             true => Self::Agents,
-            false => Self::Sums,
+            false => Self::Totals,
         }
     }
 }
@@ -141,45 +141,45 @@ impl FloorDetail {
 /// Provides real-time statistics from a possibly stale cell replica, on this node if it has one and
 /// otherwise on another node.
 #[tonic::async_trait]
-pub trait Floor: Send + Sync + 'static {
+pub trait StatsSource: Send + Sync + 'static {
     /// Returns the statistics and the applied index that they reflect, with the endpoints left
     /// empty.
     ///
     /// Waits at most one second for other nodes. Returns `None` if no node with a replica responds.
-    async fn floor(&self, detail: FloorDetail) -> Option<FloorView>;
+    async fn realtime_stats(&self, detail: StatsDetail) -> Option<RealtimeStats>;
     /// Returns the routing configuration that the cell has adopted, if any.
-    fn plan(&self) -> Option<domain::plan::VersionedPlan>;
+    fn routing_config(&self) -> Option<domain::routing_config::VersionedRoutingConfig>;
     /// Subscribes to the applied index. Returns `None` if this node has no replica.
     fn applied(&self) -> Option<watch::Receiver<u64>>;
 }
 
 /// A `StatsSource` backed by this node's replica of one cell.
-pub struct LocalFloor {
+pub struct LocalStats {
     /// The display name of the cell, such as `main`.
     pub(crate) cell_name: String,
     /// Read access to the replica.
-    pub(crate) view: conversation::View,
+    pub(crate) view: conversation::ReplicaView,
     /// Provides wait estimates for the cell's queues.
-    pub(crate) lines: Arc<Lines>,
+    pub(crate) positions: Arc<QueuePositions>,
 }
 
-impl LocalFloor {
+impl LocalStats {
     /// Returns this cell's statistics and the applied index that they reflect, with the endpoints
     /// left empty.
     ///
     /// Agent rows cover all agents in the cell's routing configuration and must be merged with the
     /// rows from other cells.
-    pub fn counted(&self, detail: FloorDetail) -> FloorView {
+    pub fn cell_stats(&self, detail: StatsDetail) -> RealtimeStats {
         let read = |cell: &Cell, applied: LogIndex| {
-            let moment = Moment::new(cell.state(), self.view.now_beside(cell));
+            let moment = StateAt::new(cell.state(), self.view.now_with_state(cell));
             let agents = match detail {
-                FloorDetail::Sums => Vec::new(),
-                FloorDetail::Agents => crate::convert::agent_floors(moment),
+                StatsDetail::Totals => Vec::new(),
+                StatsDetail::Agents => crate::convert::agent_stats_rows(moment),
             };
             let name = (&*self.cell_name, applied);
-            FloorView {
+            RealtimeStats {
                 agents,
-                ..crate::convert::floor_view(moment, &*self.lines, name)
+                ..crate::convert::realtime_stats(moment, &*self.positions, name)
             }
         };
         self.view.with(read)
@@ -187,23 +187,23 @@ impl LocalFloor {
 
     /// Returns the accuracy counters for the wait estimates given to customers while this node led
     /// the cell.
-    pub fn quotes(&self) -> Arc<Quotes> {
-        self.lines.quotes()
+    pub fn ewt_accuracy(&self) -> Arc<EwtAccuracy> {
+        self.positions.accuracy()
     }
 }
 
 #[tonic::async_trait]
-impl Floor for LocalFloor {
-    async fn floor(&self, detail: FloorDetail) -> Option<FloorView> {
-        Some(crate::convert::merged_floors(vec![self.counted(detail)]))
+impl StatsSource for LocalStats {
+    async fn realtime_stats(&self, detail: StatsDetail) -> Option<RealtimeStats> {
+        Some(crate::convert::merge_stats(vec![self.cell_stats(detail)]))
     }
 
-    fn plan(&self) -> Option<domain::plan::VersionedPlan> {
+    fn routing_config(&self) -> Option<domain::routing_config::VersionedRoutingConfig> {
         self.view.with(|cell, _| {
             let state = cell.state();
-            let plan = state.plan()?.clone();
-            Some(domain::plan::VersionedPlan {
-                version: state.meta().plan,
+            let plan = state.routing_config()?.clone();
+            Some(domain::routing_config::VersionedRoutingConfig {
+                version: state.meta().config_version,
                 plan,
             })
         })
@@ -215,21 +215,21 @@ impl Floor for LocalFloor {
 }
 
 /// The dependencies of an `Edge`.
-pub struct EdgeParts {
+pub struct EdgeDeps {
     /// Forwards requests to the leader of each Raft group.
-    pub door: Arc<dyn Door>,
+    pub leader_client: Arc<dyn LeaderClient>,
     /// Provides the cluster information that clients receive, such as endpoints.
-    pub cluster: Arc<dyn Cluster>,
+    pub cluster: Arc<dyn ClusterInfo>,
     /// Handles cluster-wide operator requests.
-    pub operator: Arc<dyn Operator>,
+    pub cluster_admin: Arc<dyn ClusterAdmin>,
     /// Handles operator requests that target a single node.
-    pub hands: Arc<dyn Hands>,
+    pub node_admin: Arc<dyn NodeAdmin>,
     /// Provides real-time statistics.
-    pub floor: Arc<dyn Floor>,
+    pub stats_source: Arc<dyn StatsSource>,
     /// Maps customers and agents to cells.
-    pub homes: Arc<dyn Homes>,
+    pub locator: Arc<dyn CellLocator>,
     /// The registry of this node's open client streams.
-    pub streams: Streams,
+    pub streams: StreamRegistry,
     /// The RPC metrics of this node.
     pub rpc: Arc<RpcMetrics>,
     /// Creates spans for traced calls.
@@ -240,36 +240,36 @@ pub struct EdgeParts {
 
 /// The shared state of a node's public gRPC services. Cheap to clone.
 #[derive(Clone)]
-pub struct Edge(Arc<EdgeParts>);
+pub struct Edge(Arc<EdgeDeps>);
 
 impl Edge {
     /// Creates an edge from its dependencies.
-    pub fn new(parts: EdgeParts) -> Self {
-        Self(Arc::new(parts))
+    pub fn new(deps: EdgeDeps) -> Self {
+        Self(Arc::new(deps))
     }
 
-    pub(crate) fn door(&self) -> &dyn Door {
-        &*self.0.door
+    pub(crate) fn leader_client(&self) -> &dyn LeaderClient {
+        &*self.0.leader_client
     }
 
-    pub(crate) fn cluster(&self) -> &dyn Cluster {
+    pub(crate) fn cluster(&self) -> &dyn ClusterInfo {
         &*self.0.cluster
     }
 
-    pub(crate) fn operator(&self) -> &dyn Operator {
-        &*self.0.operator
+    pub(crate) fn cluster_admin(&self) -> &dyn ClusterAdmin {
+        &*self.0.cluster_admin
     }
 
-    pub(crate) fn hands(&self) -> &dyn Hands {
-        &*self.0.hands
+    pub(crate) fn node_admin(&self) -> &dyn NodeAdmin {
+        &*self.0.node_admin
     }
 
-    pub(crate) fn floor(&self) -> &Arc<dyn Floor> {
-        &self.0.floor
+    pub(crate) fn stats_source(&self) -> &Arc<dyn StatsSource> {
+        &self.0.stats_source
     }
 
-    pub(crate) fn homes(&self) -> &dyn Homes {
-        &*self.0.homes
+    pub(crate) fn locator(&self) -> &dyn CellLocator {
+        &*self.0.locator
     }
 
     pub(crate) fn tracer(&self) -> &Tracer {
@@ -284,7 +284,7 @@ impl Edge {
         &self.0.rpc
     }
 
-    pub(crate) fn streams(&self) -> &Streams {
+    pub(crate) fn streams(&self) -> &StreamRegistry {
         &self.0.streams
     }
 }

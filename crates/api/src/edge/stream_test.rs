@@ -3,53 +3,53 @@
 use std::sync::atomic::Ordering;
 
 use futures::StreamExt;
-use pb::api::v1::attach_request::Request as Ask;
-use pb::api::v1::attach_response::Response as Told;
+use pb::api::v1::stream_conversation_request::Request as CustomerRequest;
+use pb::api::v1::stream_conversation_response::Response as CustomerResponse;
 use pb::api::v1::{
-    AttachBegin, AttachRequest, AttachResponse, AttachWelcome, ErrorReason, Item, SendRequest,
+    ConversationStreamStart, StreamConversationRequest, StreamConversationResponse, ConversationStreamWelcome, ErrorReason, TranscriptItem, SendRequest,
     StreamEnded,
 };
-use ports::StreamUp;
+use ports::StreamRequest;
 use runtime::mailbox;
 use tonic::Code;
 use tonic_types::StatusExt;
 
-use super::super::attach::AttachKind;
-use super::super::fake::{Client, Fake, Owned, client, edge, elsewhere};
+use super::super::customer_stream::CustomerStreamKind;
+use super::super::fake::{Client, FakeDeps, LeaderEnds, client, edge, remote_endpoint};
 use super::*;
 
-fn ask(request: Ask) -> AttachRequest {
-    AttachRequest {
+fn client_message(request: CustomerRequest) -> StreamConversationRequest {
+    StreamConversationRequest {
         request: Some(request),
     }
 }
 
-fn begin(cursor: u64) -> AttachRequest {
-    ask(Ask::Begin(AttachBegin {
+fn begin(cursor: u64) -> StreamConversationRequest {
+    client_message(CustomerRequest::Start(ConversationStreamStart {
         conversation_id: "c1-7".into(),
         cursor,
         observe: false,
     }))
 }
 
-fn send(request_id: &str, text: &str) -> AttachRequest {
-    ask(Ask::Send(SendRequest {
+fn send(request_id: &str, text: &str) -> StreamConversationRequest {
+    client_message(CustomerRequest::Send(SendRequest {
         request_id: request_id.into(),
         text: text.into(),
         ..SendRequest::default()
     }))
 }
 
-fn told(response: Told) -> StreamDown {
-    StreamDown::Message(Box::new(forward_down::Response::Attach(AttachResponse {
+fn leader_message(response: CustomerResponse) -> StreamResponse {
+    StreamResponse::Message(Box::new(forward_stream_response::Response::Conversation(StreamConversationResponse {
         response: Some(response),
     })))
 }
 
-fn item(sequence: u64) -> StreamDown {
-    told(Told::Item(Item {
+fn item(sequence: u64) -> StreamResponse {
+    leader_message(CustomerResponse::Item(TranscriptItem {
         sequence,
-        ..Item::default()
+        ..TranscriptItem::default()
     }))
 }
 
@@ -62,58 +62,58 @@ fn reason_of(status: &Status) -> String {
 }
 
 struct Attached {
-    client: Option<Client<AttachRequest>>,
-    responses: Responses<AttachResponse>,
-    owner: Owned,
+    client: Option<Client<StreamConversationRequest>>,
+    responses: Responses<StreamConversationResponse>,
+    leader: LeaderEnds,
     edge: Edge,
-    fake: Arc<Fake>,
+    fake: Arc<FakeDeps>,
 }
 
 /// Opens a stream for conversation c1-7 and reads its welcome message.
 async fn attached(cursor: u64) -> Attached {
     let (edge, fake) = edge();
     let (client, sent) = client();
-    let mut responses = start::<AttachKind>(&edge, sent, None).expect("a stream");
+    let mut responses = start::<CustomerStreamKind>(&edge, sent, None).expect("a stream");
     client.send(begin(cursor));
     let opening = async {
-        let owner = loop {
-            if let Some(owner) = fake.opened.lock().expect("lock is not poisoned").pop_front() {
-                break owner;
+        let leader = loop {
+            if let Some(leader) = fake.opened.lock().expect("lock is not poisoned").pop_front() {
+                break leader;
             }
             tokio::task::yield_now().await;
         };
-        owner
+        leader
             .down
-            .try_send(told(Told::Welcome(AttachWelcome::default())))
+            .try_send(leader_message(CustomerResponse::Welcome(ConversationStreamWelcome::default())))
             .expect("has capacity");
-        owner
+        leader
     };
-    let (owner, welcome) = tokio::join!(opening, responses.next());
-    assert_eq!((owner.first.group, owner.first.site.as_str()), (1, "fra"));
+    let (leader, welcome) = tokio::join!(opening, responses.next());
+    assert_eq!((leader.first.group, leader.first.site.as_str()), (1, "fra"));
     let welcome = welcome.expect("a welcome").expect("no error status");
-    let Some(Told::Welcome(welcome)) = welcome.response else {
+    let Some(CustomerResponse::Welcome(welcome)) = welcome.response else {
         panic!("not a welcome")
     };
     assert_eq!(
         welcome.endpoints,
-        [elsewhere()],
+        [remote_endpoint()],
         "the welcome lists alternative endpoints"
     );
     Attached {
         client: Some(client),
         responses,
-        owner,
+        leader,
         edge,
         fake,
     }
 }
 
 impl Attached {
-    fn client(&self) -> &Client<AttachRequest> {
+    fn client(&self) -> &Client<StreamConversationRequest> {
         self.client.as_ref().expect("the client is still connected")
     }
 
-    async fn told(&mut self) -> Told {
+    async fn next_response(&mut self) -> CustomerResponse {
         let response = self
             .responses
             .next()
@@ -138,19 +138,19 @@ async fn requests_reach_leader_in_order_and_items_reach_client() {
     stream.client().send(send("r1", "one"));
     stream.client().send(send("r2", "two"));
     for expected in ["r1", "r2"] {
-        let Some(StreamUp::Message(up)) = stream.owner.up.recv().await else {
+        let Some(StreamRequest::Message(up)) = stream.leader.up.recv().await else {
             panic!("not a message");
         };
-        let forward_up::Request::Attach(up) = *up else {
+        let forward_stream_request::Request::Conversation(up) = *up else {
             panic!("not a customer's message");
         };
-        let Some(Ask::Send(send)) = up.request else {
+        let Some(CustomerRequest::Send(send)) = up.request else {
             panic!("not a send")
         };
         assert_eq!(send.request_id, expected);
     }
-    stream.owner.down.try_send(item(1)).expect("has capacity");
-    assert!(matches!(stream.told().await, Told::Item(item) if item.sequence == 1));
+    stream.leader.down.try_send(item(1)).expect("has capacity");
+    assert!(matches!(stream.next_response().await, CustomerResponse::Item(item) if item.sequence == 1));
 }
 
 #[tokio::test]
@@ -168,7 +168,7 @@ async fn empty_or_oversized_text_is_refused_without_ending_stream() {
         ("", ErrorReason::FieldInvalid),
     ];
     for (id, reason) in expected {
-        let Told::Refused(refused) = stream.told().await else {
+        let CustomerResponse::Refused(refused) = stream.next_response().await else {
             panic!("not a refusal")
         };
         assert_eq!(
@@ -180,8 +180,8 @@ async fn empty_or_oversized_text_is_refused_without_ending_stream() {
         );
     }
     assert!(matches!(
-        stream.owner.up.recv().await,
-        Some(StreamUp::Message(_))
+        stream.leader.up.recv().await,
+        Some(StreamRequest::Message(_))
     ));
 }
 
@@ -192,12 +192,12 @@ async fn edge_refusals_are_delivered_after_both_sides_close() {
     stream.client().send(send("r2", ""));
     stream.client = None;
     // Both sides close before the client reads any response.
-    let stop = stream.owner.up.recv().await;
-    assert!(matches!(stop, Some(StreamUp::Stop { our_fault: false })));
-    let over = told(Told::Ended(StreamEnded::default()));
-    stream.owner.down.try_send(over).expect("has capacity");
+    let stop = stream.leader.up.recv().await;
+    assert!(matches!(stop, Some(StreamRequest::Stop { server_caused: false })));
+    let over = leader_message(CustomerResponse::Ended(StreamEnded::default()));
+    stream.leader.down.try_send(over).expect("has capacity");
     for id in ["r1", "r2"] {
-        let Told::Refused(refused) = stream.told().await else {
+        let CustomerResponse::Refused(refused) = stream.next_response().await else {
             panic!("not a refusal")
         };
         assert_eq!(refused.request_id, id);
@@ -211,13 +211,13 @@ async fn busy_leader_does_not_delay_drain() {
     stream.fake.draining.store(true, Ordering::Relaxed);
     stream.edge.streams().drain(std::time::Duration::ZERO).await;
     let end = loop {
-        let _ = stream.owner.down.try_send(item(4));
-        match stream.told().await {
-            Told::Item(_) => tokio::time::advance(std::time::Duration::from_millis(1)).await,
+        let _ = stream.leader.down.try_send(item(4));
+        match stream.next_response().await {
+            CustomerResponse::Item(_) => tokio::time::advance(std::time::Duration::from_millis(1)).await,
             other => break other,
         }
     };
-    let Told::Ended(ended) = end else {
+    let CustomerResponse::Ended(ended) = end else {
         panic!("not the end")
     };
     assert_eq!(ended.reason(), ErrorReason::NodeDraining);
@@ -231,8 +231,8 @@ async fn message_for_another_conversation_is_refused() {
         request_id: "r1".into(),
         ..SendRequest::default()
     };
-    stream.client().send(ask(Ask::Send(foreign)));
-    let Told::Refused(refused) = stream.told().await else {
+    stream.client().send(client_message(CustomerRequest::Send(foreign)));
+    let CustomerResponse::Refused(refused) = stream.next_response().await else {
         panic!("not a refusal")
     };
     assert_eq!(
@@ -243,7 +243,7 @@ async fn message_for_another_conversation_is_refused() {
 
 #[tokio::test]
 async fn protocol_violation_ends_stream_with_reason() {
-    for garbage in [AttachRequest { request: None }, begin(0)] {
+    for garbage in [StreamConversationRequest { request: None }, begin(0)] {
         let mut stream = attached(0).await;
         stream.client().send(garbage);
         let status = stream.status().await;
@@ -252,8 +252,8 @@ async fn protocol_violation_ends_stream_with_reason() {
             (Code::InvalidArgument, "STREAM_PROTOCOL")
         );
         assert!(matches!(
-            stream.owner.up.recv().await,
-            Some(StreamUp::Stop { our_fault: false })
+            stream.leader.up.recv().await,
+            Some(StreamRequest::Stop { server_caused: false })
         ));
     }
     let mut stream = attached(0).await;
@@ -265,15 +265,15 @@ async fn protocol_violation_ends_stream_with_reason() {
 #[tokio::test]
 async fn protocol_violation_is_reported_even_if_leader_closes_first() {
     let mut stream = attached(0).await;
-    stream.client().send(AttachRequest { request: None });
-    let (owner, responses) = (&mut stream.owner, &mut stream.responses);
-    let owning = async {
-        let told_to_stop = owner.up.recv().await;
-        assert!(matches!(told_to_stop, Some(StreamUp::Stop { .. })));
-        let quiet = told(Told::Ended(StreamEnded::default()));
-        owner.down.try_send(quiet).expect("has capacity");
+    stream.client().send(StreamConversationRequest { request: None });
+    let (leader, responses) = (&mut stream.leader, &mut stream.responses);
+    let leader_task = async {
+        let stop_message = leader.up.recv().await;
+        assert!(matches!(stop_message, Some(StreamRequest::Stop { .. })));
+        let quiet = leader_message(CustomerResponse::Ended(StreamEnded::default()));
+        leader.down.try_send(quiet).expect("has capacity");
     };
-    let ((), end) = tokio::join!(biased; owning, responses.next());
+    let ((), end) = tokio::join!(biased; leader_task, responses.next());
     let status = end.expect("an end").expect_err("a status");
     assert_eq!(reason_of(&status), "STREAM_PROTOCOL");
 }
@@ -282,7 +282,7 @@ async fn protocol_violation_is_reported_even_if_leader_closes_first() {
 async fn a_first_message_that_is_not_begin_ends_the_stream() {
     let (edge, fake) = edge();
     let (client, sent) = client();
-    let mut responses = start::<AttachKind>(&edge, sent, None).expect("a stream");
+    let mut responses = start::<CustomerStreamKind>(&edge, sent, None).expect("a stream");
     client.send(send("r1", "hi"));
     let status = responses
         .next()
@@ -302,8 +302,8 @@ async fn a_first_message_that_is_not_begin_ends_the_stream() {
 #[tokio::test(start_paused = true)]
 async fn a_stream_without_a_first_message_is_ended() {
     let (edge, _fake) = edge();
-    let (_client, sent) = client::<AttachRequest>();
-    let mut responses = start::<AttachKind>(&edge, sent, None).expect("a stream");
+    let (_client, sent) = client::<StreamConversationRequest>();
+    let mut responses = start::<CustomerStreamKind>(&edge, sent, None).expect("a stream");
     let status = responses
         .next()
         .await
@@ -321,7 +321,7 @@ async fn unknown_conversation_ends_call_with_not_found() {
     );
     *fake.refuse_open.lock().expect("lock is not poisoned") = Some(refusal);
     let (client, sent) = client();
-    let mut responses = start::<AttachKind>(&edge, sent, None).expect("a stream");
+    let mut responses = start::<CustomerStreamKind>(&edge, sent, None).expect("a stream");
     client.send(begin(0));
     let status = responses
         .next()
@@ -338,19 +338,19 @@ async fn unknown_conversation_ends_call_with_not_found() {
 #[tokio::test]
 async fn lost_leader_connection_interrupts_and_ends_with_endpoints_and_cursor() {
     let mut stream = attached(3).await;
-    stream.owner.down.try_send(item(4)).expect("has capacity");
-    let (_up, down) = (
-        &stream.owner.up,
-        std::mem::replace(&mut stream.owner.down, mailbox::bounded("none", 1).0),
+    stream.leader.down.try_send(item(4)).expect("has capacity");
+    let (_requests, down) = (
+        &stream.leader.up,
+        std::mem::replace(&mut stream.leader.down, mailbox::bounded("none", 1).0),
     );
     drop(down);
-    assert!(matches!(stream.told().await, Told::Item(_)));
-    assert!(matches!(stream.told().await, Told::Interrupted(_)));
-    let Told::Ended(ended) = stream.told().await else {
+    assert!(matches!(stream.next_response().await, CustomerResponse::Item(_)));
+    assert!(matches!(stream.next_response().await, CustomerResponse::Interrupted(_)));
+    let CustomerResponse::Ended(ended) = stream.next_response().await else {
         panic!("not the end")
     };
     assert_eq!((ended.reason(), ended.cursor), (ErrorReason::NotLeader, 4));
-    assert_eq!(ended.endpoints, [elsewhere()]);
+    assert_eq!(ended.endpoints, [remote_endpoint()]);
     assert!(ended.retry_after_ms > 0);
     assert!(stream.responses.next().await.is_none());
 }
@@ -359,36 +359,36 @@ async fn lost_leader_connection_interrupts_and_ends_with_endpoints_and_cursor() 
 async fn a_slow_reader_is_dropped_with_its_cursor() {
     let mut stream = attached(3).await;
     for sequence in 4..=6 {
-        stream.owner.down.try_send(item(sequence)).expect("has capacity");
+        stream.leader.down.try_send(item(sequence)).expect("has capacity");
     }
     stream
-        .owner
+        .leader
         .down
-        .try_send(StreamDown::Failed(Box::new(errors::slow_consumer())))
+        .try_send(StreamResponse::Failed(Box::new(errors::slow_consumer())))
         .expect("has capacity");
     for _ in 4..=6 {
-        assert!(matches!(stream.told().await, Told::Item(_)));
+        assert!(matches!(stream.next_response().await, CustomerResponse::Item(_)));
     }
-    let Told::Ended(ended) = stream.told().await else {
+    let CustomerResponse::Ended(ended) = stream.next_response().await else {
         panic!("not the end")
     };
     assert_eq!(
         (ended.reason(), ended.cursor),
         (ErrorReason::SlowConsumer, 6)
     );
-    assert_eq!(ended.endpoints, [elsewhere()]);
+    assert_eq!(ended.endpoints, [remote_endpoint()]);
 }
 
 #[tokio::test]
 async fn stream_without_items_resumes_from_initial_cursor() {
     let mut stream = attached(9).await;
     stream
-        .owner
+        .leader
         .down
-        .try_send(StreamDown::Failed(Box::new(errors::quorum_lost())))
+        .try_send(StreamResponse::Failed(Box::new(errors::quorum_lost())))
         .expect("has capacity");
-    assert!(matches!(stream.told().await, Told::Interrupted(_)));
-    let Told::Ended(ended) = stream.told().await else {
+    assert!(matches!(stream.next_response().await, CustomerResponse::Interrupted(_)));
+    let CustomerResponse::Ended(ended) = stream.next_response().await else {
         panic!("not the end")
     };
     assert_eq!((ended.reason(), ended.cursor), (ErrorReason::QuorumLost, 9));
@@ -399,21 +399,21 @@ async fn drain_ends_streams_with_endpoints_and_reports_server_fault() {
     let mut stream = attached(3).await;
     stream.fake.draining.store(true, Ordering::Relaxed);
     stream.edge.streams().drain(std::time::Duration::ZERO).await;
-    let Told::Ended(ended) = stream.told().await else {
+    let CustomerResponse::Ended(ended) = stream.next_response().await else {
         panic!("not the end")
     };
     assert_eq!(
         (ended.reason(), ended.cursor),
         (ErrorReason::NodeDraining, 3)
     );
-    assert_eq!(ended.endpoints, [elsewhere()]);
+    assert_eq!(ended.endpoints, [remote_endpoint()]);
     assert!(ended.retry_after_ms > 0);
     assert!(matches!(
-        stream.owner.up.recv().await,
-        Some(StreamUp::Stop { our_fault: true })
+        stream.leader.up.recv().await,
+        Some(StreamRequest::Stop { server_caused: true })
     ));
-    let (_client, sent) = client::<AttachRequest>();
-    let refused = start::<AttachKind>(&stream.edge, sent, None)
+    let (_client, sent) = client::<StreamConversationRequest>();
+    let refused = start::<CustomerStreamKind>(&stream.edge, sent, None)
         .err()
         .expect("no new stream");
     assert_eq!(reason_of(&refused), "NODE_DRAINING");
@@ -424,12 +424,12 @@ async fn client_disconnect_is_not_a_server_fault() {
     let Attached {
         client,
         responses,
-        mut owner,
+        mut leader,
         ..
     } = attached(0).await;
     drop(responses);
     assert!(
-        owner.up.recv().await.is_none(),
+        leader.up.recv().await.is_none(),
         "the request stream ends without reporting a server fault"
     );
     drop(client);
@@ -441,17 +441,17 @@ async fn half_closed_client_still_receives_pending_responses() {
     stream.client().send(send("r1", "last words"));
     stream.client = None;
     assert!(matches!(
-        stream.owner.up.recv().await,
-        Some(StreamUp::Message(_))
+        stream.leader.up.recv().await,
+        Some(StreamRequest::Message(_))
     ));
     assert!(matches!(
-        stream.owner.up.recv().await,
-        Some(StreamUp::Stop { our_fault: false })
+        stream.leader.up.recv().await,
+        Some(StreamRequest::Stop { server_caused: false })
     ));
-    stream.owner.down.try_send(item(1)).expect("has capacity");
-    let over = told(Told::Ended(StreamEnded::default()));
-    stream.owner.down.try_send(over).expect("has capacity");
-    assert!(matches!(stream.told().await, Told::Item(_)));
+    stream.leader.down.try_send(item(1)).expect("has capacity");
+    let over = leader_message(CustomerResponse::Ended(StreamEnded::default()));
+    stream.leader.down.try_send(over).expect("has capacity");
+    assert!(matches!(stream.next_response().await, CustomerResponse::Item(_)));
     assert!(stream.responses.next().await.is_none(), "the stream ends without an error");
 }
 
@@ -460,39 +460,39 @@ async fn lost_connection_after_half_close_is_not_a_clean_end() {
     let mut stream = attached(0).await;
     stream.client().send(send("r1", "last words"));
     stream.client = None;
-    while let Some(StreamUp::Message(_)) = stream.owner.up.recv().await {}
-    stream.owner.down.try_send(item(1)).expect("has capacity");
-    stream.owner.down = mailbox::bounded("none", 1).0;
-    assert!(matches!(stream.told().await, Told::Item(_)));
-    assert!(matches!(stream.told().await, Told::Interrupted(_)));
-    let Told::Ended(ended) = stream.told().await else {
+    while let Some(StreamRequest::Message(_)) = stream.leader.up.recv().await {}
+    stream.leader.down.try_send(item(1)).expect("has capacity");
+    stream.leader.down = mailbox::bounded("none", 1).0;
+    assert!(matches!(stream.next_response().await, CustomerResponse::Item(_)));
+    assert!(matches!(stream.next_response().await, CustomerResponse::Interrupted(_)));
+    let CustomerResponse::Ended(ended) = stream.next_response().await else {
         panic!("not the end")
     };
     assert_eq!((ended.reason(), ended.cursor), (ErrorReason::NotLeader, 1));
-    assert_eq!(ended.endpoints, [elsewhere()], "the end lists endpoints to resume at");
+    assert_eq!(ended.endpoints, [remote_endpoint()], "the end lists endpoints to resume at");
 }
 
 #[tokio::test(start_paused = true)]
 async fn responses_during_drain_are_delivered_before_the_end() {
     let mut stream = attached(3).await;
     stream.client().send(send("r1", "the last one"));
-    let message = stream.owner.up.recv().await;
-    assert!(matches!(message, Some(StreamUp::Message(_))));
+    let message = stream.leader.up.recv().await;
+    assert!(matches!(message, Some(StreamRequest::Message(_))));
     stream.fake.draining.store(true, Ordering::Relaxed);
     stream.edge.streams().drain(std::time::Duration::ZERO).await;
-    let owner = &mut stream.owner;
+    let leader = &mut stream.leader;
     let responses = &mut stream.responses;
     let answering = async {
-        let stop = owner.up.recv().await;
-        assert!(matches!(stop, Some(StreamUp::Stop { our_fault: true })));
-        owner.down.try_send(item(4)).expect("has capacity");
-        let over = told(Told::Ended(StreamEnded::default()));
-        owner.down.try_send(over).expect("has capacity");
+        let stop = leader.up.recv().await;
+        assert!(matches!(stop, Some(StreamRequest::Stop { server_caused: true })));
+        leader.down.try_send(item(4)).expect("has capacity");
+        let over = leader_message(CustomerResponse::Ended(StreamEnded::default()));
+        leader.down.try_send(over).expect("has capacity");
     };
     let ((), first) = tokio::join!(answering, responses.next());
     let first = first.expect("a message").expect("no error status");
-    assert!(matches!(first.response, Some(Told::Item(item)) if item.sequence == 4));
-    let Told::Ended(ended) = stream.told().await else {
+    assert!(matches!(first.response, Some(CustomerResponse::Item(item)) if item.sequence == 4));
+    let CustomerResponse::Ended(ended) = stream.next_response().await else {
         panic!("not the end")
     };
     assert_eq!(
@@ -505,25 +505,25 @@ async fn responses_during_drain_are_delivered_before_the_end() {
 async fn draining_leader_reports_node_draining_instead_of_not_leader() {
     let mut stream = attached(3).await;
     stream.fake.draining.store(true, Ordering::Relaxed);
-    let handed_over = StreamDown::Failed(Box::new(errors::not_leader(Some("2"))));
-    stream.owner.down.try_send(handed_over).expect("has capacity");
-    let Told::Ended(ended) = stream.told().await else {
+    let handed_over = StreamResponse::Failed(Box::new(errors::not_leader(Some("2"))));
+    stream.leader.down.try_send(handed_over).expect("has capacity");
+    let CustomerResponse::Ended(ended) = stream.next_response().await else {
         panic!("not the end")
     };
     assert_eq!(
         (ended.reason(), ended.cursor),
         (ErrorReason::NodeDraining, 3)
     );
-    assert_eq!(ended.endpoints, [elsewhere()]);
+    assert_eq!(ended.endpoints, [remote_endpoint()]);
 }
 
 #[tokio::test]
 async fn stream_limit_refuses_with_retry_hint() {
     let (edge, _fake) = edge();
     let open: Vec<_> = (0..2)
-        .map(|_| start::<AttachKind>(&edge, client().1, None).expect("has capacity"))
+        .map(|_| start::<CustomerStreamKind>(&edge, client().1, None).expect("has capacity"))
         .collect();
-    let refused = start::<AttachKind>(&edge, client().1, None)
+    let refused = start::<CustomerStreamKind>(&edge, client().1, None)
         .err()
         .expect("full");
     assert_eq!(

@@ -1,24 +1,24 @@
 //! Tests for agent streams at the edge. The test acts as both the client and the leader.
 
 use futures::StreamExt;
-use pb::api::v1::work_request::Request as Act;
-use pb::api::v1::work_response::Response as Worked;
-use pb::api::v1::{HeartbeatRequest, LogInRequest, ReplyRequest, WorkWelcome};
-use ports::StreamDown;
+use pb::api::v1::agent_session_request::Request as Action;
+use pb::api::v1::agent_session_response::Response as AgentResponse;
+use pb::api::v1::{HeartbeatRequest, LogInRequest, ReplyRequest, AgentSessionWelcome};
+use ports::StreamResponse;
 
-use super::super::fake::{client, edge, elsewhere};
+use super::super::fake::{client, edge, remote_endpoint};
 use super::super::stream::{Responses, start};
 use super::*;
 use crate::limits;
 
-fn act(request: Act) -> WorkRequest {
-    WorkRequest {
+fn action(request: Action) -> AgentSessionRequest {
+    AgentSessionRequest {
         request: Some(request),
     }
 }
 
-fn hello() -> WorkRequest {
-    act(Act::Hello(LogInRequest {
+fn hello() -> AgentSessionRequest {
+    action(Action::Hello(LogInRequest {
         agent: "ana".into(),
         request_id: "r0".into(),
         device_id: "d1".into(),
@@ -26,15 +26,15 @@ fn hello() -> WorkRequest {
     }))
 }
 
-async fn next_refused(responses: &mut Responses<WorkResponse>) -> (u64, pb::api::v1::WorkRefused) {
+async fn next_refused(responses: &mut Responses<AgentSessionResponse>) -> (u64, pb::api::v1::ActionRefused) {
     let response = responses.next().await.expect("a message");
-    match worked(response.expect("no error status")) {
-        (number, Worked::Refused(refused)) => (number, refused),
+    match numbered(response.expect("no error status")) {
+        (number, AgentResponse::Refused(refused)) => (number, refused),
         other => panic!("not a refusal: {other:?}"),
     }
 }
 
-fn worked(response: WorkResponse) -> (u64, Worked) {
+fn numbered(response: AgentSessionResponse) -> (u64, AgentResponse) {
     (response.number, response.response.expect("a response"))
 }
 
@@ -42,7 +42,7 @@ fn worked(response: WorkResponse) -> (u64, Worked) {
 async fn responses_are_numbered_and_refused_text_is_returned_as_draft() {
     let (edge, fake) = edge();
     let (client, sent) = client();
-    let mut responses = start::<WorkKind>(&edge, sent, None).expect("a stream");
+    let mut responses = start::<AgentStreamKind>(&edge, sent, None).expect("a stream");
     client.send(hello());
     let text = "x".repeat(limits::TEXT_BYTES_MAX + 1);
     let reply = ReplyRequest {
@@ -51,8 +51,8 @@ async fn responses_are_numbered_and_refused_text_is_returned_as_draft() {
         text: text.clone(),
         ..ReplyRequest::default()
     };
-    client.send(act(Act::Reply(reply)));
-    client.send(act(Act::Heartbeat(HeartbeatRequest {
+    client.send(action(Action::Reply(reply)));
+    client.send(action(Action::Heartbeat(HeartbeatRequest {
         agent: "bo".into(),
         session: 0,
     })));
@@ -69,31 +69,31 @@ async fn responses_are_numbered_and_refused_text_is_returned_as_draft() {
         ),
         (2, "agent")
     );
-    let owner = fake
+    let leader = fake
         .opened
         .lock()
         .expect("lock is not poisoned")
         .pop_front()
         .expect("opened");
-    let welcome = WorkResponse {
+    let welcome = AgentSessionResponse {
         number: 0,
-        response: Some(Worked::Welcome(WorkWelcome::default())),
+        response: Some(AgentResponse::Welcome(AgentSessionWelcome::default())),
     };
-    owner
+    leader
         .down
-        .try_send(StreamDown::Message(Box::new(forward_down::Response::Work(
+        .try_send(StreamResponse::Message(Box::new(forward_stream_response::Response::AgentSession(
             welcome,
         ))))
         .expect("has capacity");
-    let (number, welcome) = worked(
+    let (number, welcome) = numbered(
         responses
             .next()
             .await
             .expect("a message")
             .expect("no error status"),
     );
-    let Worked::Welcome(welcome) = welcome else {
+    let AgentResponse::Welcome(welcome) = welcome else {
         panic!("not a welcome")
     };
-    assert_eq!((number, welcome.endpoints), (3, vec![elsewhere()]));
+    assert_eq!((number, welcome.endpoints), (3, vec![remote_endpoint()]));
 }

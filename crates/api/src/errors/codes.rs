@@ -12,7 +12,7 @@ use tonic::Code;
 /// because the request will be applied later.
 pub fn code(reason: R) -> Code {
     match reason {
-        R::Unspecified | R::OutcomeUnknown | R::StoredHere => Code::Unknown,
+        R::Unspecified | R::OutcomeUnknown | R::Spooled => Code::Unknown,
         R::ConversationNotFound
         | R::QueueNotFound
         | R::AccountNotFound
@@ -28,33 +28,33 @@ pub fn code(reason: R) -> Code {
         | R::AgentNotReady
         | R::AgentUnreachable
         | R::AgentAtCapacity
-        | R::AgentNotSkilled
+        | R::AgentNotEligible
         | R::OfferEnded
-        | R::WrapUpNotOver
+        | R::WrapUpTooEarly
         | R::WrongCluster
         | R::NoSuccessor
         | R::ClusterDegraded
-        | R::ProfileDiffers => Code::FailedPrecondition,
+        | R::ProfileMismatch => Code::FailedPrecondition,
         R::MessageEmpty
         | R::MessageTooLarge
         | R::MessageMalformed
         | R::ScoreOutOfRange
         | R::FieldInvalid
         | R::StreamProtocol => Code::InvalidArgument,
-        R::CursorFromTheFuture => Code::OutOfRange,
-        R::StaleSession | R::StaleOwnerEpoch | R::PlanVersionStale | R::LayoutVersionStale => {
+        R::CursorOutOfRange => Code::OutOfRange,
+        R::StaleSession | R::StaleOwnerEpoch | R::RoutingConfigVersionStale | R::LayoutVersionStale => {
             Code::Aborted
         }
-        R::OfferNotYours | R::NotOwner | R::NotAllowed => Code::PermissionDenied,
+        R::OfferAgentMismatch | R::NotOwner | R::NotAllowed => Code::PermissionDenied,
         R::RequestIdReused | R::NodeNameTaken => Code::AlreadyExists,
         R::QueueFull
         | R::RateLimited
         | R::CellFull
-        | R::ArchiveBehind
+        | R::ArchiveBacklogFull
         | R::ResourceExhausted
         | R::SlowConsumer => Code::ResourceExhausted,
-        R::PlanBehind
-        | R::BucketElsewhere
+        R::RoutingConfigBehind
+        | R::MigrationInProgress
         | R::NotLeader
         | R::QuorumLost
         | R::NodeDraining
@@ -62,6 +62,6 @@ pub fn code(reason: R) -> Code {
         | R::NodeUnreachable
         | R::ClusterForming => Code::Unavailable,
         R::ConversationLost => Code::DataLoss,
-        R::MachineDefect | R::Internal => Code::Internal,
+        R::StateMachineFault | R::Internal => Code::Internal,
     }
 }

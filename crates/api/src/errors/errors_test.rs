@@ -36,9 +36,9 @@ fn every_reason_has_a_code_and_a_valid_error_info_name() {
 #[test]
 fn unavailable_means_definitely_not_applied() {
     use ErrorReason as R;
-    let not_done = [
-        R::PlanBehind,
-        R::BucketElsewhere,
+    let failed = [
+        R::RoutingConfigBehind,
+        R::MigrationInProgress,
         R::NotLeader,
         R::QuorumLost,
         R::NodeDraining,
@@ -49,7 +49,7 @@ fn unavailable_means_definitely_not_applied() {
     for reason in reasons() {
         assert_eq!(
             code(reason) == Code::Unavailable,
-            not_done.contains(&reason),
+            failed.contains(&reason),
             "{reason:?}"
         );
     }
@@ -84,30 +84,30 @@ fn permanent_refusal_has_no_retry_hint() {
 #[test]
 fn action_errors_map_to_expected_reasons() {
     use ErrorReason as R;
-    use conversation::ActError;
+    use conversation::CellActionError;
     let conversation = "c1-7".parse().unwrap();
     let failures = [
-        (ActError::NotLeader { leader: Some(2) }, R::NotLeader),
-        (ActError::QuorumLost, R::QuorumLost),
-        (ActError::OutcomeUnknown, R::OutcomeUnknown),
+        (CellActionError::NotLeader { leader: Some(2) }, R::NotLeader),
+        (CellActionError::QuorumLost, R::QuorumLost),
+        (CellActionError::OutcomeUnknown, R::OutcomeUnknown),
         (
-            ActError::Exhausted { retry_after_ms: 5 },
+            CellActionError::Exhausted { retry_after_ms: 5 },
             R::ResourceExhausted,
         ),
-        (ActError::NoRoom, R::ResourceExhausted),
-        (ActError::Stopped, R::NotLeader),
-        (ActError::Lost { conversation }, R::ConversationLost),
-        (ActError::Refused(Domain::MessageEmpty), R::MessageEmpty),
+        (CellActionError::DiskFull, R::ResourceExhausted),
+        (CellActionError::Stopped, R::NotLeader),
+        (CellActionError::Lost { conversation }, R::ConversationLost),
+        (CellActionError::Refused(Domain::MessageEmpty), R::MessageEmpty),
     ];
     for (failure, reason) in failures {
-        let refusal = act_error(&failure);
+        let refusal = action_error(&failure);
         assert_eq!(refusal.reason(), reason);
-        let for_good = [R::MessageEmpty, R::ConversationLost];
-        let keeps_id = !for_good.contains(&reason);
-        assert_eq!(refusal.retry_after_ms > 0, keeps_id, "{failure:?}");
+        let permanent = [R::MessageEmpty, R::ConversationLost];
+        let is_retryable = !permanent.contains(&reason);
+        assert_eq!(refusal.retry_after_ms > 0, is_retryable, "{failure:?}");
     }
     assert_eq!(
-        act_error(&ActError::NotLeader { leader: Some(2) }).metadata["leader"],
+        action_error(&CellActionError::NotLeader { leader: Some(2) }).metadata["leader"],
         "2"
     );
 }

@@ -4,19 +4,19 @@
 //! clients never need to parse messages. A retry hint means that the request may be retried with
 //! the same request ID; the `client` crate does this automatically.
 
-mod acts;
+mod actions;
 mod codes;
 
 use std::time::Duration;
 
-use mutants::{Mutant, planted};
+use mutants::{Mutant, mutant_enabled};
 use pb::api::v1::{ErrorReason, Refusal};
 use tonic::Status;
 use tonic_types::{ErrorDetails, StatusExt};
 
 use crate::limits;
 
-pub use acts::{act_error, domain};
+pub use actions::{action_error, acd_refusal};
 pub use codes::code;
 
 /// The `domain` field of every `google.rpc.ErrorInfo` that this API returns.
@@ -49,7 +49,7 @@ pub fn status(refusal: Refusal) -> Status {
 }
 
 /// Builder methods that add metadata and a retry hint to a refusal.
-pub trait RefusalWith: Sized {
+pub trait RefusalExt: Sized {
     /// Adds a metadata value. `key` is in lowerCamelCase.
     #[must_use]
     fn with(self, key: &str, value: impl ToString) -> Self;
@@ -58,7 +58,7 @@ pub trait RefusalWith: Sized {
     fn retry(self, after_ms: u64) -> Self;
 }
 
-impl RefusalWith for Refusal {
+impl RefusalExt for Refusal {
     fn with(mut self, key: &str, value: impl ToString) -> Self {
         self.metadata.insert(key.to_owned(), value.to_string());
         self
@@ -119,7 +119,7 @@ pub fn node_draining(node: &str) -> Refusal {
         format!("node {node} is draining; connect to another node and retry"),
     )
     .with("node", node)
-    .retry(limits::RETRY_ELSEWHERE_MS)
+    .retry(limits::RETRY_OTHER_NODE_MS)
 }
 
 /// Returns `NOT_LEADER`, with a retry hint. The request was not applied. `leader` is the current
@@ -142,14 +142,14 @@ pub fn quorum_lost() -> Refusal {
 }
 
 /// Returns `CLUSTER_FORMING`, with a retry hint, for when no routing configuration is active yet.
-pub fn no_plan() -> Refusal {
+pub fn no_routing_config() -> Refusal {
     refusal(ErrorReason::ClusterForming, "no routing configuration is active yet; retry after the cluster has finished starting")
         .retry(limits::RETRY_QUORUM_MS)
 }
 
 /// Returns `OUTCOME_UNKNOWN`, with a retry hint. The request may or may not have been applied.
 pub fn outcome_unknown() -> Refusal {
-    if planted(Mutant::UnknownToldAsRefused) {
+    if mutant_enabled(Mutant::UnknownToldAsRefused) {
         return refusal(ErrorReason::NotAllowed, "the request was not applied");
     }
     refusal(
@@ -162,7 +162,7 @@ pub fn outcome_unknown() -> Refusal {
 
 /// Returns `OUTCOME_UNKNOWN` for an action that at least one cell applied. `cells` lists the cells
 /// that did not confirm it, and `why` is the cause.
-pub(crate) fn partly_done(cells: &str, why: &Refusal) -> Refusal {
+pub(crate) fn partially_applied(cells: &str, why: &Refusal) -> Refusal {
     refusal(
         ErrorReason::OutcomeUnknown,
         format!(
@@ -203,7 +203,7 @@ pub(crate) fn node_full(node: &str, limit: usize) -> Refusal {
     )
     .with("node", node)
     .with("limit", limit)
-    .retry(limits::RETRY_ELSEWHERE_MS)
+    .retry(limits::RETRY_OTHER_NODE_MS)
 }
 
 /// Returns `SLOW_CONSUMER`, with a retry hint, for a client that does not read its stream fast
@@ -229,4 +229,4 @@ pub fn internal(what: impl Into<String>) -> Refusal {
 mod errors_test;
 #[cfg(test)]
 #[path = "machine_test.rs"]
-mod machine_test;
+mod acd_refusals_test;

@@ -4,28 +4,28 @@ use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
 
 use futures::stream::repeat_with;
-use pb::api::v1::{AttachRequest, AttachResponse, ErrorReason, MarkRequest, attach_request};
-use pb::raft::v1::forward_down;
-use ports::ClientSide;
+use pb::api::v1::{StreamConversationRequest, StreamConversationResponse, ErrorReason, SendIndicatorRequest, stream_conversation_request};
+use pb::raft::v1::forward_stream_response;
+use ports::ClientStream;
 
-use super::super::one_node::Node;
+use super::super::test_cell::TestCell;
 use super::*;
 
 /// A handler that sends no responses and counts the requests that it receives.
 #[derive(Default)]
-struct Silent {
+struct CountingHandler {
     asked: usize,
     ended: bool,
-    blamed: Arc<Mutex<Option<bool>>>,
+    server_fault: Arc<Mutex<Option<bool>>>,
     /// The number of backlog parts still to be sent.
     parts: usize,
 }
 
-impl Side for Silent {
-    type About = ();
+impl StreamHandler for CountingHandler {
+    type Tag = ();
     type Event = ();
 
-    fn backlog(&mut self, out: &mut Out) -> bool {
+    fn backlog(&mut self, out: &mut Outbox) -> bool {
         let left = self.parts > 0;
         if left {
             self.parts -= 1;
@@ -41,42 +41,42 @@ impl Side for Silent {
         }
     }
 
-    fn event(&mut self, (): (), _out: &mut Out) -> Result<(), Refusal> {
+    fn on_event(&mut self, (): (), _out: &mut Outbox) -> Result<(), Refusal> {
         Ok(())
     }
 
-    fn asked(&mut self, _message: forward_up::Request, _acts: &mut Acts<()>, _out: &mut Out) {
+    fn on_request(&mut self, _message: forward_stream_request::Request, _acts: &mut InFlightActions<()>, _out: &mut Outbox) {
         self.asked += 1;
     }
 
-    fn answered(&mut self, _answered: Answered<()>, _out: &mut Out) {}
+    fn on_completed(&mut self, _answered: CompletedAction<()>, _out: &mut Outbox) {}
 
-    fn blame(&mut self, our_fault: bool) {
-        *self.blamed.lock().expect("lock is not poisoned") = Some(our_fault);
+    fn set_server_fault(&mut self, our_fault: bool) {
+        *self.server_fault.lock().expect("lock is not poisoned") = Some(our_fault);
     }
 
-    fn why(&self) -> Refusal {
+    fn end_reason(&self) -> Refusal {
         crate::errors::slow_consumer()
     }
 
-    fn quiet() -> StreamDown {
+    fn clean_end() -> StreamResponse {
         welcome()
     }
 }
 
-fn welcome() -> StreamDown {
-    StreamDown::Message(Box::new(forward_down::Response::Attach(
-        AttachResponse::default(),
+fn welcome() -> StreamResponse {
+    StreamResponse::Message(Box::new(forward_stream_response::Response::Conversation(
+        StreamConversationResponse::default(),
     )))
 }
 
-fn blamed(blamed: &Mutex<Option<bool>>) -> Option<bool> {
-    *blamed.lock().expect("lock is not poisoned")
+fn server_fault(server_fault: &Mutex<Option<bool>>) -> Option<bool> {
+    *server_fault.lock().expect("lock is not poisoned")
 }
 
-fn marker() -> StreamUp {
-    let request = Some(attach_request::Request::Mark(MarkRequest::default()));
-    StreamUp::Message(Box::new(forward_up::Request::Attach(AttachRequest {
+fn indicator() -> StreamRequest {
+    let request = Some(stream_conversation_request::Request::Indicator(SendIndicatorRequest::default()));
+    StreamRequest::Message(Box::new(forward_stream_request::Request::Conversation(StreamConversationRequest {
         request,
     })))
 }
@@ -84,79 +84,79 @@ fn marker() -> StreamUp {
 /// A client stream that reports its disconnection as a server fault.
 struct Client<S>(S);
 
-impl<S: Stream<Item = StreamUp> + Unpin> Stream for Client<S> {
-    type Item = StreamUp;
+impl<S: Stream<Item = StreamRequest> + Unpin> Stream for Client<S> {
+    type Item = StreamRequest;
 
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<StreamUp>> {
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<StreamRequest>> {
         self.0.poll_next_unpin(context)
     }
 }
 
-impl<S: Stream<Item = StreamUp> + Unpin + Send> ClientSide for Client<S> {
-    fn our_fault(&self) -> bool {
+impl<S: Stream<Item = StreamRequest> + Unpin + Send> ClientStream for Client<S> {
+    fn server_caused(&self) -> bool {
         true
     }
 }
 
-async fn served(
-    side: Silent,
-    ups: impl Stream<Item = StreamUp> + Unpin + Send + 'static,
-) -> Served<Silent> {
-    let node = Node::start().await;
-    let acts = Acts::new(node.owner.handle.clone());
-    let mut served = Served::new(side, acts, [welcome()], Box::pin(Client(ups)));
-    assert!(matches!(served.next().await, Some(StreamDown::Message(_))));
-    served
+async fn driver(
+    handler: CountingHandler,
+    ups: impl Stream<Item = StreamRequest> + Unpin + Send + 'static,
+) -> StreamDriver<CountingHandler> {
+    let node = TestCell::start().await;
+    let acts = InFlightActions::new(node.leader.handle.clone());
+    let mut driver = StreamDriver::new(handler, acts, [welcome()], Box::pin(Client(ups)));
+    assert!(matches!(driver.next().await, Some(StreamResponse::Message(_))));
+    driver
 }
 
 #[tokio::test(start_paused = true)]
 async fn flood_without_responses_yields_to_other_tasks() {
-    let mut served = served(Silent::default(), repeat_with(marker)).await;
+    let mut served = driver(CountingHandler::default(), repeat_with(indicator)).await;
     let polled = poll_fn(|context| Poll::Ready(served.poll_next_unpin(context))).await;
     assert!(polled.is_pending());
-    assert_eq!(served.side.asked, TURNS_MAX);
+    assert_eq!(served.handler.asked, POLL_BUDGET);
 }
 
 #[tokio::test(start_paused = true)]
 async fn stream_ended_by_leader_sends_reason_last_and_is_a_server_fault() {
-    let side = Silent {
+    let handler = CountingHandler {
         ended: true,
-        ..Silent::default()
+        ..CountingHandler::default()
     };
-    let mut served = served(side, futures::stream::pending()).await;
-    let Some(StreamDown::Failed(refusal)) = served.next().await else {
+    let mut served = driver(handler, futures::stream::pending()).await;
+    let Some(StreamResponse::Failed(refusal)) = served.next().await else {
         panic!("expected the end reason")
     };
     assert_eq!(refusal.reason(), ErrorReason::SlowConsumer);
-    assert_eq!(blamed(&served.side.blamed), Some(true));
+    assert_eq!(server_fault(&served.handler.server_fault), Some(true));
     assert!(served.next().await.is_none());
 }
 
 #[tokio::test(start_paused = true)]
 async fn client_closing_its_side_is_not_a_server_fault() {
-    let mut served = served(Silent::default(), futures::stream::empty()).await;
-    assert!(matches!(served.next().await, Some(StreamDown::Message(_))));
-    assert_eq!(blamed(&served.side.blamed), Some(false));
+    let mut served = driver(CountingHandler::default(), futures::stream::empty()).await;
+    assert!(matches!(served.next().await, Some(StreamResponse::Message(_))));
+    assert_eq!(server_fault(&served.handler.server_fault), Some(false));
     assert!(served.next().await.is_none());
 }
 
 #[tokio::test(start_paused = true)]
 async fn dropped_stream_takes_fault_from_request_stream() {
-    let side = Silent::default();
-    let told = side.blamed.clone();
-    drop(served(side, futures::stream::pending()).await);
-    assert_eq!(blamed(&told), Some(true));
+    let handler = CountingHandler::default();
+    let recorded = handler.server_fault.clone();
+    drop(driver(handler, futures::stream::pending()).await);
+    assert_eq!(server_fault(&recorded), Some(true));
 }
 
 #[tokio::test(start_paused = true)]
 async fn requests_are_read_between_backlog_parts() {
-    let side = Silent {
+    let handler = CountingHandler {
         parts: 3,
-        ..Silent::default()
+        ..CountingHandler::default()
     };
-    let mut served = served(side, repeat_with(marker)).await;
-    for heard in 1..=3 {
-        assert!(matches!(served.next().await, Some(StreamDown::Message(_))));
-        assert_eq!(served.side.asked, heard);
+    let mut served = driver(handler, repeat_with(indicator)).await;
+    for expected in 1..=3 {
+        assert!(matches!(served.next().await, Some(StreamResponse::Message(_))));
+        assert_eq!(served.handler.asked, expected);
     }
 }

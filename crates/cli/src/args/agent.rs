@@ -4,8 +4,8 @@
 
 use clap::{Args, Subcommand};
 
-use super::hands::words;
-use super::{AgentSetArgs, OnceArgs, ReachArgs};
+use super::supervisor::parse_reason;
+use super::{AgentSetArgs, IdempotencyArgs, ConnectionArgs};
 
 #[derive(Debug, Args)]
 pub struct AgentArgs {
@@ -21,14 +21,14 @@ pub enum AgentCommand {
         #[arg(long, default_value = "", hide_default_value = true)]
         site: String,
         #[command(flatten)]
-        reach: ReachArgs,
+        conn: ConnectionArgs,
     },
     /// Show an agent and their assigned conversations.
     Show {
         /// Agent name or unique prefix.
         name: String,
         #[command(flatten)]
-        reach: ReachArgs,
+        conn: ConnectionArgs,
     },
     /// Watch logged-in agents in real time.
     ///
@@ -39,14 +39,14 @@ pub enum AgentCommand {
         #[arg(long, default_value = "", hide_default_value = true)]
         site: String,
         #[command(flatten)]
-        reach: ReachArgs,
+        conn: ConnectionArgs,
     },
     /// Explain why an agent is not being offered conversations.
     Explain {
         /// Agent name or unique prefix.
         name: String,
         #[command(flatten)]
-        reach: ReachArgs,
+        conn: ConnectionArgs,
     },
     /// Set an agent to not ready, or clear a not-ready status that a supervisor set.
     Set(AgentSetArgs),
@@ -62,7 +62,7 @@ pub struct AgentMoveArgs {
     /// Agent name or unique prefix.
     pub name: String,
     #[command(flatten)]
-    pub to: GroupArgs,
+    pub to: AssignmentArgs,
     /// Reason for the change. It is recorded and shown to other users.
     #[arg(long, value_name = "TEXT", value_parser = words)]
     pub reason: String,
@@ -70,15 +70,15 @@ pub struct AgentMoveArgs {
     #[arg(long)]
     pub yes: bool,
     #[command(flatten)]
-    pub once: OnceArgs,
+    pub idempotency: IdempotencyArgs,
     #[command(flatten)]
-    pub reach: ReachArgs,
+    pub conn: ConnectionArgs,
 }
 
 /// The agent's new assignment. At least one option is required.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = true)]
-pub struct GroupArgs {
+pub struct AssignmentArgs {
     /// Move to this team. The team must exist in the routing configuration.
     #[arg(long)]
     pub team: Option<String>,
@@ -90,10 +90,10 @@ pub struct GroupArgs {
     pub skills: Vec<(String, u32)>,
     /// Restore the team, pool and skills from the routing configuration.
     #[arg(long, conflicts_with_all = ["team", "pool", "skills"])]
-    pub back: bool,
+    pub reset: bool,
 }
 
-fn skill(text: &str) -> Result<(String, u32), String> {
+fn parse_skill(text: &str) -> Result<(String, u32), String> {
     let (name, level) = text
         .split_once('=')
         .ok_or("expected SKILL=LEVEL, such as travel=3")?;
@@ -113,14 +113,14 @@ mod tests {
             let line = format!("antiphon agent move ana --reason rush {rest}");
             Cli::try_parse_from(line.split_whitespace())
         };
-        for refused in [
+        for invalid in [
             "",
             "--reset --team night",
             "--skill travel",
             "--pool sales",
             "--pool outsourcer",
         ] {
-            assert!(parse(refused).is_err(), "{refused}");
+            assert!(parse(invalid).is_err(), "{invalid}");
         }
         assert!(parse("--reset").is_ok());
         let Ok(Command::Agent(args)) =

@@ -8,22 +8,22 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use super::{OnceArgs, ReachArgs};
+use super::{IdempotencyArgs, ConnectionArgs};
 
 /// Options shared by long-running operations that the CLI waits for.
 #[derive(Debug, Args)]
-pub struct LongActArgs {
+pub struct LongOperationArgs {
     /// Maximum time to wait for completion. After a timeout, the operation continues in the
     /// cluster.
-    #[arg(long, default_value = "10m", value_parser = super::operate::lasting, value_name = "DURATION")]
+    #[arg(long, default_value = "10m", value_parser = super::tools::lasting, value_name = "DURATION")]
     pub wait: Duration,
     /// Skip the confirmation prompt.
     #[arg(long)]
     pub yes: bool,
     #[command(flatten)]
-    pub once: OnceArgs,
+    pub idempotency: IdempotencyArgs,
     #[command(flatten)]
-    pub reach: ReachArgs,
+    pub conn: ConnectionArgs,
 }
 
 #[derive(Debug, Args)]
@@ -37,23 +37,23 @@ pub enum CellCommand {
     /// List cells and the state of their replicas.
     Show {
         #[command(flatten)]
-        reach: ReachArgs,
+        conn: ConnectionArgs,
     },
     /// Abandon a cell after a majority of its nodes is permanently lost.
     ///
     /// If the nodes are only partitioned, they may still be serving the cell. Any messages that
     /// they accept before the network recovers are also lost.
-    GiveUp {
+    Abandon {
         /// Cell name, as shown by `antiphon status`.
         cell: String,
         /// Confirm that the cell's conversations are lost. Its customers and agents move to another
         /// cell.
         #[arg(long)]
-        i_lose_data: bool,
+        accept_data_loss: bool,
         #[command(flatten)]
-        once: OnceArgs,
+        idempotency: IdempotencyArgs,
         #[command(flatten)]
-        reach: ReachArgs,
+        conn: ConnectionArgs,
     },
     /// Skip a log entry that halts every replica of a cell.
     Skip {
@@ -64,13 +64,13 @@ pub enum CellCommand {
         #[arg(long)]
         index: u64,
         /// Reason for skipping the entry. It is recorded for auditing.
-        #[arg(long, value_name = "TEXT", value_parser = super::hands::words)]
+        #[arg(long, value_name = "TEXT", value_parser = super::supervisor::words)]
         reason: String,
         /// Skip the confirmation prompt.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        reach: ReachArgs,
+        conn: ConnectionArgs,
     },
 }
 
@@ -85,7 +85,7 @@ pub enum NodeCommand {
     /// List nodes and the Raft groups that they lead and vote in.
     List {
         #[command(flatten)]
-        reach: ReachArgs,
+        conn: ConnectionArgs,
     },
     /// Drain a node for maintenance.
     ///
@@ -93,13 +93,13 @@ pub enum NodeCommand {
     /// cluster member.
     Drain {
         #[command(flatten)]
-        empty: EmptyArgs,
+        drain: DrainArgs,
         /// Period over which to move clients gradually to other nodes.
-        #[arg(long, default_value = "30s", value_parser = super::operate::lasting, value_name = "DURATION")]
+        #[arg(long, default_value = "30s", value_parser = super::tools::lasting, value_name = "DURATION")]
         spread: Duration,
     },
     /// Return a drained node to service, so that it can lead groups and accept clients.
-    Resume(ServeAgainArgs),
+    Resume(ResumeArgs),
     /// Permanently remove a node, whether it is running or not.
     ///
     /// Other nodes replace it as a voter first.
@@ -110,7 +110,7 @@ pub enum NodeCommand {
         remove: NodeRemoveArgs,
         /// Replacement node. It must have joined the cluster already.
         #[arg(long = "with", value_name = "NODE")]
-        successor: String,
+        replacement: String,
     },
 }
 
@@ -127,16 +127,16 @@ pub enum SpoolCommand {
         /// Node name. Defaults to all reachable nodes.
         node: Option<String>,
         #[command(flatten)]
-        reach: ReachArgs,
+        conn: ConnectionArgs,
     },
     /// Delete a spooled message that cannot be delivered.
     ///
     /// The customer's message is permanently lost.
-    Drop(DropStoredArgs),
+    Drop(SpoolDropArgs),
 }
 
 #[derive(Debug, Args)]
-pub struct DropStoredArgs {
+pub struct SpoolDropArgs {
     /// Message ID, as shown by `antiphon spool list`.
     pub message: String,
     /// Customer ID. Required if several customers used the same message ID.
@@ -149,7 +149,7 @@ pub struct DropStoredArgs {
     #[arg(long)]
     pub yes: bool,
     #[command(flatten)]
-    pub reach: ReachArgs,
+    pub conn: ConnectionArgs,
 }
 
 #[derive(Debug, Args)]
@@ -163,7 +163,7 @@ pub enum SiteCommand {
     /// List sites with their health, Raft leaderships, conversations and agents.
     List {
         #[command(flatten)]
-        reach: ReachArgs,
+        conn: ConnectionArgs,
     },
     /// Drain a site for maintenance or evacuation.
     ///
@@ -171,9 +171,9 @@ pub enum SiteCommand {
     /// a site with spare capacity.
     Drain {
         #[command(flatten)]
-        empty: EmptyArgs,
+        drain: DrainArgs,
         /// Period over which to move clients gradually to other sites.
-        #[arg(long, default_value = "1m", value_parser = super::operate::lasting, value_name = "DURATION")]
+        #[arg(long, default_value = "1m", value_parser = super::tools::lasting, value_name = "DURATION")]
         spread: Duration,
         /// Move all clients immediately, for example to evacuate a building.
         #[arg(long, conflicts_with = "spread")]
@@ -181,7 +181,7 @@ pub enum SiteCommand {
     },
     /// Return a drained or recovered site to service, so that it leads its cells and accepts
     /// clients.
-    Open(ServeAgainArgs),
+    Resume(ResumeArgs),
     /// Permanently replace a site that will not return.
     ///
     /// The conversations in its cells are preserved.
@@ -202,9 +202,9 @@ pub struct SiteReplaceArgs {
         hide_default_value = true,
         value_name = "SITE"
     )]
-    pub successor: String,
+    pub replacement: String,
     #[command(flatten)]
-    pub act: LongActArgs,
+    pub operation: LongOperationArgs,
 }
 
 #[derive(Debug, Args)]
@@ -218,7 +218,7 @@ pub enum LayoutCommand {
     /// Show the voter sites of each cell and any staged changes.
     Show {
         #[command(flatten)]
-        reach: ReachArgs,
+        conn: ConnectionArgs,
     },
     /// Stage new voter sites for a cell.
     ///
@@ -231,11 +231,11 @@ pub enum LayoutCommand {
         sites: Vec<String>,
         /// Let the cluster choose the voter sites.
         #[arg(long, conflicts_with = "sites")]
-        any: bool,
+        auto: bool,
         #[command(flatten)]
-        once: OnceArgs,
+        idempotency: IdempotencyArgs,
         #[command(flatten)]
-        reach: ReachArgs,
+        conn: ConnectionArgs,
     },
     /// Apply the staged layout and wait until the voters have moved.
     Apply(LayoutApplyArgs),
@@ -245,14 +245,14 @@ pub enum LayoutCommand {
         #[arg(long, value_name = "VERSION")]
         to: Option<u64>,
         #[command(flatten)]
-        once: OnceArgs,
+        idempotency: IdempotencyArgs,
         #[command(flatten)]
-        reach: ReachArgs,
+        conn: ConnectionArgs,
     },
     /// List retained layout versions, newest first.
     History {
         #[command(flatten)]
-        reach: ReachArgs,
+        conn: ConnectionArgs,
     },
 }
 
@@ -262,7 +262,7 @@ pub struct LayoutApplyArgs {
     #[arg(long, value_name = "VERSION")]
     pub version: u64,
     #[command(flatten)]
-    pub act: LongActArgs,
+    pub operation: LongOperationArgs,
 }
 
 #[derive(Debug, Args)]
@@ -289,7 +289,7 @@ pub struct DrillEndArgs {
     #[arg(long, value_name = "SITE")]
     pub site: String,
     #[command(flatten)]
-    pub reach: ReachArgs,
+    pub conn: ConnectionArgs,
 }
 
 #[derive(Debug, Args)]
@@ -298,8 +298,8 @@ pub struct DrillSiteArgs {
     #[arg(long, value_name = "SITE")]
     pub site: String,
     /// Length of the outage, from 10s to 8m.
-    #[arg(long = "for", default_value = "1m", value_parser = super::operate::lasting, value_name = "DURATION")]
-    pub lasts: Duration,
+    #[arg(long = "for", default_value = "1m", value_parser = super::tools::lasting, value_name = "DURATION")]
+    pub duration: Duration,
     /// Save the result to this file and compare it with the previous result there. Defaults to a
     /// file in the user's state directory.
     #[arg(long, value_name = "FILE")]
@@ -308,28 +308,28 @@ pub struct DrillSiteArgs {
     #[arg(long)]
     pub yes: bool,
     #[command(flatten)]
-    pub reach: ReachArgs,
+    pub conn: ConnectionArgs,
 }
 
 #[derive(Debug, Args)]
-pub struct EmptyArgs {
+pub struct DrainArgs {
     /// Name of the node or site to drain.
     pub name: String,
     /// Reason for the drain. It is recorded and shown to other users.
-    #[arg(long, default_value = "maintenance", value_name = "TEXT", value_parser = super::hands::words)]
+    #[arg(long, default_value = "maintenance", value_name = "TEXT", value_parser = super::supervisor::words)]
     pub reason: String,
     #[command(flatten)]
-    pub act: LongActArgs,
+    pub operation: LongOperationArgs,
 }
 
 #[derive(Debug, Args)]
-pub struct ServeAgainArgs {
+pub struct ResumeArgs {
     /// Name of the node or site to resume.
     pub name: String,
     #[command(flatten)]
-    pub once: OnceArgs,
+    pub idempotency: IdempotencyArgs,
     #[command(flatten)]
-    pub reach: ReachArgs,
+    pub conn: ConnectionArgs,
 }
 
 #[derive(Debug, Args)]
@@ -337,5 +337,5 @@ pub struct NodeRemoveArgs {
     /// Name of the node to remove.
     pub node: String,
     #[command(flatten)]
-    pub act: LongActArgs,
+    pub operation: LongOperationArgs,
 }

@@ -13,22 +13,22 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use client::{Client, Options, Seams, api};
+use client::{Client, Options, ClientDeps, api};
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 /// Timeout for cluster startup. Three nodes bootstrap in a second or two, but a busy machine can
 /// take ten times as long.
-pub const START_PATIENCE: Duration = Duration::from_secs(30);
+pub const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for removing a node, which hands over its voter roles one group at a time.
-const REMOVE_PATIENCE: Duration = Duration::from_secs(60);
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval between status polls.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Timeout for a status call. A node queries all its peers before it responds, and waits one second
 /// for an unreachable peer.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(3);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum bytes of each node's log to include in an error.
-const SHOWN_BYTES: usize = 6_000;
+const LOG_TAIL_BYTES: usize = 6_000;
 
 /// The nodes' sites and regions, as named in the sample routing configuration.
 pub const SITES: [(&str, &str); 3] = [("fra", "eu"), ("sha", "cn"), ("iad", "us")];
@@ -49,12 +49,12 @@ pub struct LocalNode {
     pub data: PathBuf,
     log: PathBuf,
     child: Option<Child>,
-    place: Place,
+    location: NodeLocation,
 }
 
 /// Describes where a node runs and how to launch it there.
 #[derive(Clone, Default)]
-pub struct Place {
+pub struct NodeLocation {
     /// The site name.
     pub site: String,
     /// The site's region.
@@ -64,73 +64,73 @@ pub struct Place {
     /// The node's IP address. If `None`, the node uses free loopback ports.
     pub ip: Option<IpAddr>,
     /// Offset added to the default ports, for nodes that share an IP address.
-    pub ports_above: u16,
+    pub port_offset: u16,
     /// Command prefix that launches a process at this location. Empty to run the binary directly.
-    pub command: Vec<String>,
+    pub command_prefix: Vec<String>,
     /// Additional environment variables for the process.
     pub env: Vec<(String, String)>,
     /// Client dependencies for connecting to this node, if the defaults cannot reach it.
-    pub seams: Option<Seams>,
+    pub client_deps: Option<ClientDeps>,
 }
 
 /// A cluster of server processes on this machine.
 pub struct LocalCluster {
     binary: PathBuf,
     /// Overrides passed to every node with `--set`. They are not in the configuration files.
-    set: Vec<String>,
+    overrides: Vec<String>,
     /// The nodes, in join order.
     pub nodes: Vec<LocalNode>,
 }
 
 /// Options for starting a `LocalCluster`.
 #[derive(Clone, Default)]
-pub struct Setup {
+pub struct ClusterSetup {
     /// The node locations. If empty, three sites run on loopback.
-    pub places: Vec<Place>,
+    pub locations: Vec<NodeLocation>,
     /// The timing profile. Defaults to `lan`.
     pub profile: Option<String>,
     /// Whether all sites share one cell instead of having one each.
     pub one_cell: bool,
     /// The initial routing configuration file. Defaults to the sample configuration.
-    pub floor: Option<PathBuf>,
+    pub routing_config: Option<PathBuf>,
     /// Configuration overrides for every node, as `section.key=value`.
-    pub set: Vec<String>,
+    pub overrides: Vec<String>,
 }
 
 impl LocalCluster {
     /// Bootstraps a cluster of `binary` processes in `dir` and waits until it is healthy.
-    pub async fn start(binary: &Path, dir: &Path, setup: &Setup) -> anyhow::Result<Self> {
+    pub async fn start(binary: &Path, dir: &Path, setup: &ClusterSetup) -> anyhow::Result<Self> {
         let mut cluster = Self {
             binary: binary.to_owned(),
-            set: setup.set.clone(),
+            overrides: setup.overrides.clone(),
             nodes: Vec::new(),
         };
-        let places = match setup.places.is_empty() {
-            true => SITES.map(Place::local).to_vec(),
-            false => setup.places.clone(),
+        let locations = match setup.locations.is_empty() {
+            true => SITES.map(NodeLocation::local).to_vec(),
+            false => setup.locations.clone(),
         };
-        for place in places {
-            let node = LocalNode::prepare(dir, place)?;
+        for location in locations {
+            let node = LocalNode::prepare(dir, location)?;
             cluster.nodes.push(node);
         }
         cluster.init(setup).await?;
         cluster.serve(0)?;
-        cluster.answers(0, START_PATIENCE).await?;
+        cluster.wait_until_responding(0, START_TIMEOUT).await?;
         for at in 1..cluster.nodes.len() {
             cluster.join((at, 0)).await?;
         }
-        cluster.healthy(START_PATIENCE).await?;
+        cluster.wait_until_healthy(START_TIMEOUT).await?;
         Ok(cluster)
     }
 
-    async fn init(&self, setup: &Setup) -> anyhow::Result<()> {
+    async fn init(&self, setup: &ClusterSetup) -> anyhow::Result<()> {
         let profile = setup.profile.as_deref().unwrap_or("lan");
         let mut command = self.command(0, &["init", "--profile", profile]);
         if setup.one_cell {
             command.arg("--one-cell");
         }
-        if let Some(floor) = &setup.floor {
-            command.arg("--routing").arg(floor);
+        if let Some(routing_config) = &setup.routing_config {
+            command.arg("--routing").arg(routing_config);
         }
         let status = command.status().await?;
         if !status.success() {
@@ -145,15 +145,15 @@ impl LocalCluster {
         let seed = self.nodes[seed].peer.clone();
         let mut command = self.command(at, &["join", &seed]);
         self.nodes[at].child = Some(command.spawn().context("cannot start the node")?);
-        let deadline = Instant::now() + START_PATIENCE;
-        let mut look = every();
+        let deadline = Instant::now() + START_TIMEOUT;
+        let mut poll = poll_interval();
         while Instant::now() < deadline {
-            look.tick().await;
+            poll.tick().await;
             let ended = self.nodes[at].child.as_mut().map(Child::try_wait);
             match ended.transpose()?.flatten() {
                 Some(status) if status.success() => {
                     self.serve(at)?;
-                    return self.answers(at, START_PATIENCE).await;
+                    return self.wait_until_responding(at, START_TIMEOUT).await;
                 }
                 Some(status) => bail!("`antiphon join` failed with {status}\n{}", self.logs()),
                 None if self.status(at).await.is_ok() => return Ok(()),
@@ -163,11 +163,11 @@ impl LocalCluster {
         bail!("`antiphon join` timed out\n{}", self.logs())
     }
 
-    fn command(&self, at: usize, words: &[&str]) -> Command {
+    fn command(&self, at: usize, args: &[&str]) -> Command {
         let node = &self.nodes[at];
-        let mut command = node.place.run(&self.binary);
-        command.args(words).arg("--config").arg(&node.config);
-        for line in &self.set {
+        let mut command = node.location.run(&self.binary);
+        command.args(args).arg("--config").arg(&node.config);
+        for line in &self.overrides {
             command.arg("--set").arg(line);
         }
         command.stdin(Stdio::null()).kill_on_drop(true);
@@ -196,36 +196,36 @@ impl LocalCluster {
 
     /// Prepares, but does not start, a new node at the same site as an existing one, under the next
     /// unused name. Calls `prepare_dir` with the node's directory before anything is written to it.
-    fn another(
+    fn prepare_sibling(
         &self,
         at: usize,
-        ports_above: u16,
-        furnish: impl FnOnce(&Path) -> anyhow::Result<()>,
+        port_offset: u16,
+        prepare_dir: impl FnOnce(&Path) -> anyhow::Result<()>,
     ) -> anyhow::Result<LocalNode> {
-        let one = &self.nodes[at];
-        let dir = one
+        let existing = &self.nodes[at];
+        let dir = existing
             .data
             .ancestors()
             .nth(2)
             .context("the node directory has no parent")?;
-        let mut names = (1..=u32::MAX).map(|number| format!("{}-n{number}", one.place.site));
+        let mut names = (1..=u32::MAX).map(|number| format!("{}-n{number}", existing.location.site));
         let node = names.find(|name| !dir.join(name).exists());
         let node = node.context("no unused node name is left")?;
-        furnish(&dir.join(&node))?;
-        let place = Place {
+        prepare_dir(&dir.join(&node))?;
+        let location = NodeLocation {
             node,
-            ports_above,
-            ..one.place.clone()
+            port_offset,
+            ..existing.location.clone()
         };
-        LocalNode::prepare(dir, place)
+        LocalNode::prepare(dir, location)
     }
 
     /// Joins a new node at the same site as the node at index `sibling`, and appends it to `nodes`.
-    pub async fn add(&mut self, beside: usize) -> anyhow::Result<()> {
-        let ports_above = self.nodes[beside].place.ports_above + PORTS_OF_A_NODE;
-        let added = self.another(beside, ports_above, |_| Ok(()))?;
+    pub async fn add(&mut self, sibling: usize) -> anyhow::Result<()> {
+        let port_offset = self.nodes[sibling].location.port_offset + NODE_PORT_STRIDE;
+        let added = self.prepare_sibling(sibling, port_offset, |_| Ok(()))?;
         self.nodes.push(added);
-        self.join((self.nodes.len() - 1, beside)).await
+        self.join((self.nodes.len() - 1, sibling)).await
     }
 
     /// Permanently removes a running node through the operator API, then kills its process. The
@@ -240,21 +240,21 @@ impl LocalCluster {
             ..api::RemoveNodeRequest::default()
         };
         operator.remove_node(request).await?;
-        let deadline = Instant::now() + REMOVE_PATIENCE;
-        let mut look = every();
+        let deadline = Instant::now() + REMOVE_TIMEOUT;
+        let mut poll = poll_interval();
         loop {
-            look.tick().await;
+            poll.tick().await;
             let status = operator.get_status(api::GetStatusRequest {}).await;
-            let is_out = |status: api::GetStatusResponse| {
+            let is_removed = |status: api::GetStatusResponse| {
                 let mut nodes = status.nodes.iter();
                 nodes.all(|node| node.node != name)
             };
-            if status.is_ok_and(is_out) {
+            if status.is_ok_and(is_removed) {
                 break;
             }
             if Instant::now() >= deadline {
                 bail!(
-                    "{name} was not removed within {REMOVE_PATIENCE:?}\n{}",
+                    "{name} was not removed within {REMOVE_TIMEOUT:?}\n{}",
                     self.logs()
                 );
             }
@@ -269,14 +269,14 @@ impl LocalCluster {
     /// it.
     ///
     /// Returns the name of the old node, which is still a cluster member.
-    pub async fn renew(
+    pub async fn recreate(
         &mut self,
         at: usize,
-        furnish: impl FnOnce(&Path) -> anyhow::Result<()>,
+        prepare_dir: impl FnOnce(&Path) -> anyhow::Result<()>,
     ) -> anyhow::Result<String> {
         self.kill(at).await?;
         let lost = self.nodes[at].name.clone();
-        self.nodes[at] = self.another(at, self.nodes[at].place.ports_above, furnish)?;
+        self.nodes[at] = self.prepare_sibling(at, self.nodes[at].location.port_offset, prepare_dir)?;
         self.join((at, (at + 1) % self.nodes.len())).await?;
         Ok(lost)
     }
@@ -286,9 +286,9 @@ impl LocalCluster {
     pub async fn replace(
         &mut self,
         at: usize,
-        furnish: impl FnOnce(&Path) -> anyhow::Result<()>,
+        prepare_dir: impl FnOnce(&Path) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        let lost = self.renew(at, furnish).await?;
+        let lost = self.recreate(at, prepare_dir).await?;
         let request = api::RemoveNodeRequest {
             node: lost,
             successor: self.nodes[at].name.clone(),
@@ -318,7 +318,7 @@ impl LocalCluster {
     }
 
     /// Waits for a node's process to exit on its own and returns its exit status.
-    pub async fn ends(&mut self, at: usize, within: Duration) -> anyhow::Result<ExitStatus> {
+    pub async fn wait_for_exit(&mut self, at: usize, within: Duration) -> anyhow::Result<ExitStatus> {
         let mut child = self.nodes[at]
             .child
             .take()
@@ -330,7 +330,7 @@ impl LocalCluster {
     }
 
     /// Returns true if the node's process is running.
-    pub fn runs(&mut self, at: usize) -> bool {
+    pub fn is_running(&mut self, at: usize) -> bool {
         let child = self.nodes[at].child.as_mut();
         child.is_some_and(|child| matches!(child.try_wait(), Ok(None)))
     }
@@ -350,14 +350,14 @@ impl LocalCluster {
     /// polls but not real traffic.
     pub fn client(&self, nodes: &[usize]) -> anyhow::Result<Client> {
         let options = Options {
-            call_budget: LOOK_TIMEOUT,
+            call_budget: STATUS_TIMEOUT,
             learn_endpoints: false,
             ..Options::default()
         };
         let addresses = nodes.iter().map(|at| self.nodes[*at].api.clone());
-        let mut seams = nodes.iter().map(|at| self.nodes[*at].place.seams.clone());
-        let seams = seams.next().flatten().unwrap_or_default();
-        Ok(Client::connect_with(addresses, options, seams)?)
+        let mut client_deps = nodes.iter().map(|at| self.nodes[*at].location.client_deps.clone());
+        let client_deps = client_deps.next().flatten().unwrap_or_default();
+        Ok(Client::connect_with(addresses, options, client_deps)?)
     }
 
     /// Returns the API addresses of all nodes, in the order of `nodes`.
@@ -366,11 +366,11 @@ impl LocalCluster {
     }
 
     /// Waits until a node responds to a status call.
-    pub async fn answers(&self, at: usize, within: Duration) -> anyhow::Result<()> {
+    pub async fn wait_until_responding(&self, at: usize, within: Duration) -> anyhow::Result<()> {
         let deadline = Instant::now() + within;
-        let mut look = every();
+        let mut poll = poll_interval();
         loop {
-            look.tick().await;
+            poll.tick().await;
             match self.status(at).await {
                 Ok(_) => return Ok(()),
                 Err(error) if Instant::now() >= deadline => {
@@ -383,20 +383,20 @@ impl LocalCluster {
     }
 
     /// Waits until every node reports that the cluster is healthy.
-    pub async fn healthy(&self, within: Duration) -> anyhow::Result<()> {
+    pub async fn wait_until_healthy(&self, within: Duration) -> anyhow::Result<()> {
         let deadline = Instant::now() + within;
-        let mut look = every();
+        let mut poll = poll_interval();
         for at in 0..self.nodes.len() {
             loop {
-                look.tick().await;
+                poll.tick().await;
                 let status = self.status(at).await;
                 if status.as_ref().is_ok_and(|status| self.is_healthy(status)) {
                     break;
                 }
                 if Instant::now() >= deadline {
-                    let said = status.map(|it| it.problems.join("; "));
+                    let log_output = status.map(|it| it.problems.join("; "));
                     let name = &self.nodes[at].name;
-                    bail!("{name} is not healthy: {said:?}\n{}", self.logs());
+                    bail!("{name} is not healthy: {log_output:?}\n{}", self.logs());
                 }
             }
         }
@@ -417,9 +417,9 @@ impl LocalCluster {
     /// Returns the index of the node that leads `cell`, or the first cell if `cell` is `None`.
     pub async fn leader_of(&self, cell: Option<&str>, within: Duration) -> anyhow::Result<usize> {
         let deadline = Instant::now() + within;
-        let mut look = every();
+        let mut poll = poll_interval();
         while Instant::now() < deadline {
-            look.tick().await;
+            poll.tick().await;
             for at in 0..self.nodes.len() {
                 let Ok(status) = self.status(at).await else {
                     continue;
@@ -431,8 +431,8 @@ impl LocalCluster {
                 });
                 let leader = found.map_or("", |group| &group.leader);
                 let mut nodes = self.nodes.iter();
-                if let Some(leads) = nodes.position(|node| node.is_called(leader)) {
-                    return Ok(leads);
+                if let Some(leader_index) = nodes.position(|node| node.has_name(leader)) {
+                    return Ok(leader_index);
                 }
             }
         }
@@ -440,7 +440,7 @@ impl LocalCluster {
     }
 
     /// Returns everything that a node has written to stdout and stderr so far.
-    pub fn said(&self, at: usize) -> String {
+    pub fn log_output(&self, at: usize) -> String {
         let read = std::fs::read(&self.nodes[at].log).unwrap_or_default();
         String::from_utf8_lossy(&read).into_owned()
     }
@@ -448,13 +448,13 @@ impl LocalCluster {
     /// Returns the tail of every node's log, for use in error messages.
     pub fn logs(&self) -> String {
         let tail = |at: usize| {
-            let said = self.said(at);
-            let from = said.len().saturating_sub(SHOWN_BYTES);
-            let from = (from..=said.len()).find(|at| said.is_char_boundary(*at));
+            let log_output = self.log_output(at);
+            let from = log_output.len().saturating_sub(LOG_TAIL_BYTES);
+            let from = (from..=log_output.len()).find(|at| log_output.is_char_boundary(*at));
             format!(
                 "--- log of {}:\n{}\n",
                 self.nodes[at].name,
-                &said[from.unwrap_or(0)..]
+                &log_output[from.unwrap_or(0)..]
             )
         };
         (0..self.nodes.len()).map(tail).collect()
@@ -462,20 +462,20 @@ impl LocalCluster {
 }
 
 impl LocalNode {
-    fn prepare(dir: &Path, place: Place) -> anyhow::Result<Self> {
-        let name = place.node.clone();
+    fn prepare(dir: &Path, location: NodeLocation) -> anyhow::Result<Self> {
+        let name = location.node.clone();
         let dir = dir.join(&name);
         std::fs::create_dir_all(&dir)?;
         let node = Self {
-            api: place.address(7400)?,
-            peer: place.address(7401)?,
-            admin: place.address(7402)?,
+            api: location.address(7400)?,
+            peer: location.address(7401)?,
+            admin: location.address(7402)?,
             config: dir.join("antiphon.toml"),
             data: dir.join("data"),
             log: dir.join("log"),
             child: None,
             name,
-            place,
+            location,
         };
         node.configure()?;
         Ok(node)
@@ -483,7 +483,7 @@ impl LocalNode {
 
     /// Returns true if `name` refers to this node. A node that rejoins after data corruption has
     /// its former ID appended to its name.
-    fn is_called(&self, name: &str) -> bool {
+    fn has_name(&self, name: &str) -> bool {
         let rest = name.strip_prefix(&self.name);
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with("-r"))
     }
@@ -496,15 +496,15 @@ impl LocalNode {
             admin,
             ..
         } = self;
-        let Place { site, region, .. } = &self.place;
-        let wide = self.place.ip.is_some();
+        let NodeLocation { site, region, .. } = &self.location;
+        let non_loopback = self.location.ip.is_some();
         let data = self.data.display();
         let text = format!(
             "[cluster]\nname = \"local\"\n\
              [site]\nname = \"{site}\"\nregion = \"{region}\"\n\
              [node]\nname = \"{name}\"\ndata_dir = \"{data}\"\n\
              [listen]\napi = \"{api}\"\npeer = \"{peer}\"\nadmin = \"{admin}\"\n\
-             allow_non_loopback = {wide}\n\
+             allow_non_loopback = {non_loopback}\n\
              [log]\nlevel = \"warn\"\n"
         );
         std::fs::write(&self.config, text)?;
@@ -520,7 +520,7 @@ impl LocalNode {
     }
 }
 
-impl Place {
+impl NodeLocation {
     fn local((site, region): (&str, &str)) -> Self {
         Self {
             site: site.to_owned(),
@@ -534,7 +534,7 @@ impl Place {
     /// port if the node has no IP address.
     fn address(&self, port: u16) -> anyhow::Result<String> {
         let address = match self.ip {
-            Some(ip) => SocketAddr::new(ip, port + self.ports_above),
+            Some(ip) => SocketAddr::new(ip, port + self.port_offset),
             None => free_port()?,
         };
         Ok(address.to_string())
@@ -542,7 +542,7 @@ impl Place {
 
     /// Builds a command that runs `binary` at this location.
     pub fn run(&self, binary: &Path) -> Command {
-        let mut command = match self.command.split_first() {
+        let mut command = match self.command_prefix.split_first() {
             None => Command::new(binary),
             Some((first, rest)) => {
                 let mut command = Command::new(first);
@@ -555,14 +555,14 @@ impl Place {
     }
 }
 
-fn every() -> tokio::time::Interval {
-    let mut look = interval(LOOK_EVERY);
-    look.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    look
+fn poll_interval() -> tokio::time::Interval {
+    let mut poll = interval(POLL_INTERVAL);
+    poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    poll
 }
 
 /// Port offset between two nodes that share an IP address.
-const PORTS_OF_A_NODE: u16 = 10;
+const NODE_PORT_STRIDE: u16 = 10;
 
 /// Returns a loopback address whose port is currently unused.
 #[allow(
@@ -572,17 +572,17 @@ const PORTS_OF_A_NODE: u16 = 10;
 pub fn free_port() -> anyhow::Result<SocketAddr> {
     // Each process starts at a different offset. If two processes collide, the bind fails and the
     // search continues.
-    let begin = u16::try_from(std::process::id() % u32::from(PORTS)).unwrap_or(0);
-    for _ in 0..PORTS {
+    let begin = u16::try_from(std::process::id() % u32::from(PORT_COUNT)).unwrap_or(0);
+    for _ in 0..PORT_COUNT {
         let next = NEXT_PORT.fetch_add(1, Ordering::Relaxed);
-        let port = FIRST_PORT + (begin.wrapping_add(next)) % PORTS;
+        let port = FIRST_PORT + (begin.wrapping_add(next)) % PORT_COUNT;
         if let Ok(listener) = std::net::TcpListener::bind(("127.0.0.1", port)) {
             return Ok(listener.local_addr()?);
         }
     }
     anyhow::bail!(
         "no port between {FIRST_PORT} and {} is free",
-        FIRST_PORT + PORTS
+        FIRST_PORT + PORT_COUNT
     )
 }
 
@@ -590,6 +590,6 @@ pub fn free_port() -> anyhow::Result<SocketAddr> {
 /// outgoing connection cannot take a port before its node listens on it.
 const FIRST_PORT: u16 = 12_000;
 /// Number of ports to try.
-const PORTS: u16 = 20_000;
+const PORT_COUNT: u16 = 20_000;
 /// Offset of the next port to try in this process.
 static NEXT_PORT: AtomicU16 = AtomicU16::new(0);

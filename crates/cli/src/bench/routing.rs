@@ -5,53 +5,53 @@
 //! same report. The scenario and its metrics are defined in the `whatif` crate.
 
 use anyhow::Context as _;
-use rehearsal::figures::Figures;
-use rehearsal::floor::Links;
-use rehearsal::goals::Goal;
-use rehearsal::profile::Days;
-use rehearsal::routing::{Beside, ClosedForms, Compared, Report, Settings};
+use rehearsal::metrics::RunMetrics;
+use rehearsal::simulator::CellLatency;
+use rehearsal::goals::BenchmarkGoal;
+use rehearsal::arrival_profile::ArrivalProfile;
+use rehearsal::benchmark::{FormulaCheck, ErlangChecks, RoutingComparison, BenchmarkReport, BenchmarkSettings};
 use rehearsal::scenario::{SITE_COUNT, Scenario};
 
-use crate::args::RoutingArgs;
-use crate::progress::Progress;
+use crate::args::BenchRoutingArgs;
+use crate::progress::ProgressLine;
 use crate::terminal::Terminal;
 
 /// Runs the routing benchmark.
-pub fn run(args: &RoutingArgs, terminal: Terminal) -> anyhow::Result<Report> {
+pub fn run(args: &BenchRoutingArgs, terminal: Terminal) -> anyhow::Result<BenchmarkReport> {
     let days = match &args.arrivals {
         Some(file) => {
             let text = std::fs::read_to_string(file);
             let text = text.with_context(|| format!("cannot read {}", file.display()))?;
-            Days::read(&text).with_context(|| file.display().to_string())?
+            ArrivalProfile::parse(&text).with_context(|| file.display().to_string())?
         }
-        None => Days::built_in(),
+        None => ArrivalProfile::built_in(),
     };
     let round_trip_ms = args.round_trip_ms.into();
-    let settings = Settings {
+    let settings = BenchmarkSettings {
         scenario: Scenario {
             agents: args.agents as usize / SITE_COUNT * SITE_COUNT,
             days: args.days as usize,
             seed: args.seed,
-            elsewhere_ms: args.elsewhere_ms.into(),
+            local_wait_ms: args.elsewhere_ms.into(),
         },
-        links: Links {
+        latency: CellLatency {
             round_trip_ms,
             // An entry commits once another site has it, which takes one round trip.
             commit_ms: round_trip_ms,
         },
     };
-    let progress = Progress::new(terminal);
-    let tell = |done| {
-        progress.tell(done, || {
+    let progress = ProgressLine::new(terminal);
+    let report_progress = |done| {
+        progress.update(done, || {
             format!("simulating with all sites and with one site lost: {done}%")
         })
     };
-    Ok(rehearsal::routing::run(&settings, &days, &tell))
+    Ok(rehearsal::benchmark::run(&settings, &days, &report_progress))
 }
 
 /// Formats the report as lines of text.
-pub fn lines(report: &Report) -> Vec<String> {
-    let Report {
+pub fn lines(report: &BenchmarkReport) -> Vec<String> {
+    let BenchmarkReport {
         agents,
         days,
         customers,
@@ -72,9 +72,9 @@ pub fn lines(report: &Report) -> Vec<String> {
 }
 
 /// Formats the Erlang formula predictions and the corresponding simulated results.
-fn closed_forms(forms: &ClosedForms) -> Vec<String> {
-    let one_line = &forms.one_line;
-    let beside = |Beside { formula, served }: Beside| {
+fn closed_forms(forms: &ErlangChecks) -> Vec<String> {
+    let pooled = &forms.one_line;
+    let format_comparison = |FormulaCheck { formula, served }: FormulaCheck| {
         format!(
             "{:.1}% predicted, {:.1}% simulated",
             100.0 * formula,
@@ -85,28 +85,28 @@ fn closed_forms(forms: &ClosedForms) -> Vec<String> {
         format!(
             "pooled queue per half hour, if all agents spoke all languages: Erlang A: {:.1}% \
              abandoned, {:.1}% over 20 s; Erlang C (no abandonment): {:.1}% over 20 s",
-            100.0 * one_line.abandoned,
-            100.0 * one_line.over_20_s,
-            100.0 * one_line.patient_over_20_s
+            100.0 * pooled.abandoned,
+            100.0 * pooled.over_20_s,
+            100.0 * pooled.patient_over_20_s
         ),
         format!(
             "steady-state queue: answered within 20 s {}; abandoned {}",
-            beside(forms.erlang_c_within_20_s),
-            beside(forms.erlang_a_abandoned)
+            format_comparison(forms.erlang_c_within_20_s),
+            format_comparison(forms.erlang_a_abandoned)
         ),
     ]
 }
 
 /// Formats a goal as one line: `met` or `missed`, the metric, its value and its bounds.
-fn goal(goal: &Goal) -> String {
+fn goal(goal: &BenchmarkGoal) -> String {
     let number = |number: f64| match number.fract() == 0.0 {
         true => format!("{number}"),
         false => format!("{number:.3}"),
     };
     let bounds = [("at least", goal.at_least), ("at most", goal.at_most)];
-    let bounds = bounds.into_iter().filter_map(|(words, bound)| {
+    let bounds = bounds.into_iter().filter_map(|(label, bound)| {
         let bound = bound?;
-        Some(format!(", {words} {}", number(bound)))
+        Some(format!(", {label} {}", number(bound)))
     });
     format!(
         "  {:<6}  {:<48}  {}{}",
@@ -117,8 +117,8 @@ fn goal(goal: &Goal) -> String {
     )
 }
 
-fn compared(compared: &Compared) -> Vec<String> {
-    let of = |name: &str, figures: &Figures| {
+fn compared(compared: &RoutingComparison) -> Vec<String> {
+    let format_row = |name: &str, figures: &RunMetrics| {
         format!(
             "  {name:<11} {:5.1}% abandoned   {:6.1} s mean wait   {:5.1}% over 20 s   {:5.1}% \
              served remotely",
@@ -130,9 +130,9 @@ fn compared(compared: &Compared) -> Vec<String> {
     };
     let efficiency = &compared.pooling_efficiency;
     vec![
-        of("isolated", &compared.isolated),
-        of("pooled", &compared.pooled),
-        of("antiphon", &compared.ours),
+        format_row("isolated", &compared.isolated),
+        format_row("pooled", &compared.pooled),
+        format_row("antiphon", &compared.ours),
         format!(
             "  pooling efficiency: {:.3} for abandonment, {:.3} for mean wait, {:.3} for waits over 20 s",
             efficiency.abandoned, efficiency.mean_wait, efficiency.over_20_s
@@ -152,20 +152,20 @@ mod tests {
 
     #[test]
     fn goal_line_shows_outcome_value_and_bounds() {
-        let told = |is, at_most| {
-            let told = goal(&Goal {
+        let text = |is, at_most| {
+            let text = goal(&BenchmarkGoal {
                 figure: "a share",
                 is,
                 at_least: Some(0.75),
                 at_most,
                 met: is >= 0.75,
             });
-            told.split_whitespace().collect::<Vec<_>>().join(" ")
+            text.split_whitespace().collect::<Vec<_>>().join(" ")
         };
         assert_eq!(
-            told(0.8, Some(0.85)),
+            text(0.8, Some(0.85)),
             "met a share 0.800, at least 0.750, at most 0.850"
         );
-        assert_eq!(told(0.0, None), "missed a share 0, at least 0.750");
+        assert_eq!(text(0.0, None), "missed a share 0, at least 0.750");
     }
 }

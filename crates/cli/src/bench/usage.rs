@@ -4,12 +4,12 @@
 
 use std::path::Path;
 
-use runtime::Usage as _;
+use runtime::ResourceUsage as _;
 use runtime::real::ProcessUsage;
 
 /// Returns the CPU seconds that a process has used, in user and kernel mode.
 pub fn cpu_s(pid: u32) -> f64 {
-    ProcessUsage::of(pid).cpu_seconds().unwrap_or(0.0)
+    ProcessUsage::for_pid(pid).cpu_seconds().unwrap_or(0.0)
 }
 
 /// Returns the peak resident set size of a process, in MiB.
@@ -44,11 +44,11 @@ fn kib(status: &str, key: &str) -> Option<u64> {
 
 fn file_system<'a>(mounts: &'a str, dir: &Path) -> Option<&'a str> {
     let parsed = mounts.lines().filter_map(|line| {
-        let mut words = line.split(' ').skip(1);
-        Some((words.next()?, words.next()?))
+        let mut fields = line.split(' ').skip(1);
+        Some((fields.next()?, fields.next()?))
     });
-    let above = parsed.filter(|(point, _)| dir.starts_with(point));
-    above
+    let containing = parsed.filter(|(point, _)| dir.starts_with(point));
+    containing
         .max_by_key(|(point, _)| point.len())
         .map(|(_, kind)| kind)
 }

@@ -12,8 +12,8 @@ fn waiting() -> api::ExplainConversationResponse {
     };
     api::ExplainConversationResponse {
         conversation: Some(conversation),
-        state_ms: 38_000,
-        line: 12,
+        time_in_state_ms: 38_000,
+        queue_depth: 12,
         eligible: 4,
         logged_in: 2,
         at_ms: 600_000,
@@ -25,9 +25,9 @@ fn cause(kind: wait_cause::Kind) -> WaitCause {
     WaitCause {
         kind: kind.into(),
         agent: "ana".into(),
-        staff: "mia".into(),
+        supervisor: "mia".into(),
         reason: "maintenance".into(),
-        ms: 120_000,
+        duration_ms: 120_000,
         ahead: 2,
         log_index: 881,
         sites: vec!["fra".into(), "muc".into()],
@@ -36,106 +36,106 @@ fn cause(kind: wait_cause::Kind) -> WaitCause {
 
 #[test]
 fn describes_state_and_wait_causes() {
-    let explained = waiting();
-    let one = explained.conversation.clone().unwrap();
+    let explanation = waiting();
+    let conversation = explanation.conversation.clone().unwrap();
     assert_eq!(
-        stands(&one, &explained),
+        describe_state(&conversation, &explanation),
         "Waiting in queue sales at position 3 of 12 for 0:38."
     );
-    let said = |kind| cause_sentence(&cause(kind), &one, None);
+    let describe = |kind| describe_wait_cause(&cause(kind), &conversation, None);
     use wait_cause::Kind;
     assert_eq!(
-        said(Kind::PausedBySupervisor),
+        describe(Kind::PausedBySupervisor),
         "mia paused queue sales 2 min ago: maintenance."
     );
     assert_eq!(
-        said(Kind::KeptForAgent),
+        describe(Kind::PreferredAgent),
         "It is reserved for ana for another 2 min."
     );
     assert_eq!(
-        said(Kind::BehindOthers),
+        describe(Kind::BehindOthers),
         "2 conversations are ahead of it in the queue."
     );
     assert_eq!(
-        said(Kind::SetAside),
+        describe(Kind::Quarantined),
         "It was quarantined after an internal error at log index 881; a supervisor must unquarantine it."
     );
     assert_eq!(
-        said(Kind::Residency),
+        describe(Kind::Residency),
         "Data residency limits it to agents at fra, muc, even during an outage."
     );
 }
 
 #[test]
 fn formats_customer_attributes_on_one_line() {
-    let known = |name: &str, value: &str| api::CustomerAttribute {
+    let attribute = |name: &str, value: &str| api::CustomerAttribute {
         name: name.into(),
         value: value.into(),
     };
-    let one = api::ConversationSummary {
-        attributes: vec![known("level", "gold"), known("tag", "vip")],
+    let conversation = api::ConversationSummary {
+        attributes: vec![attribute("level", "gold"), attribute("tag", "vip")],
         ..Default::default()
     };
-    assert_eq!(known_words(&one), "level gold, tag vip");
+    assert_eq!(format_attributes(&conversation), "level gold, tag vip");
 }
 
 #[test]
 fn staffing_lists_requirements_and_agent_counts() {
-    let mut explained = waiting();
+    let mut explanation = waiting();
     let all = "4 agents eligible, 2 logged in.";
     assert_eq!(
-        staffing(&explained),
+        describe_staffing(&explanation),
         format!("It has no special requirements; {all}")
     );
-    explained.requires = vec![api::Requirement {
+    explanation.requires = vec![api::Requirement {
         kind: "skill".into(),
         name: "law".into(),
         level: 2,
     }];
-    assert_eq!(staffing(&explained), format!("It requires skill law 2; {all}"));
+    assert_eq!(describe_staffing(&explanation), format!("It requires skill law 2; {all}"));
 }
 
 #[test]
 fn names_home_cell_when_other_cells_exist() {
     use wait_cause::Kind;
-    let mut explained = waiting();
-    let said = |explained: &api::ExplainConversationResponse| {
-        let one = explained.conversation.clone().unwrap();
-        let nobody = cause(Kind::NobodyLoggedIn);
-        cause_sentence(&nobody, &one, own_cell(explained))
+    let mut explanation = waiting();
+    let describe = |explanation: &api::ExplainConversationResponse| {
+        let conversation = explanation.conversation.clone().unwrap();
+        let no_agents = cause(Kind::NoAgentsLoggedIn);
+        describe_wait_cause(&no_agents, &conversation, home_cell(explanation))
     };
-    explained.cell = "iad-c1".into();
-    assert_eq!(said(&explained), "No eligible agent is logged in.");
-    explained.cells = vec![api::CellVerdict::default()];
+    explanation.cell = "iad-c1".into();
+    assert_eq!(describe(&explanation), "No eligible agent is logged in.");
+    explanation.cells = vec![api::CellAvailability::default()];
     assert_eq!(
-        said(&explained),
+        describe(&explanation),
         "In its home cell iad-c1, no eligible agent is logged in."
     );
-    assert!(staffing(&explained).ends_with(", 2 logged in to cell iad-c1."));
+    assert!(describe_staffing(&explanation).ends_with(", 2 logged in to cell iad-c1."));
 }
 
 #[test]
 fn verdict_shows_reason_supervisor_and_remaining_time() {
     let agent = api::AgentSummary {
-        intent: Some(api::Intent {
+        status: Some(api::AgentStatus {
             ready: false,
             reason: "tea".into(),
         }),
-        set_by: "mia".into(),
+        status_set_by: "mia".into(),
         ..Default::default()
     };
-    let verdict = |why: WhyNot, ends_in_ms| api::AgentVerdict {
+    let verdict = |why: IneligibleReason, ends_in_ms| api::AgentEligibility {
         agent: None,
-        why: why.into(),
+        ineligible_reason: why.into(),
         ends_in_ms,
     };
-    let words = |why, ends_in_ms| verdict_words(&verdict(why, ends_in_ms), &agent);
-    assert_eq!(words(WhyNot::NotReady, 0), "not ready: tea, set by mia");
+    let describe = |why, ends_in_ms| describe_verdict(&verdict(why, ends_in_ms), &agent);
+    assert_eq!(describe(IneligibleReason::NotReady, 0), "not ready: tea, set by mia");
     assert_eq!(
-        words(WhyNot::BackOff, 9_000),
+        describe(IneligibleReason::Backoff, 9_000),
         "backing off after a missed offer (9 s left)"
     );
-    assert_eq!(words(WhyNot::AtCapacity, 0), "at capacity");
+    assert_eq!(describe(IneligibleReason::AtCapacity, 0), "at capacity");
 }
 
 fn considered(agent: &str, reason: &str) -> api::AgentConsidered {
@@ -147,11 +147,11 @@ fn considered(agent: &str, reason: &str) -> api::AgentConsidered {
 
 #[test]
 fn history_is_chronological() {
-    let mut explained = waiting();
-    let offered = api::Receipt {
+    let mut explanation = waiting();
+    let offered = api::RoutingDecision {
         log_index: 90,
         at_ms: 300_000,
-        plan_version: 4,
+        routing_config_version: 4,
         decision: "offered".into(),
         agent: "ana".into(),
         rule: "longest idle".into(),
@@ -161,40 +161,40 @@ fn history_is_chronological() {
             considered("cem", "idle for 20 s"),
         ],
         outcome: "declined".into(),
-        declined: "in a call".into(),
-        excluded: vec![api::Exclusion {
+        decline_reason: "in a call".into(),
+        excluded: vec![api::ExcludedAgent {
             agent: "ben".into(),
             reason: "not ready".into(),
         }],
         ..Default::default()
     };
-    let requeued = api::Receipt {
+    let requeued = api::RoutingDecision {
         log_index: 99,
         at_ms: 480_000,
-        plan_version: 4,
+        routing_config_version: 4,
         decision: "requeued".into(),
         by: Some(api::Author {
-            kind: api::author::Kind::Staff.into(),
+            kind: api::author::Kind::Supervisor.into(),
             name: "mia".into(),
             display_name: "mia".into(),
         }),
-        why: "too slow".into(),
+        reason: "too slow".into(),
         ..Default::default()
     };
-    explained.receipts = vec![offered, requeued];
-    let change = api::Change {
-        kind: api::change::Kind::Requeued.into(),
+    explanation.routing_decisions = vec![offered, requeued];
+    let change = api::ConversationChange {
+        kind: api::conversation_change::Kind::Requeued.into(),
         text: "by a supervisor".into(),
         ..Default::default()
     };
-    explained.changes = vec![api::Item {
+    explanation.changes = vec![api::TranscriptItem {
         sequence: 2,
         at_ms: 480_000,
-        content: Some(api::item::Content::Change(change)),
+        content: Some(api::transcript_item::Content::Change(change)),
         ..Default::default()
     }];
     assert_eq!(
-        history(&explained),
+        history_lines(&explanation),
         [
             " 5 min ago  offered to ana: longest idle, 3 available (log index 90, routing v4); \
              declined: in a call",
@@ -209,15 +209,15 @@ fn history_is_chronological() {
 
 #[test]
 fn remote_offer_lists_considered_cells() {
-    let cell = |cell: &str, asked, reason: &str| api::CellConsidered {
+    let cell = |cell: &str, requested, reason: &str| api::CellConsidered {
         cell: cell.into(),
-        asked,
+        requested,
         reason: reason.into(),
         ..Default::default()
     };
-    let receipt = api::Receipt {
+    let decision = api::RoutingDecision {
         log_index: 90,
-        plan_version: 4,
+        routing_config_version: 4,
         decision: "offered".into(),
         agent: "li-wei".into(),
         rule: "selected by another cell".into(),
@@ -226,11 +226,11 @@ fn remote_offer_lists_considered_cells() {
             cell("sha-c1", true, "3 idle, cost 2 s"),
             cell("iad-c1", false, "no idle agents"),
         ],
-        cells_more: 1,
+        cells_omitted: 1,
         ..Default::default()
     };
     assert_eq!(
-        receipt_lines(&receipt),
+        decision_lines(&decision),
         [
             "offered to li-wei: selected by another cell, 3 available (log index 90, routing v4)",
             "  chose cell sha-c1: 3 idle, cost 2 s",
@@ -242,16 +242,16 @@ fn remote_offer_lists_considered_cells() {
 
 #[test]
 fn decision_names_unknown_customer_attribute() {
-    let receipt = api::Receipt {
+    let decision = api::RoutingDecision {
         log_index: 90,
-        plan_version: 4,
+        routing_config_version: 4,
         decision: "taken".into(),
         rule: "without values unknown to the routing configuration".into(),
-        why: "level = golden".into(),
+        reason: "level = golden".into(),
         ..Default::default()
     };
     assert_eq!(
-        receipt_words(&receipt),
+        describe_decision(&decision),
         "accepted without values unknown to the routing configuration (log index 90, routing \
          v4): level = golden"
     );
@@ -260,10 +260,10 @@ fn decision_names_unknown_customer_attribute() {
 #[test]
 fn suggests_commands_for_fixable_causes() {
     use wait_cause::Kind;
-    let mut explained = waiting();
-    explained.causes = vec![cause(Kind::PausedBySupervisor), cause(Kind::NobodyFree)];
+    let mut explanation = waiting();
+    explanation.causes = vec![cause(Kind::PausedBySupervisor), cause(Kind::NoAgentsAvailable)];
     assert_eq!(
-        nexts(&explained),
+        suggested_commands(&explanation),
         [
             "antiphon queue resume sales --reason TEXT",
             "antiphon agent list"
@@ -273,26 +273,26 @@ fn suggests_commands_for_fixable_causes() {
 
 #[test]
 fn describes_remote_cell_availability() {
-    let there = |answered, staffed, idle, waiting| {
-        elsewhere(&api::CellVerdict {
+    let describe = |responded, staffed, idle_capacity, waiting| {
+        describe_remote_cell(&api::CellAvailability {
             cell: "sha-c1".into(),
-            answered,
+            responded,
             staffed,
-            idle,
+            idle_capacity,
             waiting,
         })
     };
     assert_eq!(
-        there(true, true, 1, 0),
+        describe(true, true, 1, 0),
         "Cell sha-c1 has capacity for 1 such conversation."
     );
     assert_eq!(
-        there(true, true, 0, 4),
+        describe(true, true, 0, 4),
         "No eligible agent is available in cell sha-c1; 4 waiting in the same queue there."
     );
     assert_eq!(
-        there(true, false, 0, 0),
+        describe(true, false, 0, 0),
         "No eligible agent is logged in to cell sha-c1."
     );
-    assert_eq!(there(false, false, 0, 0), "Cell sha-c1 did not respond.");
+    assert_eq!(describe(false, false, 0, 0), "Cell sha-c1 did not respond.");
 }

@@ -7,128 +7,128 @@
 
 use std::time::Duration;
 
-use client::api::change::Kind as ChangeKind;
-use client::api::item::Content;
-use client::api::{self, Item};
-use client::{CallError, Client, Kind};
+use client::api::conversation_change::Kind as ChangeKind;
+use client::api::transcript_item::Content;
+use client::api::{self, TranscriptItem};
+use client::{CallError, Client, CallErrorKind};
 use futures::future::join_all;
-use runtime::{Lane, Task};
+use runtime::{Executor, Task};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::replay::figures::Times;
+use crate::replay::stats::LatencyHistogram;
 
 /// Maximum number of conversations to probe.
 const PROBED_MAX: usize = 50;
 /// Delay between two polls of the same conversation.
-const CALL_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum number of transcript items to compare per conversation.
 const ITEMS_MAX: u32 = 500;
 
 /// The downtime and data loss that the probes observed.
 #[derive(Debug, Default)]
-pub struct Seen {
+pub struct ProbeResults {
     /// The longest time that each conversation was unreadable for clients connected to other sites.
-    pub elsewhere: Times,
+    pub via_others: LatencyHistogram,
     /// The longest time that each conversation was unreadable for clients connected to the drilled
     /// site.
-    pub through: Times,
+    pub via_site: LatencyHistogram,
     /// Number of messages and events compared.
     pub items: u64,
     /// Number of compared items that were missing or changed.
     pub lost: u64,
     /// Number of conversations that were not compared because they were unreadable after the drill.
-    pub unread: u64,
+    pub unreadable: u64,
 }
 
 /// The conversations to probe, with their transcripts from before the drill.
 pub struct Probes {
-    elsewhere: Client,
-    through: Client,
-    said: Vec<(String, Vec<Item>)>,
+    via_others: Client,
+    via_site: Client,
+    transcripts: Vec<(String, Vec<TranscriptItem>)>,
 }
 
 /// Probes that are currently polling.
-pub struct Probing {
+pub struct RunningProbes {
     probes: Probes,
-    over: watch::Sender<bool>,
-    elsewhere: Vec<Task<Duration>>,
-    through: Vec<Task<Duration>>,
+    stop: watch::Sender<bool>,
+    via_others: Vec<Task<Duration>>,
+    via_site: Vec<Task<Duration>>,
 }
 
 impl Probes {
     /// Picks an evenly spaced sample of conversations and reads their transcripts through the
     /// drilled site, so that the client is connected to it when the outage starts.
-    pub async fn prepare(elsewhere: &Client, through: &Client, among: &[String]) -> Self {
-        let chosen = evenly(among, PROBED_MAX);
+    pub async fn prepare(via_others: &Client, via_site: &Client, candidates: &[String]) -> Self {
+        let chosen = sample_evenly(candidates, PROBED_MAX);
         let said =
-            chosen.map(|id| async move { Some((id.clone(), read(through, id).await.ok()?)) });
+            chosen.map(|id| async move { Some((id.clone(), read(via_site, id).await.ok()?)) });
         Self {
-            elsewhere: elsewhere.clone(),
-            through: through.clone(),
-            said: join_all(said).await.into_iter().flatten().collect(),
+            via_others: via_others.clone(),
+            via_site: via_site.clone(),
+            transcripts: join_all(said).await.into_iter().flatten().collect(),
         }
     }
 
     /// Starts polling on both routes. Polling continues until `end` is called.
-    pub fn begin(self, lane: &Lane) -> Probing {
-        let over = watch::Sender::new(false);
+    pub fn start(self, lane: &Executor) -> RunningProbes {
+        let stop = watch::Sender::new(false);
         let ask = |client: &Client| {
-            let ids = self.said.iter().map(|(id, _)| id.clone());
-            let asking =
-                ids.map(|id| lane.spawn("probe", ask(client.clone(), id, over.subscribe())));
-            asking.collect::<Vec<_>>()
+            let ids = self.transcripts.iter().map(|(id, _)| id.clone());
+            let tasks =
+                ids.map(|id| lane.spawn("probe", probe(client.clone(), id, stop.subscribe())));
+            tasks.collect::<Vec<_>>()
         };
-        let (elsewhere, through) = (ask(&self.elsewhere), ask(&self.through));
-        Probing {
+        let (via_others, via_site) = (ask(&self.via_others), ask(&self.via_site));
+        RunningProbes {
             probes: self,
-            over,
-            elsewhere,
-            through,
+            stop,
+            via_others,
+            via_site,
         }
     }
 }
 
-impl Probing {
+impl RunningProbes {
     /// Stops each probe after its current call, then compares the transcripts with those from
     /// before the drill.
-    pub async fn end(self) -> Seen {
-        self.over.send_replace(true);
-        let mut seen = Seen::default();
+    pub async fn end(self) -> ProbeResults {
+        self.stop.send_replace(true);
+        let mut results = ProbeResults::default();
         for (tasks, times) in [
-            (self.elsewhere, &mut seen.elsewhere),
-            (self.through, &mut seen.through),
+            (self.via_others, &mut results.via_others),
+            (self.via_site, &mut results.via_site),
         ] {
             let longest = join_all(tasks).await;
-            longest.into_iter().flatten().for_each(|it| times.add(it));
+            longest.into_iter().flatten().for_each(|it| times.record(it));
         }
-        let client = &self.probes.elsewhere;
-        let reads = self.probes.said.iter().map(|(id, _)| read(client, id));
+        let client = &self.probes.via_others;
+        let reads = self.probes.transcripts.iter().map(|(id, _)| read(client, id));
         let reads = join_all(reads).await;
-        for ((_, before), after) in self.probes.said.iter().zip(reads) {
+        for ((_, before), after) in self.probes.transcripts.iter().zip(reads) {
             let Ok(after) = after else {
-                seen.unread += 1;
+                results.unreadable += 1;
                 continue;
             };
-            seen.items += before.len() as u64;
-            seen.lost += before.iter().filter(|item| !after.contains(item)).count() as u64;
+            results.items += before.len() as u64;
+            results.lost += before.iter().filter(|item| !after.contains(item)).count() as u64;
         }
-        seen
+        results
     }
 }
 
 /// Returns at most `limit` evenly spaced elements.
-fn evenly(among: &[String], most: usize) -> impl Iterator<Item = &String> {
-    let count = among.len().min(most);
-    (0..count).map(move |nth| &among[nth * among.len() / count])
+fn sample_evenly(candidates: &[String], limit: usize) -> impl Iterator<Item = &String> {
+    let count = candidates.len().min(limit);
+    (0..count).map(move |nth| &candidates[nth * candidates.len() / count])
 }
 
 /// Polls a conversation until `stop` is set. Returns the longest wait for a response, including a
 /// wait that never ended.
-async fn ask(client: Client, id: String, over: watch::Receiver<bool>) -> Duration {
+async fn probe(client: Client, id: String, stop: watch::Receiver<bool>) -> Duration {
     let mut longest = Duration::ZERO;
     let mut since = Instant::now();
-    while !*over.borrow() {
+    while !*stop.borrow() {
         let request = api::GetTranscriptRequest {
             conversation_id: id.clone(),
             page_size: 1,
@@ -136,7 +136,7 @@ async fn ask(client: Client, id: String, over: watch::Receiver<bool>) -> Duratio
         };
         let answer = client.customer().get_transcript(request).await;
         longest = longest.max(since.elapsed());
-        sleep(CALL_EVERY).await;
+        sleep(POLL_INTERVAL).await;
         if is_answered(&answer) {
             since = Instant::now();
         }
@@ -148,22 +148,22 @@ async fn ask(client: Client, id: String, over: watch::Receiver<bool>) -> Duratio
 /// comparison detects a missing conversation.
 fn is_answered<A>(answer: &Result<A, CallError>) -> bool {
     let error = answer.as_ref().err();
-    error.is_none_or(|error| error.kind == Kind::Refused)
+    error.is_none_or(|error| error.kind == CallErrorKind::Refused)
 }
 
-async fn read(client: &Client, id: &str) -> Result<Vec<Item>, CallError> {
+async fn read(client: &Client, id: &str) -> Result<Vec<TranscriptItem>, CallError> {
     let request = api::GetTranscriptRequest {
         conversation_id: id.to_owned(),
         page_size: ITEMS_MAX,
         ..api::GetTranscriptRequest::default()
     };
     let read = client.customer().get_transcript(request).await?;
-    Ok(read.items.into_iter().map(unnamed).collect())
+    Ok(read.items.into_iter().map(without_display_names).collect())
 }
 
 /// Removes display names from an item. A customer or the routing configuration can change them
 /// during the drill.
-fn unnamed(mut item: Item) -> Item {
+fn without_display_names(mut item: TranscriptItem) -> TranscriptItem {
     let author = match &mut item.content {
         Some(Content::Message(message)) => message.author.as_mut(),
         Some(Content::Change(change)) => {
@@ -188,7 +188,7 @@ mod tests {
     fn samples_at_most_fifty_conversations() {
         let chosen = |count: usize| {
             let all: Vec<String> = (0..count).map(|at| at.to_string()).collect();
-            let chosen: Vec<String> = evenly(&all, PROBED_MAX).cloned().collect();
+            let chosen: Vec<String> = sample_evenly(&all, PROBED_MAX).cloned().collect();
             (chosen.len(), chosen.last().cloned())
         };
         assert_eq!(chosen(0), (0, None));
@@ -199,7 +199,7 @@ mod tests {
 
     #[test]
     fn display_name_change_is_not_data_loss() {
-        let said = |name: &str, text: &str| Item {
+        let said = |name: &str, text: &str| TranscriptItem {
             sequence: 1,
             content: Some(Content::Message(api::Message {
                 text: text.to_owned(),
@@ -210,10 +210,10 @@ mod tests {
                 }),
                 ..api::Message::default()
             })),
-            ..Item::default()
+            ..TranscriptItem::default()
         };
-        assert_eq!(unnamed(said("", "hello")), unnamed(said("Ann", "hello")));
-        assert_ne!(unnamed(said("", "hello")), unnamed(said("", "hallo")));
+        assert_eq!(without_display_names(said("", "hello")), without_display_names(said("Ann", "hello")));
+        assert_ne!(without_display_names(said("", "hello")), without_display_names(said("", "hallo")));
     }
 
     #[test]
@@ -227,7 +227,7 @@ mod tests {
                 kind,
             }))
         };
-        assert!(is_answered(&Ok(())) && failed(Kind::Refused));
-        assert!(!failed(Kind::TimedOut) && !failed(Kind::Later));
+        assert!(is_answered(&Ok(())) && failed(CallErrorKind::Refused));
+        assert!(!failed(CallErrorKind::TimedOut) && !failed(CallErrorKind::RetryLater));
     }
 }

@@ -6,29 +6,29 @@
 
 use std::time::Duration;
 
-use node::dev::{Dev, DevOptions, SITES};
-use node::log::{Logs, Place};
-use node::{Config, Process};
+use node::dev::{DevCluster, DevOptions, SITES};
+use node::log::{LogHandles, LogContext};
+use node::{Config, ProcessHandles};
 use runtime::real::Threads;
-use runtime::{Env, Lane};
+use runtime::{Env, Executor};
 
 use crate::args::DevArgs;
-use crate::failure::{Exit, Failure};
-use crate::local::process::{self, Signals};
-use crate::local::{demo, of_node};
+use crate::error::{Exit, CliError};
+use crate::local::process::{self, ShutdownSignals};
+use crate::local::{demo, node_failure};
 use crate::terminal::Terminal;
 
 /// How long to wait for the cluster to form before printing a hint. Even a slow machine needs less.
-const PATIENCE: Duration = Duration::from_secs(30);
+const STARTUP_HINT_DELAY: Duration = Duration::from_secs(30);
 
-pub fn dev(args: DevArgs, terminal: Terminal) -> Result<Exit, Failure> {
+pub fn dev(args: DevArgs, terminal: Terminal) -> Result<Exit, CliError> {
     let mut config = Config::default();
     config.log.level = log_level();
-    let logs = process::start_log(&config, Place::default())?;
+    let logs = process::init_logging(&config, LogContext::default())?;
     let production = node::production(Threads::default())?;
-    let ended = production.block_on(run(args, production.env(), (terminal, logs)));
-    process::end(production);
-    ended
+    let result = production.block_on(run(args, production.env(), (terminal, logs)));
+    process::shutdown_executors(production);
+    result
 }
 
 /// Returns `ANTIPHON_LOG_LEVEL`, or `error` by default, because logs from three nodes would bury
@@ -41,15 +41,15 @@ fn log_level() -> String {
     std::env::var("ANTIPHON_LOG_LEVEL").unwrap_or_else(|_| "error".to_owned())
 }
 
-async fn run(args: DevArgs, env: Env, (terminal, logs): (Terminal, Logs)) -> Result<Exit, Failure> {
-    let mut signals = Signals::listen()?;
+async fn run(args: DevArgs, env: Env, (terminal, logs): (Terminal, LogHandles)) -> Result<Exit, CliError> {
+    let mut signals = ShutdownSignals::listen()?;
     let options = DevOptions {
         port: args.port,
         data: args.data.clone(),
         wan: args.wan,
         one_cell: args.one_cell,
         origins: args.origins.clone(),
-        process: Process {
+        process: ProcessHandles {
             logs: Some(logs),
             settings: None,
         },
@@ -58,32 +58,32 @@ async fn run(args: DevArgs, env: Env, (terminal, logs): (Terminal, Logs)) -> Res
     let dev = tokio::select! {
         biased;
         () = signals.next() => return Ok(Exit::Ok),
-        started = node::dev::dev(env.clone(), options) => started.map_err(of_node)?,
+        started = node::dev::dev(env.clone(), options) => started.map_err(node_failure)?,
     };
     let ready = tokio::select! {
         biased;
         () = signals.next() => None,
-        () = dev.whole() => Some(Ok(())),
-        () = wonder(&args) => None,
-        error = dev.failure() => Some(Err(Failure::plain(error.to_string()))),
+        () = dev.all_cells_running() => Some(Ok(())),
+        () = hint_on_slow_start(&args) => None,
+        error = dev.failure() => Some(Err(CliError::new(error.to_string()))),
     };
-    let ended = match ready {
+    let result = match ready {
         None => Ok(Exit::Ok),
         Some(Err(failure)) => Err(failure),
         Some(Ok(())) => {
-            let places = Places::of(&dev);
-            out!("{}", banner(&args, &places, terminal));
-            attend(&args, &dev, &env.edge, &mut signals).await
+            let endpoints = DevAddresses::from_cluster(&dev);
+            out!("{}", banner(&args, &endpoints, terminal));
+            run_until_signal(&args, &dev, &env.edge, &mut signals).await
         }
     };
-    signals.exit_at_the_next(&env.edge);
+    signals.exit_on_next(&env.edge);
     dev.shutdown().await;
-    ended
+    result
 }
 
 /// Prints a hint once if the cluster does not form in time. Never returns.
-async fn wonder(args: &DevArgs) {
-    tokio::time::sleep(PATIENCE).await;
+async fn hint_on_slow_start(args: &DevArgs) {
+    tokio::time::sleep(STARTUP_HINT_DELAY).await;
     if let Some(data) = &args.data {
         eprintln!(
             "the cluster has not formed yet; if {} was created with a different --port, restart \
@@ -95,36 +95,36 @@ async fn wonder(args: &DevArgs) {
 }
 
 /// Runs the demo, if enabled, until a signal arrives or a node fails.
-async fn attend(
+async fn run_until_signal(
     args: &DevArgs,
-    dev: &Dev,
-    lane: &Lane,
-    signals: &mut Signals,
-) -> Result<Exit, Failure> {
+    dev: &DevCluster,
+    executor: &Executor,
+    signals: &mut ShutdownSignals,
+) -> Result<Exit, CliError> {
     let demo = match args.no_demo {
         true => None,
         false => Some(
-            lane.spawn("demo", demo::play(dev.api_addresses(), lane.clone()))
+            executor.spawn("demo", demo::play(dev.api_addresses(), executor.clone()))
                 .abort_on_drop(),
         ),
     };
-    let ended = tokio::select! {
+    let result = tokio::select! {
         biased;
         () = signals.next() => Ok(Exit::Ok),
-        error = dev.failure() => Err(Failure::plain(error.to_string())),
+        error = dev.failure() => Err(CliError::new(error.to_string())),
     };
     drop(demo);
-    ended
+    result
 }
 
 /// The nodes' API addresses and metrics URLs, in site order.
-struct Places {
+struct DevAddresses {
     api: Vec<String>,
     admin: Vec<String>,
 }
 
-impl Places {
-    fn of(dev: &Dev) -> Self {
+impl DevAddresses {
+    fn from_cluster(dev: &DevCluster) -> Self {
         let admins = dev.nodes().iter().map(|node| node.addresses().admin);
         Self {
             api: dev.api_addresses(),
@@ -136,30 +136,30 @@ impl Places {
     }
 }
 
-fn banner(args: &DevArgs, places: &Places, terminal: Terminal) -> String {
+fn banner(args: &DevArgs, endpoints: &DevAddresses, terminal: Terminal) -> String {
     let sites: Vec<&str> = SITES.iter().map(|(site, _)| *site).collect();
-    let addresses = &places.api;
-    let place: Vec<String> = sites
+    let addresses = &endpoints.api;
+    let labeled: Vec<String> = sites
         .iter()
         .zip(addresses)
         .map(|(site, address)| format!("{address} ({site})"))
         .collect();
-    let api = format!("  API   {}\n", place.join("   "));
+    let api = format!("  API   {}\n", labeled.join("   "));
     if args.headless {
         return api;
     }
-    let metrics = format!("  metrics  {}\n", places.admin.join("   "));
+    let metrics = format!("  metrics  {}\n", endpoints.admin.join("   "));
     let state = match &args.data {
         Some(folder) => format!("stored in {}", folder.display()),
         None => "in memory".to_owned(),
     };
-    let distance = if args.wan {
+    let latency_note = if args.wan {
         ", with simulated intercontinental latency"
     } else {
         ""
     };
     let title = format!(
-        "antiphon dev - 3 sites ({}) in one process, {state}{distance}",
+        "antiphon dev - 3 sites ({}) in one process, {state}{latency_note}",
         sites.join(", ")
     );
     let demo = match args.no_demo {
@@ -197,11 +197,11 @@ mod tests {
     #[test]
     fn banner_shows_addresses_and_example_commands() {
         let addresses = ["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"].map(str::to_owned);
-        let places = Places {
+        let endpoints = DevAddresses {
             api: addresses.to_vec(),
             admin: vec!["http://127.0.0.1:4/metrics".to_owned()],
         };
-        let text = banner(&args(false), &places, Terminal::plain());
+        let text = banner(&args(false), &endpoints, Terminal::plain());
         assert!(text.contains("  metrics  http://127.0.0.1:4/metrics\n"));
         assert!(text.starts_with(
             "antiphon dev - 3 sites (sha, fra, iad) in one process, in memory, NOT for production\n"
@@ -211,7 +211,7 @@ mod tests {
         );
         assert!(text.contains("try:  antiphon status --watch --addr 127.0.0.1:1\n"));
         assert_eq!(
-            banner(&args(true), &places, Terminal::plain())
+            banner(&args(true), &endpoints, Terminal::plain())
                 .lines()
                 .count(),
             1

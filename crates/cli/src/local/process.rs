@@ -7,79 +7,79 @@ use std::io::IsTerminal as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use node::config::Layered;
-use node::log::{Logs, Place, subscriber};
-use node::{Config, Node, Process};
+use node::config::LayeredConfig;
+use node::log::{LogHandles, LogContext, subscriber};
+use node::{Config, Node, ProcessHandles};
 use runtime::real::{Production, Threads};
-use runtime::{Env, Lane};
+use runtime::{Env, Executor};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::failure::{Exit, Failure};
-use crate::local::of_node;
-use crate::local::settings::{self, Layers};
+use crate::error::{Exit, CliError};
+use crate::local::node_failure;
+use crate::local::settings::{self, ConfigLayers};
 
 /// How long to wait for remaining tasks after a node shuts down.
-const LANES_GRACE: Duration = Duration::from_millis(500);
+const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 /// The conventional exit status of a process terminated by SIGINT.
-const INTERRUPTED: i32 = 130;
+const SIGINT_EXIT_CODE: i32 = 130;
 
 /// Runs a node until it receives a termination signal or fails. SIGHUP reloads the configuration
 /// from `layers`.
-pub fn run(layered: Layered, layers: Layers) -> Result<Exit, Failure> {
+pub fn run(layered: LayeredConfig, layers: ConfigLayers) -> Result<Exit, CliError> {
     let config = &layered.config;
-    let process = Process {
-        logs: Some(start_log(config, Place::of(config))?),
+    let process = ProcessHandles {
+        logs: Some(init_logging(config, LogContext::from_config(config))?),
         settings: Some(Arc::new(layers)),
     };
     let production = node::production(Threads::default())?;
-    let ended = production.block_on(serve(layered, production.env(), process));
-    production.shutdown(LANES_GRACE);
-    ended
+    let result = production.block_on(serve(layered, production.env(), process));
+    production.shutdown(SHUTDOWN_GRACE);
+    result
 }
 
 /// Installs the node's logger as the global tracing subscriber.
-pub fn start_log(config: &Config, place: Place) -> Result<Logs, Failure> {
+pub fn init_logging(config: &Config, location: LogContext) -> Result<LogHandles, CliError> {
     let terminal = std::io::stderr().is_terminal();
-    let (subscriber, logs) = subscriber(config, place, terminal, std::io::stderr)
+    let (subscriber, logs) = subscriber(config, location, terminal, std::io::stderr)
         .map_err(|error| settings::invalid(&error.to_string()))?;
     tracing::subscriber::set_global_default(subscriber)
-        .map_err(|error| Failure::plain(error.to_string()))?;
+        .map_err(|error| CliError::new(error.to_string()))?;
     // A panic message may contain customer text, so only its source location is logged.
-    runtime::panics::log_places();
+    runtime::panics::install_hook();
     Ok(logs)
 }
 
 /// Shuts down the executors, giving their tasks a short grace period.
-pub fn end(production: Production) {
-    production.shutdown(LANES_GRACE);
+pub fn shutdown_executors(production: Production) {
+    production.shutdown(SHUTDOWN_GRACE);
 }
 
-async fn serve(layered: Layered, env: Env, process: Process) -> Result<Exit, Failure> {
-    let mut signals = Signals::listen()?;
+async fn serve(layered: LayeredConfig, env: Env, process: ProcessHandles) -> Result<Exit, CliError> {
+    let mut signals = ShutdownSignals::listen()?;
     let mut hangup = signal(SignalKind::hangup())?;
-    let starting = node::run_in(layered, env.clone(), process);
+    let starting = node::run_in_process(layered, env.clone(), process);
     let node = tokio::select! {
         biased;
         () = signals.next() => return Ok(Exit::Ok),
-        started = starting => started.map_err(of_node)?,
+        started = starting => started.map_err(node_failure)?,
     };
-    announce(&node);
-    let ended = loop {
+    print_ready(&node);
+    let result = loop {
         tokio::select! {
             biased;
             () = signals.next() => break Ok(Exit::Ok),
-            error = node.failure() => break Err(Failure::plain(error.to_string())),
+            error = node.failure() => break Err(CliError::new(error.to_string())),
             // The reload logs its own result, and there is no caller to return it to.
             _ = hangup.recv() => drop(node.reload("SIGHUP")),
         }
     };
-    signals.exit_at_the_next(&env.edge);
+    signals.exit_on_next(&env.edge);
     node.shutdown().await;
-    ended
+    result
 }
 
 /// Prints the `ready` line, which scripts wait for to know that the API is listening.
-fn announce(node: &Node) {
+fn print_ready(node: &Node) {
     let addresses = node.addresses();
     let name = &node.identity().node_name;
     let admin = addresses
@@ -92,14 +92,14 @@ fn announce(node: &Node) {
 }
 
 /// A listener for SIGTERM and SIGINT.
-pub struct Signals {
+pub struct ShutdownSignals {
     terminate: Signal,
     interrupt: Signal,
 }
 
-impl Signals {
+impl ShutdownSignals {
     /// Installs handlers for both signals.
-    pub fn listen() -> Result<Self, Failure> {
+    pub fn listen() -> Result<Self, CliError> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
@@ -116,11 +116,11 @@ impl Signals {
     }
 
     /// Spawns a task that exits the process immediately on the next signal.
-    pub fn exit_at_the_next(mut self, lane: &Lane) {
+    pub fn exit_on_next(mut self, executor: &Executor) {
         let exit = async move {
             self.next().await;
-            std::process::exit(INTERRUPTED);
+            std::process::exit(SIGINT_EXIT_CODE);
         };
-        lane.spawn("second signal", exit).detach();
+        executor.spawn("second signal", exit).detach();
     }
 }

@@ -6,74 +6,74 @@
 
 use std::path::{Path, PathBuf};
 
-use node::config::{ConfigFault, Layered, Origin, Settings, Sources};
+use node::config::{ConfigError, LayeredConfig, ConfigOrigin, ConfigLoader, ConfigSources};
 
-use crate::args::NodeArgs;
-use crate::failure::{Exit, Failure};
+use crate::args::NodeConfigArgs;
+use crate::error::{Exit, CliError};
 
 /// The configuration file used when `--config` is not given.
-const FILE_DEFAULT: &str = "antiphon.toml";
+const DEFAULT_CONFIG_FILE: &str = "antiphon.toml";
 
 /// Returns the path of the configuration file, which may not exist yet.
-pub fn file_to_write(args: &NodeArgs) -> PathBuf {
+pub fn config_path(args: &NodeConfigArgs) -> PathBuf {
     args.config
         .clone()
-        .unwrap_or_else(|| PathBuf::from(FILE_DEFAULT))
+        .unwrap_or_else(|| PathBuf::from(DEFAULT_CONFIG_FILE))
 }
 
 /// The configuration sources of a running process, kept for reloads. The flags stay fixed.
-pub struct Layers {
+pub struct ConfigLayers {
     /// The command-line flags, including the path of the file.
-    args: NodeArgs,
+    args: NodeConfigArgs,
     /// Keys set by the command itself.
-    more: Vec<(String, String)>,
+    overrides: Vec<(String, String)>,
     /// Whether the file existed at startup. If so, a missing file (for example, while it is being
     /// replaced) fails the reload instead of resetting every key to its default.
     had_file: bool,
 }
 
-impl Layers {
+impl ConfigLayers {
     /// Captures the configuration sources at process startup.
-    pub fn new(args: NodeArgs, more: Vec<(String, String)>) -> Self {
+    pub fn new(args: NodeConfigArgs, overrides: Vec<(String, String)>) -> Self {
         Self {
-            had_file: file_to_write(&args).exists(),
+            had_file: config_path(&args).exists(),
             args,
-            more,
+            overrides,
         }
     }
 
-    fn fault(&self, message: impl Into<String>) -> Vec<ConfigFault> {
-        vec![ConfigFault {
-            place: file_to_write(&self.args).display().to_string(),
+    fn fault(&self, message: impl Into<String>) -> Vec<ConfigError> {
+        vec![ConfigError {
+            location: config_path(&self.args).display().to_string(),
             message: message.into(),
             suggestion: None,
         }]
     }
 }
 
-impl Settings for Layers {
-    fn read(&self) -> Result<Layered, Vec<ConfigFault>> {
-        let sources = sources(&self.args, &self.more);
-        let sources = sources.map_err(|failure| self.fault(failure.sentence))?;
+impl ConfigLoader for ConfigLayers {
+    fn read(&self) -> Result<LayeredConfig, Vec<ConfigError>> {
+        let sources = sources(&self.args, &self.overrides);
+        let sources = sources.map_err(|failure| self.fault(failure.message))?;
         if self.had_file && sources.file.is_none() {
             return Err(self.fault("the file existed when the node started but is now missing"));
         }
-        Layered::load(&sources)
+        LayeredConfig::load(&sources)
     }
 }
 
-fn sources(args: &NodeArgs, more: &[(String, String)]) -> Result<Sources, Failure> {
-    Ok(Sources {
+fn sources(args: &NodeConfigArgs, overrides: &[(String, String)]) -> Result<ConfigSources, CliError> {
+    Ok(ConfigSources {
         file: file(args)?,
         env: environment(),
-        flags: flags(args, more)?,
+        flags: flags(args, overrides)?,
     })
 }
 
 /// Loads the effective configuration and prints any errors. `overrides` are keys set by the command
 /// itself.
-pub fn load(args: &NodeArgs, more: &[(String, String)]) -> Result<Layered, Failure> {
-    Layered::load(&sources(args, more)?).map_err(|faults| {
+pub fn load(args: &NodeConfigArgs, overrides: &[(String, String)]) -> Result<LayeredConfig, CliError> {
+    LayeredConfig::load(&sources(args, overrides)?).map_err(|faults| {
         faults.iter().for_each(|fault| eprintln!("{fault}"));
         invalid(match faults.len() {
             1 => "the configuration has an error",
@@ -83,10 +83,10 @@ pub fn load(args: &NodeArgs, more: &[(String, String)]) -> Result<Layered, Failu
 }
 
 /// Returns a `CONFIG_INVALID` failure with the given message.
-pub fn invalid(sentence: &str) -> Failure {
-    let failure = Failure::plain(sentence).with_reason("CONFIG_INVALID");
+pub fn invalid(message: &str) -> CliError {
+    let failure = CliError::new(message).with_reason("CONFIG_INVALID");
     failure
-        .with_next("antiphon config default")
+        .with_hint("antiphon config default")
         .with_exit(Exit::Error)
 }
 
@@ -104,25 +104,25 @@ fn environment() -> Vec<(String, String)> {
 /// Returns the path and contents of the configuration file, if it exists. A file named by
 /// `--config` may be missing only if `--site` is given, as it is for the commands that create the
 /// file.
-fn file(args: &NodeArgs) -> Result<Option<(String, String)>, Failure> {
-    let path = file_to_write(args);
+fn file(args: &NodeConfigArgs) -> Result<Option<(String, String)>, CliError> {
+    let path = config_path(args);
     let shown = path.display().to_string();
     match std::fs::read_to_string(&path) {
         Ok(text) => Ok(Some((shown, text))),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => match &args.config {
             Some(_) if args.site.is_none() => {
-                let failure = Failure::plain(format!("{shown} does not exist"));
+                let failure = CliError::new(format!("{shown} does not exist"));
                 Err(failure
                     .with_reason("FILE_UNREADABLE")
-                    .with_next(format!("antiphon config default > {shown}")))
+                    .with_hint(format!("antiphon config default > {shown}")))
             }
             _ => Ok(None),
         },
-        Err(error) => Err(Failure::unreadable(&path, &error)),
+        Err(error) => Err(CliError::unreadable(&path, &error)),
     }
 }
 
-fn flags(args: &NodeArgs, more: &[(String, String)]) -> Result<Vec<(String, String)>, Failure> {
+fn flags(args: &NodeConfigArgs, overrides: &[(String, String)]) -> Result<Vec<(String, String)>, CliError> {
     let named = [
         ("cluster.name", &args.name),
         ("site.name", &args.site),
@@ -144,19 +144,19 @@ fn flags(args: &NodeArgs, more: &[(String, String)]) -> Result<Vec<(String, Stri
     }
     for set in &args.set {
         let Some((key, value)) = set.split_once('=') else {
-            let failure = Failure::usage(format!(
+            let failure = CliError::usage(format!(
                 "`--set {set}` is not of the form SECTION.KEY=VALUE"
             ));
-            return Err(failure.with_next("antiphon config default"));
+            return Err(failure.with_hint("antiphon config default"));
         };
         flags.push((key.trim().to_owned(), value.trim().to_owned()));
     }
-    flags.extend_from_slice(more);
+    flags.extend_from_slice(overrides);
     Ok(flags)
 }
 
 /// Writes the non-default values to a new file. Returns false if the file already exists.
-pub fn write(path: &Path, layered: &Layered) -> Result<bool, Failure> {
+pub fn write(path: &Path, layered: &LayeredConfig) -> Result<bool, CliError> {
     use std::io::Write as _;
     let opened = std::fs::File::options()
         .write(true)
@@ -165,11 +165,11 @@ pub fn write(path: &Path, layered: &Layered) -> Result<bool, Failure> {
     let mut file = match opened {
         Ok(file) => file,
         Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
-            remind_of_flags(path, layered);
+            warn_unsaved_flags(path, layered);
             return Ok(false);
         }
         Err(error) => {
-            return Err(Failure::unwritable(path, &error));
+            return Err(CliError::unwritable(path, &error));
         }
     };
     file.write_all(text(layered).as_bytes())?;
@@ -179,11 +179,11 @@ pub fn write(path: &Path, layered: &Layered) -> Result<bool, Failure> {
 
 /// Warns about each value set by a flag, because it is not saved and will not apply at the next
 /// start.
-fn remind_of_flags(path: &Path, layered: &Layered) {
+fn warn_unsaved_flags(path: &Path, layered: &LayeredConfig) {
     let values = layered.values();
     let flags = values
         .iter()
-        .filter(|(_, _, origin)| *origin == Origin::Flag);
+        .filter(|(_, _, origin)| *origin == ConfigOrigin::Flag);
     for (key, value, _) in flags {
         eprintln!(
             "note: {key} = {value} was set by a flag and is not saved; the existing file {} was not changed",
@@ -192,18 +192,18 @@ fn remind_of_flags(path: &Path, layered: &Layered) {
     }
 }
 
-fn text(layered: &Layered) -> String {
+fn text(layered: &LayeredConfig) -> String {
     let mut text = String::from("# To list all keys and their defaults, run: antiphon config default\n");
     let mut section = String::new();
     for (key, value, origin) in layered.values() {
-        let Some((of, name)) = key.split_once('.') else {
+        let Some((key_section, name)) = key.split_once('.') else {
             continue;
         };
-        if origin == Origin::Default {
+        if origin == ConfigOrigin::Default {
             continue;
         }
-        if section != of {
-            section = of.to_owned();
+        if section != key_section {
+            section = key_section.to_owned();
             text.push_str(&format!("\n[{section}]\n"));
         }
         text.push_str(&format!("{name} = {value}\n"));
@@ -215,12 +215,12 @@ fn text(layered: &Layered) -> String {
 mod tests {
     use super::*;
 
-    fn args(site: &str, set: &[&str]) -> NodeArgs {
-        NodeArgs {
+    fn args(site: &str, set: &[&str]) -> NodeConfigArgs {
+        NodeConfigArgs {
             config: Some(PathBuf::from("/nonexistent/antiphon.toml")),
             site: Some(site.to_owned()),
             set: set.iter().map(|set| (*set).to_owned()).collect(),
-            ..NodeArgs::default()
+            ..NodeConfigArgs::default()
         }
     }
 
@@ -228,11 +228,11 @@ mod tests {
     fn written_file_loads_as_same_configuration() {
         let members = [("cluster.join".to_owned(), "a:1,b:2".to_owned())];
         let layered = load(&args("fra", &["limits.connections = 7"]), &members).unwrap();
-        let sources = Sources {
+        let sources = ConfigSources {
             file: Some(("antiphon.toml".to_owned(), text(&layered))),
-            ..Sources::default()
+            ..ConfigSources::default()
         };
-        let again = Layered::load(&sources).unwrap();
+        let again = LayeredConfig::load(&sources).unwrap();
         assert_eq!(again.config, layered.config);
         assert_eq!(again.config.cluster.join, ["a:1", "b:2"]);
     }
@@ -241,18 +241,18 @@ mod tests {
     fn reload_fails_if_file_was_removed() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("antiphon.toml");
-        let args = NodeArgs {
+        let args = NodeConfigArgs {
             config: Some(path.clone()),
             ..args("fra", &[])
         };
-        let without = Layers::new(args.clone(), Vec::new());
+        let without = ConfigLayers::new(args.clone(), Vec::new());
         assert!(without.read().is_ok(), "a file that never existed is not an error");
         std::fs::write(&path, "[limits]\nconnections = 10\n").unwrap();
-        let layers = Layers::new(args, Vec::new());
+        let layers = ConfigLayers::new(args, Vec::new());
         assert_eq!(layers.read().unwrap().config.limits.connections, 10);
         std::fs::remove_file(&path).unwrap();
         let faults = layers.read().unwrap_err();
-        assert_eq!(faults[0].place, path.display().to_string());
+        assert_eq!(faults[0].location, path.display().to_string());
         assert!(faults[0].message.contains("is now missing"), "{faults:?}");
     }
 

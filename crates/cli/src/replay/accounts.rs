@@ -10,14 +10,14 @@ use anyhow::{Context as _, bail};
 
 /// The channel accounts of a routing configuration.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Accounts {
+pub struct ChannelAccounts {
     /// Each account's name, with the languages that its default queue requires.
     accounts: Vec<(String, BTreeSet<String>)>,
 }
 
-impl Accounts {
+impl ChannelAccounts {
     /// Reads the accounts from a routing configuration in TOML. Fails if there are none.
-    pub fn of_plan(text: &str) -> anyhow::Result<Self> {
+    pub fn from_routing_config(text: &str) -> anyhow::Result<Self> {
         let plan: toml::Table = text.parse().context("the routing configuration is not valid TOML")?;
         let mut accounts = Vec::new();
         for (name, account) in table(&plan, "channel_account") {
@@ -31,7 +31,7 @@ impl Accounts {
     }
 
     /// Returns the account for customers that speak `language`.
-    pub fn of(&self, language: &str) -> &str {
+    pub fn for_language(&self, language: &str) -> &str {
         let fits = self
             .accounts
             .iter()
@@ -54,8 +54,8 @@ fn table<'a>(
 /// Returns the languages that `queue` requires.
 fn languages(plan: &toml::Table, queue: &str) -> BTreeSet<String> {
     let found = table(plan, "queue").find(|(name, _)| *name == queue);
-    let asked = found.and_then(|(_, queue)| queue.get("languages")?.as_table());
-    asked
+    let required = found.and_then(|(_, queue)| queue.get("languages")?.as_table());
+    required
         .into_iter()
         .flatten()
         .map(|(name, _)| name.clone())
@@ -66,7 +66,7 @@ fn languages(plan: &toml::Table, queue: &str) -> BTreeSet<String> {
 mod tests {
     use super::*;
 
-    const PLAN: &str = r#"
+    const ROUTING_CONFIG: &str = r#"
         [channel_account.web-eu]
         queue = "orders-en"
         [channel_account.web-cn]
@@ -79,14 +79,14 @@ mod tests {
 
     #[test]
     fn selects_account_by_queue_language() {
-        let accounts = Accounts::of_plan(PLAN).unwrap();
-        assert_eq!(accounts.of("zh"), "web-cn");
-        assert_eq!(accounts.of("en"), "web-eu");
-        assert_eq!(accounts.of("fi"), "web-cn");
+        let accounts = ChannelAccounts::from_routing_config(ROUTING_CONFIG).unwrap();
+        assert_eq!(accounts.for_language("zh"), "web-cn");
+        assert_eq!(accounts.for_language("en"), "web-eu");
+        assert_eq!(accounts.for_language("fi"), "web-cn");
     }
 
     #[test]
     fn rejects_config_without_accounts() {
-        assert!(Accounts::of_plan("[queue.a]").is_err());
+        assert!(ChannelAccounts::from_routing_config("[queue.a]").is_err());
     }
 }

@@ -10,12 +10,12 @@ use anyhow::bail;
 use serde::Deserialize;
 
 /// Maximum line length of 4 MiB, which fits the largest conversation: 2,000 turns of 2 KiB.
-const LINE_BYTES_MAX: usize = 4 * 1024 * 1024;
+const MAX_LINE_BYTES: usize = 4 * 1024 * 1024;
 
 /// The speaker of a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Side {
+pub enum Speaker {
     /// The customer.
     Customer,
     /// The agent.
@@ -26,7 +26,7 @@ pub enum Side {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct Turn {
     /// The speaker.
-    pub from: Side,
+    pub from: Speaker,
     /// The message text.
     pub text: String,
 }
@@ -47,7 +47,7 @@ pub struct Dialogue {
 
 /// An error reading dialogue files.
 #[derive(Debug, thiserror::Error)]
-pub enum Unread {
+pub enum ReadDialoguesError {
     /// A file could not be read.
     #[error("cannot read {}", file.display())]
     File {
@@ -73,11 +73,11 @@ pub enum Unread {
 
 /// Reads all dialogues from `files`, in order. Fails on the first invalid line, or if there are no
 /// dialogues.
-pub fn read(files: &[impl AsRef<Path>]) -> Result<Vec<Arc<Dialogue>>, Unread> {
+pub fn read(files: &[impl AsRef<Path>]) -> Result<Vec<Arc<Dialogue>>, ReadDialoguesError> {
     let mut dialogues = Vec::new();
     for file in files {
         let file = file.as_ref();
-        let text = std::fs::read_to_string(file).map_err(|source| Unread::File {
+        let text = std::fs::read_to_string(file).map_err(|source| ReadDialoguesError::File {
             file: file.to_owned(),
             source,
         })?;
@@ -85,7 +85,7 @@ pub fn read(files: &[impl AsRef<Path>]) -> Result<Vec<Arc<Dialogue>>, Unread> {
             if line.trim().is_empty() {
                 continue;
             }
-            let dialogue = parse(line).map_err(|why| Unread::Line {
+            let dialogue = parse(line).map_err(|why| ReadDialoguesError::Line {
                 file: file.to_owned(),
                 line: at + 1,
                 why,
@@ -94,14 +94,14 @@ pub fn read(files: &[impl AsRef<Path>]) -> Result<Vec<Arc<Dialogue>>, Unread> {
         }
     }
     match dialogues.is_empty() {
-        true => Err(Unread::Empty),
+        true => Err(ReadDialoguesError::Empty),
         false => Ok(dialogues),
     }
 }
 
 fn parse(line: &str) -> anyhow::Result<Dialogue> {
-    if line.len() > LINE_BYTES_MAX {
-        bail!("the line exceeds {LINE_BYTES_MAX} bytes");
+    if line.len() > MAX_LINE_BYTES {
+        bail!("the line exceeds {MAX_LINE_BYTES} bytes");
     }
     let dialogue: Dialogue = serde_json::from_str(line)?;
     if dialogue.turns.is_empty() {
@@ -117,7 +117,7 @@ impl Dialogue {
     /// Returns the customer's opening message, or an empty string if the agent speaks first.
     pub fn opening(&self) -> &str {
         match self.turns.first() {
-            Some(turn) if turn.from == Side::Customer => &turn.text,
+            Some(turn) if turn.from == Speaker::Customer => &turn.text,
             _ => "",
         }
     }
@@ -134,7 +134,7 @@ mod tests {
     fn opening_is_empty_when_agent_speaks_first() {
         let dialogue = parse(LINE).unwrap();
         assert_eq!(dialogue.opening(), "");
-        assert_eq!(dialogue.turns[1].from, Side::Customer);
+        assert_eq!(dialogue.turns[1].from, Speaker::Customer);
     }
 
     #[test]

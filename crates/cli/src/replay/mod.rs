@@ -9,14 +9,14 @@
 //! `stats` collects the measurements.
 
 mod accounts;
-mod ask;
-mod crew;
-mod desks;
+mod calls;
+mod agent_selection;
+mod agents;
 pub mod dialogue;
-pub mod figures;
-mod play;
-mod stage;
-mod switchboard;
+pub mod stats;
+mod player;
+mod context;
+mod event_router;
 mod verify;
 
 use std::collections::BTreeMap;
@@ -25,45 +25,45 @@ use std::sync::{Arc, PoisonError};
 use client::{CallError, api};
 use futures::StreamExt as _;
 use indicatif::{ProgressBar, ProgressStyle};
-use runtime::Lane;
+use runtime::Executor;
 use tokio::time::Instant;
 
-use accounts::Accounts;
-use crew::Queues;
-use desks::Desks;
-use dialogue::{Dialogue, Unread};
-use figures::{Figures, Summary};
-use play::Played;
-use stage::{Clients, Stage};
-use switchboard::Switchboard;
+use accounts::ChannelAccounts;
+use agent_selection::QueueRequirements;
+use agents::ReplayAgents;
+use dialogue::{Dialogue, ReadDialoguesError};
+use stats::{ReplayStats, ReplaySummary};
+use player::DialogueOutcome;
+use context::{ReplayClients, ReplayContext};
+use event_router::AgentEventRouter;
 
-use crate::args::{Output, ReplayArgs};
-use crate::failure::{Exit, Failure};
-use crate::reach::Reach;
+use crate::args::{OutputFormat, ReplayArgs};
+use crate::error::{Exit, CliError};
+use crate::connection::CliConnection;
 use crate::terminal::Terminal;
 
 /// Maximum number of mismatches to print. All of them are counted.
-const DIFFERENCES_SHOWN: usize = 20;
+const MAX_PRINTED_MISMATCHES: usize = 20;
 /// Number of open conversations to check for customers that are not part of a replay.
-const LOOKED_AT: u32 = 100;
+const OPEN_CONVERSATIONS_CHECKED: u32 = 100;
 /// Number of transcripts read concurrently.
-const READS_AT_ONCE: usize = 16;
+const READ_CONCURRENCY: usize = 16;
 /// Plays the dialogues in the given files. Exits with status 1 on any mismatch.
 ///
 /// Run only one replay at a time on a cluster, because a replay closes the conversations of other
 /// replays.
-pub async fn run(args: ReplayArgs, terminal: Terminal) -> Result<Exit, Failure> {
-    let output = args.reach.output;
+pub async fn run(args: ReplayArgs, terminal: Terminal) -> Result<Exit, CliError> {
+    let output = args.conn.output;
     let dialogues = dialogue::read(&args.files)?;
-    ask(&args, terminal).await?;
+    confirm_if_customers_present(&args, terminal).await?;
     let played = replay(args, &dialogues, terminal).await;
     let summary = played.map_err(|error| match error.downcast::<CallError>() {
-        Ok(refused) => Failure::from(refused),
-        Err(error) => Failure::from(error),
+        Ok(refused) => CliError::from(refused),
+        Err(error) => CliError::from(error),
     })?;
     match output {
-        Output::Json => outln!("{}", summary.json()),
-        Output::Table => summary.lines().iter().for_each(|line| outln!("{line}")),
+        OutputFormat::Json => outln!("{}", summary.json()),
+        OutputFormat::Table => summary.lines().iter().for_each(|line| outln!("{line}")),
     }
     Ok(match summary.mismatches {
         0 => Exit::Ok,
@@ -75,57 +75,57 @@ async fn replay(
     args: ReplayArgs,
     dialogues: &[Arc<Dialogue>],
     terminal: Terminal,
-) -> anyhow::Result<Summary> {
-    let lane = Lane::new("replay", tokio::runtime::Handle::current());
-    let stage = Arc::new(set_up(&args, terminal, &lane, dialogues).await?);
+) -> anyhow::Result<ReplaySummary> {
+    let executor = Executor::new("replay", tokio::runtime::Handle::current());
+    let context = Arc::new(set_up(&args, terminal, &executor, dialogues).await?);
     let began = Instant::now();
-    let played = perform(&stage, &lane, dialogues, usize::try_from(args.concurrency)?).await;
+    let played = play_all(&context, &executor, dialogues, usize::try_from(args.concurrency)?).await;
     let took = began.elapsed();
-    stage.messages_done.finish_and_clear();
-    let mismatches = compare(&stage, dialogues, &played).await;
+    context.progress_bar.finish_and_clear();
+    let mismatches = compare(&context, dialogues, &played).await;
     let summary = {
-        let figures = stage.figures.lock().unwrap_or_else(PoisonError::into_inner);
-        Summary::new(u64::try_from(played.len())?, &figures, took, mismatches)
+        let stats = context.stats.lock().unwrap_or_else(PoisonError::into_inner);
+        ReplaySummary::new(u64::try_from(played.len())?, &stats, took, mismatches)
     };
-    if let Some(stage) = Arc::into_inner(stage) {
-        stage.desks.close().await;
+    if let Some(context) = Arc::into_inner(context) {
+        context.replay_agents.close().await;
     }
     Ok(summary)
 }
 
 /// Prompts for confirmation if real customers have open conversations, because the replay's agents
 /// would decline their offers.
-async fn ask(args: &ReplayArgs, terminal: Terminal) -> Result<(), Failure> {
-    let reach = Reach::of(&args.reach)?;
+async fn confirm_if_customers_present(args: &ReplayArgs, terminal: Terminal) -> Result<(), CliError> {
+    let connection = CliConnection::from_args(&args.conn)?;
     let open = api::ListConversationsRequest {
-        page_size: LOOKED_AT,
+        page_size: OPEN_CONVERSATIONS_CHECKED,
         ..Default::default()
     };
-    let open = reach.client.supervisor().list_conversations(open).await?;
+    let open = connection.client.supervisor().list_conversations(open).await?;
     // Conversations left over from another replay need no confirmation. They will be closed.
     let is_replayed =
-        |one: &api::ConversationSummary| one.customer.starts_with(desks::CUSTOMER_PREFIX);
+        |one: &api::ConversationSummary| one.customer.starts_with(agents::CUSTOMER_PREFIX);
     if open.conversations.iter().all(is_replayed) {
         return Ok(());
     }
     let question = "This cluster has open customer conversations. The replay signs in as its agents and \
      declines all offers that are not part of the replay. Continue?";
-    terminal.ask(question, args.yes)
+    terminal.confirm_if_interactive(question, args.yes)
 }
 
 async fn set_up(
     args: &ReplayArgs,
     terminal: Terminal,
-    lane: &Lane,
+    executor: &Executor,
     dialogues: &[Arc<Dialogue>],
-) -> anyhow::Result<Stage> {
-    let clients = Clients::connect(&args.reach.at.addr).await?;
-    let request = api::GetFloorPlanRequest { version: 0 };
-    let plan = clients.reader.operator().get_floor_plan(request).await?;
-    let accounts = Accounts::of_plan(&plan.toml)?;
+) -> anyhow::Result<ReplayContext> {
+    let clients = ReplayClients::connect(&args.conn.nodes.addr).await?;
+    let request = api::GetRoutingConfigRequest { version: 0 };
+    let plan = clients.reader.operator().get_routing_config(request).await?;
+    let accounts = ChannelAccounts::from_routing_config(&plan.toml)?;
     let all = clients.reader.supervisor().agents("").await?;
-    let queues = Queues::of_plan(&plan.toml)?;
-    let agents = queues.crew(all.agents, args.agents);
+    let queues = QueueRequirements::from_routing_config(&plan.toml)?;
+    let agents = queues.select_agents(all.agents, args.agents);
     if agents.is_empty() {
         anyhow::bail!("the routing configuration has no agents; add one to replay dialogues");
     }
@@ -135,34 +135,34 @@ async fn set_up(
             agents.len()
         );
     }
-    let switchboard = Arc::new(Switchboard::default());
-    let desks = Desks::open(&clients.agents, lane, &agents, &switchboard);
+    let event_router = Arc::new(AgentEventRouter::default());
+    let replay_agents = ReplayAgents::open(&clients.agents, executor, &agents, &event_router);
     let run = clients.customers.request_id();
-    Ok(Stage {
+    Ok(ReplayContext {
         accounts,
-        desks,
-        switchboard,
+        replay_agents,
+        event_router,
         speed: args.speed,
-        run: run.chars().take(8).collect(),
-        messages_done: bar(dialogues, terminal)?,
-        figures: std::sync::Mutex::new(Figures::default()),
+        run_id: run.chars().take(8).collect(),
+        progress_bar: bar(dialogues, terminal)?,
+        stats: std::sync::Mutex::new(ReplayStats::default()),
         customers: clients.customers,
         agents: clients.agents,
         reader: clients.reader,
     })
 }
 
-async fn perform(
-    stage: &Arc<Stage>,
-    lane: &Lane,
+async fn play_all(
+    context: &Arc<ReplayContext>,
+    executor: &Executor,
     dialogues: &[Arc<Dialogue>],
     concurrency: usize,
-) -> Vec<Played> {
+) -> Vec<DialogueOutcome> {
     let plays = dialogues.iter().enumerate().map(|(number, dialogue)| {
-        let play = play::play(stage.clone(), dialogue.clone(), number);
-        let task = lane.spawn("play", play);
+        let play = player::play(context.clone(), dialogue.clone(), number);
+        let task = executor.spawn("play", play);
         async move {
-            let played = task.await.unwrap_or_else(|end| Played {
+            let played = task.await.unwrap_or_else(|end| DialogueOutcome {
                 failure: Some(end.to_string()),
                 ..Default::default()
             });
@@ -171,61 +171,61 @@ async fn perform(
     });
     // `map` is lazy, so a task is spawned only when the concurrency limit allows it.
     let plays = futures::stream::iter(plays).buffer_unordered(concurrency);
-    let by_number: BTreeMap<usize, Played> = plays.collect().await;
+    let by_number: BTreeMap<usize, DialogueOutcome> = plays.collect().await;
     by_number.into_values().collect()
 }
 
 /// Reads every transcript from the third node, prints the first mismatches and returns their total
 /// number.
-async fn compare(stage: &Stage, dialogues: &[Arc<Dialogue>], played: &[Played]) -> u64 {
+async fn compare(context: &ReplayContext, dialogues: &[Arc<Dialogue>], played: &[DialogueOutcome]) -> u64 {
     let checks = dialogues
         .iter()
         .zip(played)
         .map(|(dialogue, played)| async move {
             let mut found: Vec<String> = played.failure.iter().cloned().collect();
             if !played.conversation_id.is_empty() {
-                match stage.read_back(&played.conversation_id).await {
+                match context.read_back(&played.conversation_id).await {
                     Ok(read) => {
-                        found.extend(verify::differences(&played.said, &read.items));
-                        found.extend(rating(played, &read.conversation));
+                        found.extend(verify::differences(&played.sent, &read.items));
+                        found.extend(rating_mismatch(played, &read.conversation));
                     }
                     Err(error) => found.push(format!("{error:#}")),
                 }
             }
             (dialogue, played, found)
         });
-    let mut checks = futures::stream::iter(checks).buffer_unordered(READS_AT_ONCE);
+    let mut checks = futures::stream::iter(checks).buffer_unordered(READ_CONCURRENCY);
     let mut count = 0;
     while let Some((dialogue, played, found)) = checks.next().await {
         for difference in found {
-            if count < DIFFERENCES_SHOWN {
+            if count < MAX_PRINTED_MISMATCHES {
                 eprintln!("{} ({}): {difference}", dialogue.id, played.conversation_id);
             }
             count += 1;
         }
     }
-    if count > DIFFERENCES_SHOWN {
-        eprintln!("and {} more", count - DIFFERENCES_SHOWN);
+    if count > MAX_PRINTED_MISMATCHES {
+        eprintln!("and {} more", count - MAX_PRINTED_MISMATCHES);
     }
     u64::try_from(count).unwrap_or(u64::MAX)
 }
 
-impl From<Unread> for Failure {
-    fn from(unread: Unread) -> Self {
-        let sentence = unread.to_string();
-        match unread {
-            Unread::File { file, source } => Self::unreadable(&file, &source),
-            Unread::Line { file, line, .. } => Self::plain(sentence)
+impl From<ReadDialoguesError> for CliError {
+    fn from(error: ReadDialoguesError) -> Self {
+        let message = error.to_string();
+        match error {
+            ReadDialoguesError::File { file, source } => Self::unreadable(&file, &source),
+            ReadDialoguesError::Line { file, line, .. } => Self::new(message)
                 .with_reason("DIALOGUE_INVALID")
-                .with_next(format!("fix line {line} of {}", file.display())),
-            Unread::Empty => Self::usage(sentence).with_reason("NO_DIALOGUE").with_next(
+                .with_hint(format!("fix line {line} of {}", file.display())),
+            ReadDialoguesError::Empty => Self::usage(message).with_reason("NO_DIALOGUE").with_hint(
                 "a file with one JSON object per line; see the replay chapter of the manual",
             ),
         }
     }
 }
 
-fn rating(played: &Played, read: &api::ConversationSummary) -> Option<String> {
+fn rating_mismatch(played: &DialogueOutcome, read: &api::ConversationSummary) -> Option<String> {
     let lost = played.score != 0 && read.score != played.score;
     lost.then(|| format!("rating: sent {}, but read back {}", played.score, read.score))
 }

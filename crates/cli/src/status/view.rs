@@ -7,39 +7,39 @@ use std::collections::BTreeMap;
 
 use client::api::{self, Health};
 
-use super::kept;
+use super::retention;
 use crate::date;
 use crate::queue;
-use crate::table::{clock, columns, counted, grouped, indented, or_dash, percent, span};
+use crate::table::{format_clock, new_table, pluralize, format_number, render_table, or_dash, format_percent, format_duration};
 use crate::terminal::Terminal;
 
 /// The number of leading characters of the cluster ID to show.
 const ID_CHARS: usize = 8;
 
 /// Renders the complete status output.
-pub fn screen(status: &api::GetStatusResponse, terminal: Terminal) -> String {
-    let mut text = head(status, terminal);
+pub fn render(status: &api::GetStatusResponse, terminal: Terminal) -> String {
+    let mut text = render_header(status, terminal);
     text.push_str(&sites(status, terminal));
-    if let Some(floor) = status
-        .floor
+    if let Some(stats) = status
+        .stats
         .as_ref()
-        .filter(|floor| !floor.queues.is_empty())
+        .filter(|stats| !stats.queues.is_empty())
     {
         let heading = terminal.heading("QUEUES");
         text.push_str(&format!(
             "\n{heading}   (worst first, {})\n",
-            counted_in(floor)
+            describe_scope(stats)
         ));
-        text.push_str(&queue::rows(&floor.queues, terminal));
+        text.push_str(&queue::queue_table(&stats.queues, terminal));
     }
     text.push_str(&nodes(status, terminal));
-    text.push_str(&groups(status, terminal));
-    text.push_str(&kept::archives(status, terminal));
-    text.push_str(&kept::journals(status, terminal));
-    if !status.next.is_empty() {
+    text.push_str(&raft_section(status, terminal));
+    text.push_str(&retention::archive_section(status, terminal));
+    text.push_str(&retention::journal_section(status, terminal));
+    if !status.next_steps.is_empty() {
         text.push_str(&format!("\n{}\n", terminal.heading("NEXT STEPS")));
         status
-            .next
+            .next_steps
             .iter()
             .for_each(|next| text.push_str(&format!("  {next}\n")));
     }
@@ -47,23 +47,23 @@ pub fn screen(status: &api::GetStatusResponse, terminal: Terminal) -> String {
 }
 
 /// Describes which cells the queue statistics cover.
-fn counted_in(floor: &api::FloorView) -> String {
-    match (floor.cell.as_str(), &floor.missing_cells[..]) {
+fn describe_scope(stats: &api::RealtimeStats) -> String {
+    match (stats.cell.as_str(), &stats.missing_cells[..]) {
         ("", []) => "all cells".to_owned(),
         ("", missing) => format!("excluding unreachable cells {}", missing.join(", ")),
-        (cell, _) => format!("cell {cell}, log index {}", floor.applied_index),
+        (cell, _) => format!("cell {cell}, log index {}", stats.applied_index),
     }
 }
 
-fn head(status: &api::GetStatusResponse, terminal: Terminal) -> String {
+fn render_header(status: &api::GetStatusResponse, terminal: Terminal) -> String {
     let id: String = status.cluster_id.chars().take(ID_CHARS).collect();
-    let sites = counted(by_site(status).len() as u64, "site", "sites");
+    let sites = pluralize(nodes_by_site(status).len() as u64, "site", "sites");
     let cluster = terminal.heading("CLUSTER");
     let first = format!(
         "{cluster}  {}   id {id}   {sites}   profile {}   routing v{}   reported by {}\n",
         or_dash(&status.cluster),
         or_dash(&status.profile),
-        status.plan_version,
+        status.routing_config_version,
         or_dash(&status.answered_by)
     );
     let state = match status.health() {
@@ -79,14 +79,14 @@ fn head(status: &api::GetStatusResponse, terminal: Terminal) -> String {
     text
 }
 
-fn problem(word: &str, status: &api::GetStatusResponse) -> String {
+fn problem(label: &str, status: &api::GetStatusResponse) -> String {
     match status.problems.first() {
-        Some(problem) => format!("{word} - {problem}"),
-        None => word.to_owned(),
+        Some(problem) => format!("{label} - {problem}"),
+        None => label.to_owned(),
     }
 }
 
-fn by_site(status: &api::GetStatusResponse) -> BTreeMap<&str, Vec<&api::NodeView>> {
+fn nodes_by_site(status: &api::GetStatusResponse) -> BTreeMap<&str, Vec<&api::NodeView>> {
     let mut sites: BTreeMap<&str, Vec<&api::NodeView>> = BTreeMap::new();
     for node in &status.nodes {
         sites.entry(&node.site).or_default().push(node);
@@ -96,9 +96,9 @@ fn by_site(status: &api::GetStatusResponse) -> BTreeMap<&str, Vec<&api::NodeView
 
 /// Renders one row per site. Sites with unreachable nodes come first.
 pub fn sites(status: &api::GetStatusResponse, terminal: Terminal) -> String {
-    let floor = status.floor.clone().unwrap_or_default();
+    let stats = status.stats.clone().unwrap_or_default();
     let mut rows: Vec<(bool, [String; 11])> = Vec::new();
-    for (site, nodes) in by_site(status) {
+    for (site, nodes) in nodes_by_site(status) {
         let up = nodes.iter().filter(|node| node.reachable).count();
         let leads: Vec<&str> = status
             .groups
@@ -106,14 +106,14 @@ pub fn sites(status: &api::GetStatusResponse, terminal: Terminal) -> String {
             .filter(|group| nodes.iter().any(|node| node.node == group.leader))
             .map(|group| group.group.as_str())
             .collect();
-        let view = floor
+        let view = stats
             .sites
             .iter()
             .find(|view| view.site == site)
             .cloned()
             .unwrap_or_default();
-        let figures = view.figures.clone().unwrap_or_default();
-        let recent = figures.recent.unwrap_or_default();
+        let kpis = view.kpis.clone().unwrap_or_default();
+        let recent = kpis.recent.unwrap_or_default();
         let level = recent.service_level.unwrap_or_default();
         let state = match (view.state(), up) {
             (api::SiteState::Isolated, _) => terminal.bad("x ISOLATED"),
@@ -131,16 +131,16 @@ pub fn sites(status: &api::GetStatusResponse, terminal: Terminal) -> String {
             or_dash(&leads.join(", ")),
             view.conversations.to_string(),
             view.waiting.to_string(),
-            clock(figures.longest_wait_ms),
-            queue::expected(figures.next_wait),
+            format_clock(kpis.longest_wait_ms),
+            queue::format_ewt(kpis.estimated_wait),
             format!("{}/{}", view.agents_ready, view.agents),
-            queue::busy(figures.occupancy),
-            percent(level.basis_points),
+            queue::format_occupancy(kpis.occupancy),
+            format_percent(level.basis_points),
         ];
         rows.push((up == nodes.len(), row));
     }
-    rows.sort_by_key(|(whole, _)| *whole);
-    let mut table = columns(&[
+    rows.sort_by_key(|(all_up, _)| *all_up);
+    let mut table = new_table(&[
         "SITE",
         "STATE",
         "NODES>",
@@ -156,13 +156,13 @@ pub fn sites(status: &api::GetStatusResponse, terminal: Terminal) -> String {
     rows.into_iter().for_each(|(_, row)| {
         table.add_row(row);
     });
-    format!("\n{}\n{}", terminal.heading("SITES"), indented(&table))
+    format!("\n{}\n{}", terminal.heading("SITES"), render_table(&table))
 }
 
 fn nodes(status: &api::GetStatusResponse, terminal: Terminal) -> String {
     let mut nodes: Vec<&api::NodeView> = status.nodes.iter().collect();
     nodes.sort_by_key(|node| node.reachable);
-    let mut table = columns(&[
+    let mut table = new_table(&[
         "NODE",
         "STATE",
         "API",
@@ -174,7 +174,7 @@ fn nodes(status: &api::GetStatusResponse, terminal: Terminal) -> String {
         "VERSION",
     ]);
     for node in nodes {
-        let known = |text: String| if node.reachable { text } else { "-".to_owned() };
+        let if_reachable = |text: String| if node.reachable { text } else { "-".to_owned() };
         let state = match (node.reachable, node.problems.first()) {
             (false, _) => terminal.bad("x unreachable"),
             (true, Some(problem)) => terminal.warn(&format!("! {problem}")),
@@ -184,24 +184,24 @@ fn nodes(status: &api::GetStatusResponse, terminal: Terminal) -> String {
             node.node.clone(),
             state,
             node.api_address.clone(),
-            known(span(node.up_ms)),
-            known(node.streams.to_string()),
-            known(format!("{} MiB", node.resident_mib)),
-            known(format!(
+            if_reachable(format_duration(node.uptime_ms)),
+            if_reachable(node.streams.to_string()),
+            if_reachable(format!("{} MiB", node.resident_mib)),
+            if_reachable(format!(
                 "{}.{} ms",
                 node.round_trip_us / 1_000,
                 node.round_trip_us % 1_000 / 100
             )),
-            known(format!("{:+} ms", node.clock_offset_ms)),
+            if_reachable(format!("{:+} ms", node.clock_offset_ms)),
             node.version.clone(),
         ]);
     }
-    format!("\n{}\n{}", terminal.heading("NODES"), indented(&table))
+    format!("\n{}\n{}", terminal.heading("NODES"), render_table(&table))
 }
 
-fn groups(status: &api::GetStatusResponse, terminal: Terminal) -> String {
+fn raft_section(status: &api::GetStatusResponse, terminal: Terminal) -> String {
     let mut text = format!("\n{}\n", terminal.heading("RAFT"));
-    let mut table = columns(&[
+    let mut table = new_table(&[
         "GROUP",
         "LEADER",
         "TERM>",
@@ -221,56 +221,56 @@ fn groups(status: &api::GetStatusResponse, terminal: Terminal) -> String {
             group.group.clone(),
             leader,
             group.term.to_string(),
-            grouped(group.committed),
-            grouped(group.applied),
-            grouped(group.snapshot),
-            grouped(group.checkpoint),
-            trail(group),
-            survives(group, terminal),
+            format_number(group.committed),
+            format_number(group.applied),
+            format_number(group.snapshot),
+            format_number(group.checkpoint),
+            format_lag(group),
+            format_fault_tolerance(group, terminal),
         ]);
     }
-    text.push_str(&indented(&table));
-    for gone in &status.given_up {
-        let by = match gone.staff.as_str() {
+    text.push_str(&render_table(&table));
+    for abandoned in &status.abandoned_cells {
+        let by = match abandoned.abandoned_by.as_str() {
             "" => String::new(),
             staff => format!(" by {staff}"),
         };
-        let when = date::shown(gone.wall_ms);
+        let when = date::format_timestamp(abandoned.wall_ms);
         text.push_str(&format!(
             "  {} was abandoned{by} on {when}; its conversations are lost\n",
-            gone.cell
+            abandoned.cell
         ));
     }
     text
 }
 
 /// Formats each follower's replication lag in log entries.
-fn trail(group: &api::GroupView) -> String {
+fn format_lag(group: &api::GroupView) -> String {
     let others = group
         .members
         .iter()
         .filter(|member| member.node != group.leader);
-    let words: Vec<String> = others
+    let parts: Vec<String> = others
         .map(|member| {
-            let behind = match (member.reachable, member.trails) {
+            let lag = match (member.reachable, member.lag) {
                 (false, _) => "unreachable".to_owned(),
-                (true, Some(entries)) => grouped(entries),
+                (true, Some(entries)) => format_number(entries),
                 (true, None) => "?".to_owned(),
             };
             let role = if member.voter { "" } else { " (learner)" };
-            format!("{}{role} {behind}", member.node)
+            format!("{}{role} {lag}", member.node)
         })
         .collect();
-    or_dash(&words.join(", "))
+    or_dash(&parts.join(", "))
 }
 
-fn survives(group: &api::GroupView, terminal: Terminal) -> String {
+fn format_fault_tolerance(group: &api::GroupView, terminal: Terminal) -> String {
     let text = format!(
         "{}, {}",
-        counted(group.survives_nodes.into(), "node", "nodes"),
-        counted(group.survives_sites.into(), "site", "sites")
+        pluralize(group.tolerated_node_failures.into(), "node", "nodes"),
+        pluralize(group.tolerated_site_failures.into(), "site", "sites")
     );
-    match group.survives_nodes {
+    match group.tolerated_node_failures {
         0 => terminal.warn(&text),
         _ => text,
     }
@@ -294,7 +294,7 @@ mod tests {
             cluster: "acme".into(),
             cluster_id: "7f3a91d0-aaaa".into(),
             profile: "lan".into(),
-            plan_version: 18,
+            routing_config_version: 18,
             health: Health::Degraded.into(),
             problems: vec!["site fra is not reachable".into()],
             nodes: vec![node("sha-n1", "sha", true), node("fra-n1", "fra", false)],
@@ -307,28 +307,28 @@ mod tests {
                     api::MemberView {
                         node: "sha-n1".into(),
                         voter: true,
-                        trails: Some(0),
+                        lag: Some(0),
                         reachable: true,
                         halted: None,
                     },
                     api::MemberView {
                         node: "fra-n1".into(),
                         voter: true,
-                        trails: None,
+                        lag: None,
                         reachable: false,
                         halted: None,
                     },
                 ],
                 ..Default::default()
             }],
-            next: vec!["antiphon status --watch".into()],
+            next_steps: vec!["antiphon status --watch".into()],
             ..Default::default()
         }
     }
 
     #[test]
     fn shows_health_first_and_worst_site_first() {
-        let text = screen(&degraded(), Terminal::plain());
+        let text = render(&degraded(), Terminal::plain());
         let lines: Vec<&str> = text.lines().collect();
         assert!(
             lines[0].starts_with("CLUSTER  acme   id 7f3a91d0   2 sites   profile lan   routing v18")
@@ -353,7 +353,7 @@ mod tests {
             health: Health::Ok.into(),
             ..Default::default()
         };
-        let text = screen(&status, Terminal::plain());
+        let text = render(&status, Terminal::plain());
         assert!(text.contains("STATE    OK - healthy"));
         assert!(!text.contains("\nNEXT\n"), "{text}");
     }

@@ -17,7 +17,7 @@ macro_rules! methods {
                 &self,
                 _request: Request<api::$request>,
             ) -> Result<Response<api::$answer>, Status> {
-                self.note("")?;
+                self.record_call("")?;
                 Ok(Response::new(api::$answer::default()))
             })*
         }
@@ -26,22 +26,22 @@ macro_rules! methods {
 
 methods! {
     get_status(GetStatusRequest) -> GetStatusResponse;
-    get_floor_plan(GetFloorPlanRequest) -> GetFloorPlanResponse;
-    check_floor_plan(CheckFloorPlanRequest) -> CheckFloorPlanResponse;
-    apply_floor_plan(ApplyFloorPlanRequest) -> ApplyFloorPlanResponse;
-    list_floor_plans(ListFloorPlansRequest) -> ListFloorPlansResponse;
-    revert_floor_plan(RevertFloorPlanRequest) -> RevertFloorPlanResponse;
+    get_routing_config(GetRoutingConfigRequest) -> GetRoutingConfigResponse;
+    check_routing_config(CheckRoutingConfigRequest) -> CheckRoutingConfigResponse;
+    apply_routing_config(ApplyRoutingConfigRequest) -> ApplyRoutingConfigResponse;
+    list_routing_configs(ListRoutingConfigsRequest) -> ListRoutingConfigsResponse;
+    revert_routing_config(RevertRoutingConfigRequest) -> RevertRoutingConfigResponse;
     get_log_level(GetLogLevelRequest) -> GetLogLevelResponse;
     set_log_level(SetLogLevelRequest) -> SetLogLevelResponse;
     reload_config(ReloadConfigRequest) -> ReloadConfigResponse;
-    get_node_report(GetNodeReportRequest) -> GetNodeReportResponse;
-    list_stored_messages(ListStoredMessagesRequest) -> ListStoredMessagesResponse;
-    drop_stored_message(DropStoredMessageRequest) -> DropStoredMessageResponse;
+    get_support_bundle(GetSupportBundleRequest) -> GetSupportBundleResponse;
+    list_spooled_messages(ListSpooledMessagesRequest) -> ListSpooledMessagesResponse;
+    drop_spooled_message(DropSpooledMessageRequest) -> DropSpooledMessageResponse;
     remove_node(RemoveNodeRequest) -> RemoveNodeResponse;
     replace_site(ReplaceSiteRequest) -> ReplaceSiteResponse;
-    give_up_cell(GiveUpCellRequest) -> GiveUpCellResponse;
+    abandon_cell(AbandonCellRequest) -> AbandonCellResponse;
     drain(DrainRequest) -> DrainResponse;
-    withdraw_site(WithdrawSiteRequest) -> WithdrawSiteResponse;
+    start_drill(StartDrillRequest) -> StartDrillResponse;
     end_drill(EndDrillRequest) -> EndDrillResponse;
     resume(ResumeRequest) -> ResumeResponse;
     get_layout(GetLayoutRequest) -> GetLayoutResponse;

@@ -10,20 +10,20 @@
 )]
 
 mod cluster;
-mod desk;
-mod dialogue;
-mod floor;
+mod agent_session;
+mod conversation;
+mod supervisor;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use client::{BoxIo, Client, Options, Seams, api};
+use client::{BoxIo, Client, Options, ClientDeps, api};
 use rpc::api::v1::agent_service_server::AgentServiceServer;
 use rpc::api::v1::cluster_service_server::ClusterServiceServer;
 use rpc::api::v1::conversation_service_server::ConversationServiceServer;
-use rpc::api::v1::floor_service_server::FloorServiceServer;
+use rpc::api::v1::supervisor_service_server::SupervisorServiceServer;
 use tokio::io::{DuplexStream, copy_bidirectional, duplex};
 use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
@@ -38,7 +38,7 @@ const PIPE_BYTES: usize = 256 * 1024;
 
 /// The simulated health of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mode {
+pub enum NodeMode {
     /// The node works normally.
     Up,
     /// Connections are refused.
@@ -48,51 +48,51 @@ pub enum Mode {
     /// The process hangs: the machine accepts connections but sends nothing on them.
     Hung,
     /// The machine has lost power: packets are dropped and existing connections are not reset.
-    Dark,
+    PoweredOff,
     /// The process is suspended. When it resumes, its connections are intact.
     Frozen,
 }
 
-impl Mode {
+impl NodeMode {
     /// Returns true if existing connections stay open but carry no data.
-    fn is_still(self) -> bool {
-        matches!(self, Self::Dark | Self::Frozen)
+    fn is_stalled(self) -> bool {
+        matches!(self, Self::PoweredOff | Self::Frozen)
     }
 }
 
 struct Node {
-    mode: Mode,
+    mode: NodeMode,
     incoming: mpsc::Sender<DuplexStream>,
     pipes: Vec<AbortHandle>,
     /// Whether the node's connections are stalled.
-    still: watch::Sender<bool>,
+    stalled: watch::Sender<bool>,
 }
 
 /// State shared by all nodes, which tests configure and inspect.
 #[derive(Default)]
-pub struct Shared {
+pub struct ClusterState {
     /// The transcript.
-    pub items: Vec<api::Item>,
+    pub items: Vec<api::TranscriptItem>,
     /// Maps each message's request ID to its sequence number.
     pub stored: BTreeMap<String, u64>,
     /// The node and request ID of every mutating request received.
-    pub asked: Vec<(String, String)>,
+    pub requests: Vec<(String, String)>,
     /// The node and cursor of every stream opened.
-    pub begun: Vec<(String, u64)>,
+    pub opened_streams: Vec<(String, u64)>,
     /// Errors to return from the next unary calls instead of executing them.
     pub statuses: VecDeque<Status>,
     /// A request ID that always fails, and the error to return for it.
-    pub never: Option<(String, Status)>,
+    pub always_fails: Option<(String, Status)>,
     /// If set, every node is isolated from the quorum: it refuses streams and returns this error
     /// for messages.
-    pub cut_off: Option<Status>,
+    pub isolation_error: Option<Status>,
     /// Whether the cluster has no leader. If so, unary sends block at their nodes.
     pub is_leaderless: bool,
     /// Number of leader changes so far. Each one ends all streams, and nodes find the new leader
     /// immediately.
-    pub leaders: u64,
+    pub leader_changes: u64,
     /// Nodes that have reached their stream limit.
-    pub full: Vec<String>,
+    pub full_nodes: Vec<String>,
     /// Refusals to return for the next stream messages instead of storing them.
     pub refusals: VecDeque<api::Refusal>,
     /// Number of upcoming messages to store without acknowledging them.
@@ -106,26 +106,26 @@ pub struct Shared {
     /// The hello messages received from agent sessions.
     pub hellos: Vec<api::LogInRequest>,
     /// Number of heartbeats received from agent sessions.
-    pub beats: usize,
+    pub heartbeats: usize,
     /// The open offers to include in an agent session's snapshot.
     pub offers: Vec<api::Offer>,
     /// Whether an agent session's snapshot includes the conversation.
-    pub holds: bool,
+    pub has_assignment: bool,
     /// Cells that have not yet reported their part of an agent session's snapshot.
     pub silent_cells: Vec<u32>,
 }
 
 /// An in-memory cluster.
 #[derive(Clone)]
-pub struct Fake {
+pub struct FakeCluster {
     nodes: Arc<Mutex<BTreeMap<String, Node>>>,
-    pub shared: Arc<Mutex<Shared>>,
+    pub shared: Arc<Mutex<ClusterState>>,
     pub changed: watch::Sender<u64>,
 }
 
-impl Fake {
+impl FakeCluster {
     /// Creates a cluster with a healthy node at each address.
-    pub fn of(addresses: &[&str]) -> Self {
+    pub fn new(addresses: &[&str]) -> Self {
         let fake = Self {
             nodes: Arc::default(),
             shared: Arc::default(),
@@ -146,27 +146,27 @@ impl Fake {
         let router = Server::builder()
             .add_service(ConversationServiceServer::new(service.clone()))
             .add_service(AgentServiceServer::new(service.clone()))
-            .add_service(FloorServiceServer::new(service.clone()))
+            .add_service(SupervisorServiceServer::new(service.clone()))
             .add_service(ClusterServiceServer::new(service));
         let connections = ReceiverStream::new(accepted).map(Ok::<_, io::Error>);
         tokio::spawn(router.serve_with_incoming(connections));
         let node = Node {
-            mode: Mode::Up,
+            mode: NodeMode::Up,
             incoming,
             pipes: Vec::new(),
-            still: watch::Sender::new(false),
+            stalled: watch::Sender::new(false),
         };
         self.nodes.lock().unwrap().insert(address.to_owned(), node);
     }
 
     /// Changes a node's mode. This breaks its connections, unless the node loses power, is
     /// suspended or resumes from suspension.
-    pub fn set(&self, address: &str, mode: Mode) {
+    pub fn set_mode(&self, address: &str, mode: NodeMode) {
         let mut nodes = self.nodes.lock().unwrap();
         let node = nodes.get_mut(address).expect("the node exists");
         let was = std::mem::replace(&mut node.mode, mode);
-        node.still.send_replace(mode.is_still());
-        if mode.is_still() || (was, mode) == (Mode::Frozen, Mode::Up) {
+        node.stalled.send_replace(mode.is_stalled());
+        if mode.is_stalled() || (was, mode) == (NodeMode::Frozen, NodeMode::Up) {
             return;
         }
         for pipe in node.pipes.drain(..) {
@@ -181,33 +181,33 @@ impl Fake {
 
     pub fn client_with(&self, addresses: &[&str], options: Options) -> Client {
         let fake = self.clone();
-        let seams = Seams {
+        let deps = ClientDeps {
             dial: Arc::new(move |address: String| fake.clone().dial(address)),
-            ..Seams::default()
+            ..ClientDeps::default()
         };
-        Client::connect_with(addresses.iter().copied(), options, seams).expect("the addresses are valid")
+        Client::connect_with(addresses.iter().copied(), options, deps).expect("the addresses are valid")
     }
 
     async fn dial(self, address: String) -> io::Result<BoxIo> {
-        let (mode, mut still) = {
+        let (mode, mut stalled) = {
             let nodes = self.nodes.lock().unwrap();
             let Some(node) = nodes.get(&address) else {
                 return Err(io::ErrorKind::ConnectionRefused.into());
             };
-            (node.mode, node.still.subscribe())
+            (node.mode, node.stalled.subscribe())
         };
         match mode {
-            Mode::Refusing => return Err(io::ErrorKind::ConnectionRefused.into()),
-            Mode::BlackHole | Mode::Dark | Mode::Frozen => std::future::pending::<()>().await,
-            Mode::Up | Mode::Hung => {}
+            NodeMode::Refusing => return Err(io::ErrorKind::ConnectionRefused.into()),
+            NodeMode::BlackHole | NodeMode::PoweredOff | NodeMode::Frozen => std::future::pending::<()>().await,
+            NodeMode::Up | NodeMode::Hung => {}
         }
         let (mine, mut near) = duplex(PIPE_BYTES);
-        if mode == Mode::Hung {
+        if mode == NodeMode::Hung {
             let held = tokio::spawn(async move {
                 let _near = near;
                 std::future::pending::<()>().await;
             });
-            self.keep(&address, held.abort_handle());
+            self.register_connection(&address, held.abort_handle());
             return Ok(Box::new(mine));
         }
         let (mut far, server) = duplex(PIPE_BYTES);
@@ -216,35 +216,35 @@ impl Fake {
             loop {
                 tokio::select! {
                     biased;
-                    Ok(()) = still.changed() => {}
+                    Ok(()) = stalled.changed() => {}
                     _ = &mut copying => return,
                 }
-                while *still.borrow_and_update() {
-                    if still.changed().await.is_err() {
+                while *stalled.borrow_and_update() {
+                    if stalled.changed().await.is_err() {
                         return;
                     }
                 }
             }
         });
-        let incoming = self.keep(&address, pipe.abort_handle());
+        let incoming = self.register_connection(&address, pipe.abort_handle());
         incoming.send(server).await.map_err(io::Error::other)?;
         Ok(Box::new(mine))
     }
 
     /// Simulates a leader change.
     pub fn change_leader(&self) {
-        self.shared.lock().unwrap().leaders += 1;
+        self.shared.lock().unwrap().leader_changes += 1;
         self.changed.send_modify(|version| *version += 1);
     }
 
     /// Ends the leaderless period, which unblocks waiting requests.
-    pub fn lead(&self) {
+    pub fn elect_leader(&self) {
         self.shared.lock().unwrap().is_leaderless = false;
         self.changed.send_modify(|version| *version += 1);
     }
 
     /// Registers a connection to a node and returns the node's accept channel.
-    fn keep(&self, address: &str, pipe: AbortHandle) -> mpsc::Sender<DuplexStream> {
+    fn register_connection(&self, address: &str, pipe: AbortHandle) -> mpsc::Sender<DuplexStream> {
         let mut nodes = self.nodes.lock().unwrap();
         let node = nodes.get_mut(address).expect("the node exists");
         node.pipes.push(pipe);
@@ -272,15 +272,15 @@ impl Fake {
     }
 
     /// Returns the request IDs of mutating calls, in order.
-    pub fn ids(&self) -> Vec<String> {
+    pub fn request_ids(&self) -> Vec<String> {
         let shared = self.shared.lock().unwrap();
-        shared.asked.iter().map(|(_, id)| id.clone()).collect()
+        shared.requests.iter().map(|(_, id)| id.clone()).collect()
     }
 
     /// Returns the node that received each recorded request, in order.
-    pub fn asked_nodes(&self) -> Vec<String> {
+    pub fn called_nodes(&self) -> Vec<String> {
         let shared = self.shared.lock().unwrap();
-        shared.asked.iter().map(|(node, _)| node.clone()).collect()
+        shared.requests.iter().map(|(node, _)| node.clone()).collect()
     }
 }
 
@@ -288,15 +288,15 @@ impl Fake {
 #[derive(Clone)]
 pub struct Service {
     pub node: String,
-    pub fake: Fake,
+    pub fake: FakeCluster,
 }
 
 impl Service {
     /// Records a mutating call, and returns the error that the test injected for it, if any.
-    fn note(&self, id: &str) -> Result<(), Status> {
+    fn record_call(&self, id: &str) -> Result<(), Status> {
         let mut shared = self.fake.shared.lock().unwrap();
-        shared.asked.push((self.node.clone(), id.to_owned()));
-        let never = shared.never.as_ref().filter(|(never, _)| never == id);
+        shared.requests.push((self.node.clone(), id.to_owned()));
+        let never = shared.always_fails.as_ref().filter(|(never, _)| never == id);
         if let Some((_, status)) = never {
             return Err(status.clone());
         }
@@ -308,10 +308,10 @@ impl Service {
 }
 
 /// Builds a transcript item that contains a message.
-pub fn message(sequence: u64, author: api::author::Kind, id: &str, text: &str) -> api::Item {
-    api::Item {
+pub fn message(sequence: u64, author: api::author::Kind, id: &str, text: &str) -> api::TranscriptItem {
+    api::TranscriptItem {
         sequence,
-        content: Some(api::item::Content::Message(api::Message {
+        content: Some(api::transcript_item::Content::Message(api::Message {
             request_id: id.to_owned(),
             author: Some(api::Author {
                 kind: author.into(),
@@ -325,9 +325,9 @@ pub fn message(sequence: u64, author: api::author::Kind, id: &str, text: &str) -
 }
 
 /// Returns the text of an item, or an empty string if it is not a message.
-pub fn text_of(item: &api::Item) -> String {
+pub fn text_of(item: &api::TranscriptItem) -> String {
     match &item.content {
-        Some(api::item::Content::Message(message)) => message.text.clone(),
+        Some(api::transcript_item::Content::Message(message)) => message.text.clone(),
         _ => String::new(),
     }
 }

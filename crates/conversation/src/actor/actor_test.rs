@@ -11,26 +11,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use domain::cell::command::{Actor, Command, Open, Send};
-use domain::cell::reply::Done;
+use domain::cell::reply::CommandResult;
 use domain::ids::{
-    AccountId, Body, CellId, ConversationId, CustomerKey, NodeId, PlanVersion, RequestId, Sequence,
+    AccountId, Body, CellId, ConversationId, CustomerKey, NodeId, RoutingConfigVersion, RequestId, Sequence,
     SiteId,
 };
-use domain::plan::VersionedPlan;
-use runtime::StopSource;
+use domain::routing_config::VersionedRoutingConfig;
+use runtime::CancellationSource;
 use tokio::sync::watch;
 
-use super::ToActor;
-use crate::handle::{CellHandle, CellParts, start};
-use crate::leader::{Edge, Faults};
-use crate::stream::EndReason;
+use super::ActorMessage;
+use crate::handle::{CellHandle, CellDeps, start_standalone};
+use crate::leader::{ClientEdge, FaultAttribution};
+use crate::stream::StreamEndReason;
 
 const EDGE: NodeId = NodeId(1);
 
 struct NoFault;
 
-impl Faults for NoFault {
-    fn our_fault(&self, _edge: &Edge) -> bool {
+impl FaultAttribution for NoFault {
+    fn is_edge_unreachable(&self, _edge: &ClientEdge) -> bool {
         false
     }
 
@@ -46,8 +46,8 @@ async fn opened(cell: &CellHandle, customer: &str) -> ConversationId {
         CustomerKey::new(customer).expect("well formed"),
         SiteId::new("fra").expect("well formed"),
     ));
-    match cell.act(open).await {
-        Ok(Done::Opened(opened)) => opened.conversation,
+    match cell.execute(open).await {
+        Ok(CommandResult::Opened(opened)) => opened.conversation,
         other => panic!("not opened: {other:?}"),
     }
 }
@@ -57,7 +57,7 @@ fn message(conversation: ConversationId, id: &str) -> Command {
         conversation,
         request_id: RequestId::new(id).expect("well formed"),
         author: Actor::Customer,
-        body: Body::clear(id),
+        body: Body::plaintext(id),
         sent_ms: 0,
         instance: None,
     })
@@ -67,27 +67,27 @@ fn message(conversation: ConversationId, id: &str) -> Command {
 async fn actor_panic_is_isolated_and_counted() {
     let (replica, view) = crate::replica::replica(CellId(1));
     let group = Arc::new(group::LocalGroup::new(replica));
-    let plan = wire::floor::parse(wire::floor::SAMPLE).expect("the sample configuration is valid");
-    let plan = VersionedPlan {
-        version: PlanVersion(1),
+    let plan = wire::routing_toml::parse(wire::routing_toml::SAMPLE).expect("the sample configuration is valid");
+    let plan = VersionedRoutingConfig {
+        version: RoutingConfigVersion(1),
         plan: Arc::new(plan),
     };
     let (_plan, newest) = watch::channel(Some(plan));
-    let stop = StopSource::new();
-    let (cell, task) = start(CellParts {
+    let stop = CancellationSource::new();
+    let (cell, task) = start_standalone(CellDeps {
         cell: CellId(1),
         env: runtime::memory::env(1),
         group: group.clone(),
         view: view.clone(),
-        plan: newest,
+        routing_config: newest,
         faults: Arc::new(NoFault),
         interrupted_after_ms: 300,
-        archives: crate::left::Archives::none(),
+        archives: crate::archived::Archives::none(),
         stop: stop.token(),
     });
     task.detach();
     group.lead(1);
-    while !cell.serves() || view.with(|cell, _| cell.state().plan().is_none()) {
+    while !cell.is_serving() || view.with(|cell, _| cell.state().routing_config().is_none()) {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     let (broken, other) = (opened(&cell, "anna").await, opened(&cell, "bert").await);
@@ -100,17 +100,17 @@ async fn actor_panic_is_isolated_and_counted() {
         .await
         .expect("attached");
 
-    let actor = view.shared.hub.live(broken).expect("the actor is running");
-    assert!(actor.mailbox.try_send(ToActor::Panic).is_ok());
+    let actor = view.shared.dispatcher.running_actor(broken).expect("the actor is running");
+    assert!(actor.mailbox.try_send(ActorMessage::Panic).is_ok());
     while lost.events.recv().await.is_some() {}
 
-    assert_eq!(lost.why(), EndReason::Failed);
+    assert_eq!(lost.end_reason(), StreamEndReason::Failed);
     assert_eq!(view.actor_failures(), 1);
-    cell.act(message(other, "unharmed"))
+    cell.execute(message(other, "unharmed"))
         .await
         .expect("the other conversation is unaffected");
     assert!(kept.events.recv().await.is_some());
-    cell.act(message(broken, "again"))
+    cell.execute(message(broken, "again"))
         .await
         .expect("a new actor takes over");
     let again = cell

@@ -14,15 +14,15 @@ use std::sync::Arc;
 
 use domain::cell::command::Command;
 use domain::cell::event::Event;
-use domain::cell::reply::Done;
+use domain::cell::reply::CommandResult;
 use domain::ids::{NodeId, Sequence};
-use runtime::trace::Trace;
+use runtime::trace::TraceContext;
 use tokio::sync::oneshot;
 
 pub(crate) use run::activate;
 
-use crate::error::ActError;
-use crate::stream::{Attachment, MarkFrom};
+use crate::error::CellActionError;
+use crate::stream::{ConversationSubscription, IndicatorSender};
 
 /// Capacity of an actor's mailbox, which is shared by actions from both parties, stream requests
 /// and committed events.
@@ -36,36 +36,36 @@ pub(crate) const STREAMS_MAX: usize = 64;
 pub(crate) const IDLE_MS: u64 = 30_000;
 
 /// The channel on which an actor replies to a request.
-pub(crate) type Answer<T> = oneshot::Sender<Result<T, ActError>>;
+pub(crate) type ReplySender<T> = oneshot::Sender<Result<T, CellActionError>>;
 
 /// A message in an actor's mailbox.
-pub(crate) enum ToActor {
+pub(crate) enum ActorMessage {
     /// Proposes a command and replies with its result.
-    Act {
+    Execute {
         command: Box<Command>,
         /// The trace that the command belongs to, if it is traced.
-        trace: Option<Box<Trace>>,
-        answer: Answer<Done>,
+        trace: Option<Box<TraceContext>>,
+        answer: ReplySender<CommandResult>,
     },
     /// Attaches a stream to the conversation.
     Attach {
         cursor: Sequence,
         observe: bool,
         edge: NodeId,
-        answer: Answer<Attachment>,
+        answer: ReplySender<ConversationSubscription>,
     },
     /// Reports that a stream was closed.
-    Leave { key: u64, our_fault: bool },
+    Detach { key: u64, our_fault: bool },
     /// Relays a typing or read indicator.
-    Mark {
-        from: MarkFrom,
+    Indicator {
+        from: IndicatorSender,
         typing: bool,
         read: Sequence,
     },
     /// Delivers a committed event of this conversation.
     Applied(Arc<Event>),
     /// Wakes the actor after an event was dropped or the serving state changed.
-    Look,
+    Wake,
     /// Makes the actor panic, to test that other actors are unaffected.
     #[cfg(test)]
     Panic,

@@ -14,81 +14,81 @@ use bytes::Bytes;
 use domain::cell::command::{Actor, Command, CustomerPresence};
 use domain::cell::event::Event;
 use domain::cell::refusal::Refusal;
-use domain::cell::reply::{Done, Reply};
+use domain::cell::reply::{CommandResult, Reply};
 use domain::ids::{ConversationId, Sequence};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
-use mutants::{Mutant, planted};
+use mutants::{Mutant, mutant_enabled};
 use ports::{Committed, ProposeError};
-use runtime::trace::Trace;
+use runtime::trace::TraceContext;
 use runtime::{mailbox, supervise};
 use tokio::sync::Notify;
 use tokio::time::{Instant, Sleep, sleep};
 
-use super::step::{NewReader, PresenceWatch, Streams};
-use super::{Answer, IDLE_MS, MAILBOX_MAX, PROPOSALS_MAX, ToActor};
-use crate::concern;
-use crate::error::{ActError, RETRY_FULL_MS};
-use crate::handle::Core;
-use crate::hub::{ActorEnd, ActorRef, Serving};
-use crate::leader::Edge;
-use crate::stream::{AttachEvent, Attachment, DeskEvent, EndReason, Held, Leave, MarkFrom};
+use super::step::{AttachOptions, PresenceTracker, Streams};
+use super::{ReplySender, IDLE_MS, MAILBOX_MAX, PROPOSALS_MAX, ActorMessage};
+use crate::event_targets;
+use crate::error::{CellActionError, BACKPRESSURE_RETRY_MS};
+use crate::handle::CellCore;
+use crate::dispatcher::{ActorShared, ActorRef, ServingState};
+use crate::leader::ClientEdge;
+use crate::stream::{ConversationStreamEvent, ConversationSubscription, AgentStreamEvent, StreamEndReason, SubscriptionGuard, DetachGuard, IndicatorSender};
 
 type Outcome = Result<Committed<Reply>, ProposeError>;
-type Proposal = BoxFuture<'static, (For, Outcome)>;
+type Proposal = BoxFuture<'static, (ProposalOrigin, Outcome)>;
 
 /// Delay before a failed customer presence proposal is retried.
-const PRESENCE_AGAIN: Duration = Duration::from_secs(1);
+const PRESENCE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The recipient of a proposal's outcome.
-enum For {
+enum ProposalOrigin {
     /// The caller that submitted the command.
-    Caller(Answer<Done>),
+    Caller(ReplySender<CommandResult>),
     /// The actor itself, which proposed that the customer connected or disconnected.
     Presence,
 }
 
 struct ConversationActor {
     id: ConversationId,
-    core: Arc<Core>,
-    me: ActorRef,
+    core: Arc<CellCore>,
+    self_ref: ActorRef,
     term: u64,
     generation: u64,
     streams: Streams,
-    presence: PresenceWatch,
+    presence: PresenceTracker,
     proposals: FuturesUnordered<Proposal>,
     /// True if `proposals` contains a proposal that has not been polled yet.
-    fresh: bool,
+    has_unpolled_proposal: bool,
     /// True if the conversation just ended and the passivation timer has not been shortened yet.
     ended: bool,
     /// The last serving state that this actor observed.
-    serving: Serving,
+    serving: ServingState,
 }
 
 /// Starts the actor for a conversation in `term`.
-pub(crate) fn activate(core: &Arc<Core>, id: ConversationId, term: u64) -> ActorRef {
+pub(crate) fn activate(core: &Arc<CellCore>, id: ConversationId, term: u64) -> ActorRef {
     let (sender, receiver) = mailbox::bounded("conversation", MAILBOX_MAX);
-    let me = Arc::new(ActorEnd {
+    let me = Arc::new(ActorShared {
         mailbox: sender,
-        missed: AtomicBool::new(false),
-        customer: AtomicBool::new(false),
-        woken: Notify::new(),
+        missed_events: AtomicBool::new(false),
+        customer_attached: AtomicBool::new(false),
+        wakeup: Notify::new(),
     });
     // Boxed because an async function reserves space for its arguments twice, for before and after
     // the first poll.
     let actor = Box::new(ConversationActor {
         id,
         core: core.clone(),
-        me: me.clone(),
+        self_ref: me.clone(),
         term,
-        generation: core.view.shared.hub.generation(),
+        generation: core.view.shared.dispatcher.generation(),
         streams: Streams::new(core.view.shared.mono_ms()),
-        presence: PresenceWatch::default(),
+        presence: PresenceTracker::default(),
         proposals: FuturesUnordered::new(),
-        fresh: false,
+        has_unpolled_proposal: false,
         ended: false,
-        serving: Serving::Yes {
+        serving: ServingState::Active {
             term,
             interrupted_ms: None,
         },
@@ -99,11 +99,11 @@ pub(crate) fn activate(core: &Arc<Core>, id: ConversationId, term: u64) -> Actor
         "conversation",
         actor.run(receiver),
         move || {
-            let hub = &panicked.view.shared.hub;
-            hub.forget(id, &failed);
-            hub.panics.fetch_add(1, Ordering::Relaxed);
-            if failed.customer.load(Ordering::Acquire) {
-                tell_gone(&panicked, id, term);
+            let dispatcher = &panicked.view.shared.dispatcher;
+            dispatcher.remove_actor(id, &failed);
+            dispatcher.panics.fetch_add(1, Ordering::Relaxed);
+            if failed.customer_attached.load(Ordering::Acquire) {
+                propose_customer_disconnected(&panicked, id, term);
             }
         },
     );
@@ -113,7 +113,7 @@ pub(crate) fn activate(core: &Arc<Core>, id: ConversationId, term: u64) -> Actor
 
 /// Proposes that the customer was disconnected by our fault. Called after an actor panics, because
 /// its streams have ended and no other actor knows about them.
-fn tell_gone(core: &Arc<Core>, conversation: ConversationId, term: u64) {
+fn propose_customer_disconnected(core: &Arc<CellCore>, conversation: ConversationId, term: u64) {
     let payload = core.stamp(Command::CustomerPresence(CustomerPresence {
         conversation,
         attached: false,
@@ -130,42 +130,42 @@ fn tell_gone(core: &Arc<Core>, conversation: ConversationId, term: u64) {
 }
 
 enum Wake {
-    Proposed(For, Outcome),
-    Message(Option<ToActor>),
+    Proposed(ProposalOrigin, Outcome),
+    Message(Option<ActorMessage>),
     Timer,
 }
 
 impl ConversationActor {
-    async fn run(mut self: Box<Self>, mut receiver: mailbox::Receiver<ToActor>) {
+    async fn run(mut self: Box<Self>, mut receiver: mailbox::Receiver<ActorMessage>) {
         let mut check = pin!(sleep(Duration::from_millis(IDLE_MS)));
-        while self.serves() {
-            let mut again = false;
-            match self.wake(&mut receiver, check.as_mut()).await {
-                Wake::Proposed(asker, outcome) => again = self.proposed(asker, outcome),
-                Wake::Message(Some(message)) => self.message(message),
+        while self.check_serving() {
+            let mut retry_presence = false;
+            match self.next_wake(&mut receiver, check.as_mut()).await {
+                Wake::Proposed(origin, outcome) => retry_presence = self.on_proposal_done(origin, outcome),
+                Wake::Message(Some(message)) => self.handle_message(message),
                 Wake::Message(None) => break,
                 Wake::Timer => {
-                    check.as_mut().reset(Instant::now() + self.rests_after());
-                    self.streams.sweep();
-                    self.presence.look_again();
+                    check.as_mut().reset(Instant::now() + self.idle_timeout());
+                    self.streams.remove_closed();
+                    self.presence.request_check();
                     self.reconcile_presence();
-                    if self.rests(&receiver) {
+                    if self.should_passivate(&receiver) {
                         break;
                     }
                 }
             }
-            if self.rests_untold() {
+            if self.passivates_before_reporting() {
                 break;
             }
-            self.read_what_was_missed();
+            self.catch_up_streams();
             self.reconcile_presence();
-            again |= self.start_proposals().await;
+            retry_presence |= self.start_proposals().await;
             let ended = std::mem::take(&mut self.ended);
-            let sooner = match again {
-                true => Some(PRESENCE_AGAIN),
-                false => ended.then(|| self.rests_after()),
+            let wake_within = match retry_presence {
+                true => Some(PRESENCE_RETRY_DELAY),
+                false => ended.then(|| self.idle_timeout()),
             };
-            if let Some(soon) = sooner.map(|within| Instant::now() + within)
+            if let Some(soon) = wake_within.map(|within| Instant::now() + within)
                 && soon < check.deadline()
             {
                 check.as_mut().reset(soon);
@@ -174,22 +174,22 @@ impl ConversationActor {
         self.close(&mut receiver).await;
     }
 
-    fn rests_after(&self) -> Duration {
-        Duration::from_millis(self.streams.rests_after_ms())
+    fn idle_timeout(&self) -> Duration {
+        Duration::from_millis(self.streams.idle_timeout_ms())
     }
 
-    async fn wake(
+    async fn next_wake(
         &mut self,
-        receiver: &mut mailbox::Receiver<ToActor>,
+        receiver: &mut mailbox::Receiver<ActorMessage>,
         check: Pin<&mut Sleep>,
     ) -> Wake {
-        let room = self.proposals.len() < PROPOSALS_MAX;
+        let has_capacity = self.proposals.len() < PROPOSALS_MAX;
         // Every branch that is not ready registers a waker, so the busiest branches come first.
         tokio::select! {
             biased;
-            Some((asker, outcome)) = self.proposals.next() => Wake::Proposed(asker, outcome),
-            message = receiver.recv(), if room => Wake::Message(message),
-            () = self.me.woken.notified(), if !room => Wake::Message(Some(ToActor::Look)),
+            Some((origin, outcome)) = self.proposals.next() => Wake::Proposed(origin, outcome),
+            message = receiver.recv(), if has_capacity => Wake::Message(message),
+            () = self.self_ref.wakeup.notified(), if !has_capacity => Wake::Message(Some(ActorMessage::Wake)),
             () = check => Wake::Timer,
         }
     }
@@ -197,25 +197,25 @@ impl ConversationActor {
     /// Returns true if the node still serves in this actor's term, and forwards interruptions to
     /// the streams. The dispatcher wakes every actor after a change. Checking on every iteration
     /// also catches a change when other work was ready at the same time.
-    fn serves(&mut self) -> bool {
-        let now = self.core.view.shared.hub.serving();
-        if self.outlived(now) {
+    fn check_serving(&mut self) -> bool {
+        let now = self.core.view.shared.dispatcher.serving();
+        if self.end_if_stale_generation(now) {
             return false;
         }
         let changed = now != self.serving;
         self.serving = now;
-        !changed || !self.left(now)
+        !changed || !self.on_serving_changed(now)
     }
 
     /// Returns true, and ends all streams, if the dispatcher's generation has changed since this
     /// actor started.
-    fn outlived(&mut self, now: Serving) -> bool {
-        if self.generation == self.core.view.shared.hub.generation() {
+    fn end_if_stale_generation(&mut self, now: ServingState) -> bool {
+        if self.generation == self.core.view.shared.dispatcher.generation() {
             return false;
         }
         self.streams.end(match now {
-            Serving::Lapsed { .. } => EndReason::QuorumLost,
-            _ => EndReason::NotLeader,
+            ServingState::QuorumLost { .. } => StreamEndReason::QuorumLost,
+            _ => StreamEndReason::NotLeader,
         });
         true
     }
@@ -223,86 +223,86 @@ impl ConversationActor {
     /// Handles a change of the serving state. If the node no longer serves in this actor's term,
     /// ends all streams and returns true. Otherwise notifies the streams of the interruption or
     /// resumption.
-    fn left(&mut self, now: Serving) -> bool {
+    fn on_serving_changed(&mut self, now: ServingState) -> bool {
         match now {
-            Serving::Yes {
+            ServingState::Active {
                 term,
                 interrupted_ms,
             } if term == self.term => {
                 let event = match interrupted_ms {
-                    Some(since_ms) => AttachEvent::Interrupted { since_ms },
-                    None => AttachEvent::Resumed,
+                    Some(since_ms) => ConversationStreamEvent::Interrupted { since_ms },
+                    None => ConversationStreamEvent::Resumed,
                 };
-                self.streams.tell(&event);
+                self.streams.broadcast(&event);
                 false
             }
-            Serving::Lapsed { .. } => {
-                self.streams.end(EndReason::QuorumLost);
+            ServingState::QuorumLost { .. } => {
+                self.streams.end(StreamEndReason::QuorumLost);
                 true
             }
             _ => {
-                self.streams.end(EndReason::NotLeader);
+                self.streams.end(StreamEndReason::NotLeader);
                 true
             }
         }
     }
 
-    fn message(&mut self, message: ToActor) {
+    fn handle_message(&mut self, message: ActorMessage) {
         match message {
-            ToActor::Act {
+            ActorMessage::Execute {
                 command,
                 trace,
                 answer,
-            } => self.act(*command, trace, answer),
-            ToActor::Attach {
+            } => self.execute(*command, trace, answer),
+            ActorMessage::Attach {
                 cursor,
                 observe,
                 edge,
                 answer,
             } => {
-                let reader = NewReader { observe, edge };
+                let reader = AttachOptions { observe, edge };
                 self.attach(cursor, reader, answer);
             }
-            ToActor::Leave { key, our_fault } => {
-                if self.streams.leave(key) {
-                    self.presence.left(our_fault);
+            ActorMessage::Detach { key, our_fault } => {
+                if self.streams.detach(key) {
+                    self.presence.on_detach(our_fault);
                 }
             }
-            ToActor::Mark { from, typing, read } => self.mark(from, typing, read),
-            ToActor::Applied(event) => self.applied(&event),
+            ActorMessage::Indicator { from, typing, read } => self.relay_indicator(from, typing, read),
+            ActorMessage::Applied(event) => self.on_applied(&event),
             // The loop checks for missed events after every message.
-            ToActor::Look => {}
+            ActorMessage::Wake => {}
             #[cfg(test)]
-            ToActor::Panic => panic!("injected panic"),
+            ActorMessage::Panic => panic!("injected panic"),
         }
     }
 
-    fn act(&mut self, command: Command, trace: Option<Box<Trace>>, answer: Answer<Done>) {
+    fn execute(&mut self, command: Command, trace: Option<Box<TraceContext>>, answer: ReplySender<CommandResult>) {
         let now_ms = self.core.view.shared.mono_ms();
-        self.streams.worked(now_ms);
-        if is_customers(&command) {
-            let (max, window_ms) = self.core.customer_limit();
-            if let Err(retry_after_ms) = self.streams.window.take(now_ms, max, window_ms) {
+        self.streams.record_activity(now_ms);
+        if is_customer_command(&command) {
+            let (max, window_ms) = self.core.customer_rate_limit();
+            if let Err(retry_after_ms) = self.streams.window.try_acquire(now_ms, max, window_ms) {
                 let refusal = Refusal::TooManyRequests { retry_after_ms };
-                let _ = answer.send(Err(ActError::Refused(refusal)));
+                let _ = answer.send(Err(CellActionError::Refused(refusal)));
                 return;
             }
         }
         let payload = self.core.stamp_traced(command, trace.as_deref());
-        self.propose(payload, For::Caller(answer));
+        self.propose(payload, ProposalOrigin::Caller(answer));
     }
 
-    fn propose(&mut self, payload: Bytes, asker: For) {
+    fn propose(&mut self, payload: Bytes, origin: ProposalOrigin) {
         let group = self.core.group.clone();
         let term = self.term;
-        self.fresh = true;
+        self.has_unpolled_proposal = true;
         self.proposals
-            .push(async move { (asker, group.propose(term, payload).await) }.boxed());
+            .push(async move { (origin, group.propose(term, payload).await) }.boxed());
     }
 
     /// Polls new proposals once so that they enter the log in submission order.
     async fn start_proposals(&mut self) -> bool {
-        if !std::mem::take(&mut self.fresh) {
+        if !std::mem::take(&mut self.has_unpolled_proposal) {
             return false;
         }
         let ready = poll_fn(|context| match self.proposals.poll_next_unpin(context) {
@@ -310,20 +310,20 @@ impl ConversationActor {
             Poll::Pending => Poll::Ready(None),
         })
         .await;
-        ready.is_some_and(|(asker, outcome)| self.proposed(asker, outcome))
+        ready.is_some_and(|(origin, outcome)| self.on_proposal_done(origin, outcome))
     }
 
     /// Delivers a proposal's outcome. Returns true if a presence proposal failed and must be
     /// retried later.
-    fn proposed(&mut self, asker: For, outcome: Outcome) -> bool {
-        match asker {
-            For::Caller(answer) => {
-                answer_proposal(answer, outcome);
+    fn on_proposal_done(&mut self, origin: ProposalOrigin, outcome: Outcome) -> bool {
+        match origin {
+            ProposalOrigin::Caller(answer) => {
+                send_reply(answer, outcome);
                 false
             }
-            For::Presence => {
+            ProposalOrigin::Presence => {
                 let failed = outcome.is_err();
-                self.presence.settled(failed);
+                self.presence.on_proposal_done(failed);
                 failed
             }
         }
@@ -332,29 +332,29 @@ impl ConversationActor {
     /// Compares the attached customer streams with the presence in the state machine, and proposes
     /// an update if they differ.
     fn reconcile_presence(&mut self) {
-        let here = self.streams.customer_streams() > 0;
-        self.me.customer.store(here, Ordering::Release);
-        self.presence.notice(here);
-        if !self.presence.may_look() {
+        let connected = self.streams.customer_streams() > 0;
+        self.self_ref.customer_attached.store(connected, Ordering::Release);
+        self.presence.observe_connected(connected);
+        if !self.presence.should_check() {
             return;
         }
         let id = self.id;
-        let believed = self
+        let recorded = self
             .core
             .view
-            .with(|cell, _| concern::believed_here(cell, id));
+            .with(|cell, _| event_targets::recorded_presence(cell, id));
         // If the conversation continues in a successor with an attached customer, the successor's
         // actor reports presence. If the customer never attached to the successor, this actor must
         // report the disconnect, because no other actor has seen the customer.
-        let hub = &self.core.view.shared.hub;
-        let speaks = |last| last == id || (!here && !hub.has_customer(last));
-        let Some((_, believed)) = believed.filter(|(last, _)| speaks(*last)) else {
-            return self.presence.over();
+        let dispatcher = &self.core.view.shared.dispatcher;
+        let is_responsible = |last| last == id || (!connected && !dispatcher.has_customer(last));
+        let Some((_, recorded)) = recorded.filter(|(last, _)| is_responsible(*last)) else {
+            return self.presence.skip_check();
         };
-        if !here && self.is_cut_off() {
-            self.presence.cut_off();
+        if !connected && self.is_edge_unreachable() {
+            self.presence.mark_edge_unreachable();
         }
-        let Some(presence) = self.presence.differs(here, believed) else {
+        let Some(presence) = self.presence.reconcile(connected, recorded) else {
             return;
         };
         let command = Command::CustomerPresence(CustomerPresence {
@@ -363,20 +363,20 @@ impl ConversationActor {
             our_fault: presence.our_fault,
         });
         let payload = self.core.stamp(command);
-        self.propose(payload, For::Presence);
+        self.propose(payload, ProposalOrigin::Presence);
     }
 
     /// Returns true if the edge of the customer's most recent stream is unreachable.
-    fn is_cut_off(&self) -> bool {
-        let edge = self.streams.edge.map(Edge::Node);
-        edge.is_some_and(|edge| self.core.faults.our_fault(&edge))
+    fn is_edge_unreachable(&self) -> bool {
+        let edge = self.streams.edge.map(ClientEdge::Node);
+        edge.is_some_and(|edge| self.core.faults.is_edge_unreachable(&edge))
     }
 
-    fn attach(&mut self, cursor: Sequence, new: NewReader, answer: Answer<Attachment>) {
-        self.streams.worked(self.core.view.shared.mono_ms());
-        if !self.streams.has_room() {
-            let _ = answer.send(Err(ActError::Exhausted {
-                retry_after_ms: RETRY_FULL_MS,
+    fn attach(&mut self, cursor: Sequence, new: AttachOptions, answer: ReplySender<ConversationSubscription>) {
+        self.streams.record_activity(self.core.view.shared.mono_ms());
+        if !self.streams.has_capacity() {
+            let _ = answer.send(Err(CellActionError::Exhausted {
+                retry_after_ms: BACKPRESSURE_RETRY_MS,
             }));
             return;
         }
@@ -385,7 +385,7 @@ impl ConversationActor {
             .core
             .view
             .with(|cell, _| cell.conversation(id).cloned());
-        let Some(read) = found.map(|found| concern::items_after(&found, cursor)) else {
+        let Some(read) = found.map(|found| event_targets::items_after(&found, cursor)) else {
             let _ = answer.send(Err(
                 Refusal::ConversationNotFound { conversation: id }.into()
             ));
@@ -399,79 +399,79 @@ impl ConversationActor {
             let _ = answer.send(Err(refusal.into()));
             return;
         }
-        let key = self.core.view.shared.hub.next_key();
+        let key = self.core.view.shared.dispatcher.next_key();
         let reader = self.streams.attach(key, new, read.last);
-        let leave = Leave {
-            actor: self.me.clone(),
+        let leave = DetachGuard {
+            actor: self.self_ref.clone(),
             key,
             our_fault: false,
         };
-        let attachment = Attachment {
+        let attachment = ConversationSubscription {
             backlog: read.items,
             events: reader.events,
-            left: None,
-            held: Held::ByActor(leave),
-            why: reader.why,
+            archived: None,
+            guard: SubscriptionGuard::Live(leave),
+            end_reason: reader.end_reason,
         };
         if answer.send(Ok(attachment)).is_err() {
-            self.streams.leave(key);
+            self.streams.detach(key);
             return;
         }
-        if let Serving::Yes {
+        if let ServingState::Active {
             interrupted_ms: Some(since_ms),
             ..
         } = self.serving
         {
             self.streams
-                .tell_one(key, AttachEvent::Interrupted { since_ms });
+                .send_to(key, ConversationStreamEvent::Interrupted { since_ms });
         }
         if !new.observe {
-            self.presence.came();
+            self.presence.on_attach();
         }
     }
 
-    fn mark(&mut self, from: MarkFrom, typing: bool, read: Sequence) {
-        self.streams.worked(self.core.view.shared.mono_ms());
+    fn relay_indicator(&mut self, from: IndicatorSender, typing: bool, read: Sequence) {
+        self.streams.record_activity(self.core.view.shared.mono_ms());
         if !self
             .streams
-            .may_mark(&from, self.core.view.shared.mono_ms())
+            .allow_indicator(&from, self.core.view.shared.mono_ms())
         {
             return;
         }
-        self.streams.mark(&from, typing, read);
-        if from == MarkFrom::Customer {
+        self.streams.send_indicator(&from, typing, read);
+        if from == IndicatorSender::Customer {
             let id = self.id;
-            let owner = self.core.view.with(|cell, _| concern::owner(cell, id));
+            let owner = self.core.view.with(|cell, _| event_targets::owner(cell, id));
             if let Some(agent) = owner {
-                let event = DeskEvent::Marker {
+                let event = AgentStreamEvent::Indicator {
                     conversation: id,
                     from,
                     typing,
                     read,
                 };
-                self.core.view.shared.hub.mark_agent(&agent, &event);
+                self.core.view.shared.dispatcher.send_indicator_to_agent(&agent, &event);
             }
         }
     }
 
-    fn applied(&mut self, event: &Event) {
+    fn on_applied(&mut self, event: &Event) {
         match event {
-            Event::CustomerPresence { .. } => self.presence.look_again(),
+            Event::CustomerPresence { .. } => self.presence.request_check(),
             Event::Ended { .. } => {
-                self.streams.is_over(self.core.customer_limit().1);
+                self.streams.on_conversation_ended(self.core.customer_rate_limit().1);
                 self.ended = true;
             }
             _ => {}
         }
-        match concern::item(event) {
+        match event_targets::item(event) {
             Some(item) => {
-                if !self.streams.item(item) {
-                    self.me.missed.store(true, Ordering::Release);
+                if !self.streams.send_item(item) {
+                    self.self_ref.missed_events.store(true, Ordering::Release);
                 }
             }
             None => {
-                if concern::changes_summary(event) {
-                    self.streams.tell(&AttachEvent::Changed);
+                if event_targets::changes_summary(event) {
+                    self.streams.broadcast(&ConversationStreamEvent::Changed);
                 }
             }
         }
@@ -479,11 +479,11 @@ impl ConversationActor {
 
     /// Catches the streams up from the state after events were dropped because the mailbox was
     /// full.
-    fn read_what_was_missed(&mut self) {
-        if !self.me.missed.swap(false, Ordering::AcqRel) {
+    fn catch_up_streams(&mut self) {
+        if !self.self_ref.missed_events.swap(false, Ordering::AcqRel) {
             return;
         }
-        let Some(from) = self.streams.complete_to() else {
+        let Some(from) = self.streams.min_delivered() else {
             return;
         };
         let id = self.id;
@@ -491,56 +491,56 @@ impl ConversationActor {
             .core
             .view
             .with(|cell, _| cell.conversation(id).cloned());
-        let read = found.map(|found| concern::items_after(&found, from));
+        let read = found.map(|found| event_targets::items_after(&found, from));
         for item in read.iter().flat_map(|read| &read.items) {
-            self.streams.item(item);
+            self.streams.send_item(item);
         }
-        self.streams.tell(&AttachEvent::Changed);
+        self.streams.broadcast(&ConversationStreamEvent::Changed);
     }
 
-    fn rests(&self, receiver: &mailbox::Receiver<ToActor>) -> bool {
+    fn should_passivate(&self, receiver: &mailbox::Receiver<ActorMessage>) -> bool {
         self.proposals.is_empty()
             && receiver.is_empty()
-            && self.presence.is_settled()
-            && self.streams.may_rest(self.core.view.shared.mono_ms())
+            && self.presence.is_in_sync()
+            && self.streams.may_passivate(self.core.view.shared.mono_ms())
     }
 
     /// Implements the `PassivateWithUnsentOutput` mutant: returns true if the customer's last
     /// stream has closed and the disconnect has not been proposed yet.
-    fn rests_untold(&self) -> bool {
-        planted(Mutant::PassivateWithUnsentOutput)
-            && self.me.customer.load(Ordering::Acquire)
+    fn passivates_before_reporting(&self) -> bool {
+        mutant_enabled(Mutant::PassivateWithUnsentOutput)
+            && self.self_ref.customer_attached.load(Ordering::Acquire)
             && self.streams.customer_streams() == 0
     }
 
     /// Removes the actor from the actor table, then replies to all outstanding requests.
-    async fn close(&mut self, receiver: &mut mailbox::Receiver<ToActor>) {
-        self.core.view.shared.hub.forget(self.id, &self.me);
+    async fn close(&mut self, receiver: &mut mailbox::Receiver<ActorMessage>) {
+        self.core.view.shared.dispatcher.remove_actor(self.id, &self.self_ref);
         receiver.close();
-        let leader = match self.core.view.shared.hub.serving() {
-            Serving::No { leader } => leader,
-            Serving::Yes { .. } | Serving::Lapsed { .. } => None,
+        let leader = match self.core.view.shared.dispatcher.serving() {
+            ServingState::Inactive { leader } => leader,
+            ServingState::Active { .. } | ServingState::QuorumLost { .. } => None,
         };
         while let Some(message) = receiver.try_recv() {
             match message {
-                ToActor::Act { answer, .. } => {
-                    drop(answer.send(Err(ActError::NotLeader { leader })))
+                ActorMessage::Execute { answer, .. } => {
+                    drop(answer.send(Err(CellActionError::NotLeader { leader })))
                 }
-                ToActor::Attach { answer, .. } => {
-                    drop(answer.send(Err(ActError::NotLeader { leader })))
+                ActorMessage::Attach { answer, .. } => {
+                    drop(answer.send(Err(CellActionError::NotLeader { leader })))
                 }
                 _ => {}
             }
         }
-        while let Some((asker, outcome)) = self.proposals.next().await {
-            self.proposed(asker, outcome);
+        while let Some((origin, outcome)) = self.proposals.next().await {
+            self.on_proposal_done(origin, outcome);
         }
     }
 }
 
-fn answer_proposal(answer: Answer<Done>, outcome: Outcome) {
+fn send_reply(answer: ReplySender<CommandResult>, outcome: Outcome) {
     let reply = match outcome {
-        Ok(committed) => committed.reply.map_err(ActError::Refused),
+        Ok(committed) => committed.reply.map_err(CellActionError::Refused),
         Err(error) => Err(error.into()),
     };
     // Sending fails if the caller's deadline has passed. The outcome is still recorded in the log.
@@ -548,7 +548,7 @@ fn answer_proposal(answer: Answer<Done>, outcome: Outcome) {
 }
 
 /// Returns true if the command counts against the customer's rate limit.
-fn is_customers(command: &Command) -> bool {
+fn is_customer_command(command: &Command) -> bool {
     match command {
         Command::Send(send) => send.author == Actor::Customer,
         Command::Close(close) => close.by == Actor::Customer,

@@ -3,36 +3,36 @@
 //! At most one proposal of each kind is in flight. `run` makes the proposals.
 
 use domain::cell::version::{BUCKETS_SINCE, FIRST_VERSION, NEWEST_VERSION};
-use domain::ids::{CellTime, MachineVersion, PlanVersion};
-use mutants::{Mutant, planted};
+use domain::ids::{CellTimeChecker, MachineVersion, RoutingConfigVersion};
+use mutants::{Mutant, mutant_enabled};
 
 /// The inputs from which the leader decides which tasks are due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Facts {
+pub(crate) struct LeaderInputs {
     /// The current cell time according to the leader's clock.
-    pub(crate) now: CellTime,
+    pub(crate) now: CellTimeChecker,
     /// The earliest deadline in the state.
-    pub(crate) deadline: Option<CellTime>,
+    pub(crate) deadline: Option<CellTimeChecker>,
     /// True if the state machine has more matching to do.
     pub(crate) more_due: bool,
     /// The routing configuration version that is active in the cell.
-    pub(crate) adopted: PlanVersion,
+    pub(crate) active_config: RoutingConfigVersion,
     /// The latest routing configuration version in the control group.
-    pub(crate) newest: PlanVersion,
+    pub(crate) latest_config: RoutingConfigVersion,
     /// The active state machine version.
     pub(crate) version: MachineVersion,
     /// The newest state machine version that every voter supports.
-    pub(crate) known: MachineVersion,
+    pub(crate) supported_version: MachineVersion,
     /// True if the cell's state does not yet reflect its assigned buckets.
     pub(crate) buckets_due: bool,
     /// True if the archives have confirmed conversations that have not been evicted from the state
     /// yet.
-    pub(crate) archived_due: bool,
+    pub(crate) eviction_due: bool,
 }
 
 /// A kind of entry that the leader proposes on its own. At most one of each is in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Duty {
+pub(crate) enum LeaderTask {
     /// Continues matching conversations to agents. It takes precedence over other tasks.
     MatchMore,
     /// Activates the newest state machine version that every voter supports.
@@ -40,42 +40,42 @@ pub(crate) enum Duty {
     /// Records the cell's bucket assignment.
     HoldBuckets,
     /// Activates the latest routing configuration.
-    AdoptPlan,
+    AdoptConfig,
     /// Fires expired deadlines.
     Tick,
     /// Evicts archived conversations from the state.
-    Archived,
+    EvictArchived,
 }
 
 /// Returns the tasks that are due and not in flight, in the order in which to propose them.
-pub(crate) fn due(facts: Facts, under_way: &[Duty]) -> Vec<Duty> {
-    let mut duties = Vec::new();
-    if facts.more_due {
-        duties.push(Duty::MatchMore);
+pub(crate) fn due(inputs: LeaderInputs, in_flight: &[LeaderTask]) -> Vec<LeaderTask> {
+    let mut tasks = Vec::new();
+    if inputs.more_due {
+        tasks.push(LeaderTask::MatchMore);
     }
-    if facts.known > facts.version {
-        duties.push(Duty::RaiseVersion);
+    if inputs.supported_version > inputs.version {
+        tasks.push(LeaderTask::RaiseVersion);
     }
-    if facts.buckets_due && facts.version >= BUCKETS_SINCE {
-        duties.push(Duty::HoldBuckets);
+    if inputs.buckets_due && inputs.version >= BUCKETS_SINCE {
+        tasks.push(LeaderTask::HoldBuckets);
     }
-    if facts.newest > facts.adopted {
-        duties.push(Duty::AdoptPlan);
+    if inputs.latest_config > inputs.active_config {
+        tasks.push(LeaderTask::AdoptConfig);
     }
-    let due = facts.deadline.is_some_and(|deadline| deadline <= facts.now);
-    if due && !planted(Mutant::TickNever) {
-        duties.push(Duty::Tick);
+    let due = inputs.deadline.is_some_and(|deadline| deadline <= inputs.now);
+    if due && !mutant_enabled(Mutant::TickNever) {
+        tasks.push(LeaderTask::Tick);
     }
-    if facts.archived_due {
-        duties.push(Duty::Archived);
+    if inputs.eviction_due {
+        tasks.push(LeaderTask::EvictArchived);
     }
-    duties.retain(|duty| !under_way.contains(duty));
-    duties
+    tasks.retain(|task| !in_flight.contains(task));
+    tasks
 }
 
 /// Returns the newest state machine version that all the given nodes and this binary support. A
 /// node with an unknown version counts as supporting only the first.
-pub(crate) fn known_to_all(
+pub(crate) fn common_version(
     versions: impl IntoIterator<Item = Option<MachineVersion>>,
 ) -> MachineVersion {
     let known = versions
@@ -86,31 +86,31 @@ pub(crate) fn known_to_all(
 }
 
 /// Returns the milliseconds until the earliest deadline, or `None` if there is none.
-pub(crate) fn sleep_ms(facts: Facts) -> Option<u64> {
-    facts.deadline.map(|deadline| deadline.since_ms(facts.now))
+pub(crate) fn sleep_ms(inputs: LeaderInputs) -> Option<u64> {
+    inputs.deadline.map(|deadline| deadline.since_ms(inputs.now))
 }
 
 /// The state of a leader's quorum lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Quorum {
+pub(crate) enum QuorumState {
     /// A quorum recently confirmed the leader.
     Held,
     /// No quorum has confirmed the leader for `since_ms` milliseconds. Streams are notified of the
     /// interruption.
-    Lapsed { since_ms: u64 },
+    Interrupted { since_ms: u64 },
     /// No quorum has confirmed the leader for an election timeout. Streams are ended.
     Lost,
 }
 
 /// Returns the state of the quorum lease, given when it was last held.
-pub(crate) fn quorum(ok: bool, last_ok_ms: u64, now_ms: u64, limit_ms: u64) -> Quorum {
+pub(crate) fn quorum_state(ok: bool, last_ok_ms: u64, now_ms: u64, limit_ms: u64) -> QuorumState {
     let since_ms = now_ms.saturating_sub(last_ok_ms);
     if ok {
-        Quorum::Held
+        QuorumState::Held
     } else if since_ms < limit_ms {
-        Quorum::Lapsed { since_ms }
+        QuorumState::Interrupted { since_ms }
     } else {
-        Quorum::Lost
+        QuorumState::Lost
     }
 }
 
@@ -118,16 +118,16 @@ pub(crate) fn quorum(ok: bool, last_ok_ms: u64, now_ms: u64, limit_ms: u64) -> Q
 mod tests {
     use super::*;
 
-    const IDLE: Facts = Facts {
-        now: CellTime(1_000),
+    const IDLE: LeaderInputs = LeaderInputs {
+        now: CellTimeChecker(1_000),
         deadline: None,
         more_due: false,
-        adopted: PlanVersion(3),
-        newest: PlanVersion(3),
+        active_config: RoutingConfigVersion(3),
+        latest_config: RoutingConfigVersion(3),
         version: FIRST_VERSION,
-        known: FIRST_VERSION,
+        supported_version: FIRST_VERSION,
         buckets_due: false,
-        archived_due: false,
+        eviction_due: false,
     };
 
     #[test]
@@ -138,81 +138,81 @@ mod tests {
 
     #[test]
     fn matching_precedes_config_adoption_which_precedes_ticks() {
-        let facts = Facts {
+        let inputs = LeaderInputs {
             more_due: true,
-            newest: PlanVersion(4),
-            deadline: Some(CellTime(1_000)),
+            latest_config: RoutingConfigVersion(4),
+            deadline: Some(CellTimeChecker(1_000)),
             ..IDLE
         };
         assert_eq!(
-            due(facts, &[]),
-            [Duty::MatchMore, Duty::AdoptPlan, Duty::Tick]
+            due(inputs, &[]),
+            [LeaderTask::MatchMore, LeaderTask::AdoptConfig, LeaderTask::Tick]
         );
         assert_eq!(
-            due(facts, &[Duty::AdoptPlan]),
-            [Duty::MatchMore, Duty::Tick]
+            due(inputs, &[LeaderTask::AdoptConfig]),
+            [LeaderTask::MatchMore, LeaderTask::Tick]
         );
     }
 
     #[test]
     fn future_deadline_and_older_config_are_not_due() {
-        let facts = Facts {
-            deadline: Some(CellTime(1_001)),
-            newest: PlanVersion(2),
+        let inputs = LeaderInputs {
+            deadline: Some(CellTimeChecker(1_001)),
+            latest_config: RoutingConfigVersion(2),
             ..IDLE
         };
-        assert_eq!(due(facts, &[]), []);
-        assert_eq!(sleep_ms(facts), Some(1));
+        assert_eq!(due(inputs, &[]), []);
+        assert_eq!(sleep_ms(inputs), Some(1));
     }
 
     #[test]
     fn version_is_raised_to_what_all_voters_and_this_binary_support() {
         let two = Some(MachineVersion(2));
-        assert_eq!(known_to_all([two, two, two]), MachineVersion(2));
-        assert_eq!(known_to_all([two, Some(MachineVersion(1))]), FIRST_VERSION);
-        assert_eq!(known_to_all([two, None]), FIRST_VERSION);
-        assert_eq!(known_to_all([]), FIRST_VERSION);
+        assert_eq!(common_version([two, two, two]), MachineVersion(2));
+        assert_eq!(common_version([two, Some(MachineVersion(1))]), FIRST_VERSION);
+        assert_eq!(common_version([two, None]), FIRST_VERSION);
+        assert_eq!(common_version([]), FIRST_VERSION);
         let newer = Some(MachineVersion(NEWEST_VERSION.0 + 1));
-        assert_eq!(known_to_all([newer, newer]), NEWEST_VERSION);
-        let facts = Facts {
-            known: MachineVersion(2),
+        assert_eq!(common_version([newer, newer]), NEWEST_VERSION);
+        let inputs = LeaderInputs {
+            supported_version: MachineVersion(2),
             ..IDLE
         };
-        assert_eq!(due(facts, &[]), [Duty::RaiseVersion]);
+        assert_eq!(due(inputs, &[]), [LeaderTask::RaiseVersion]);
     }
 
     #[test]
     fn eviction_is_proposed_after_latency_sensitive_tasks() {
-        let facts = Facts {
-            archived_due: true,
-            deadline: Some(CellTime(1_000)),
+        let inputs = LeaderInputs {
+            eviction_due: true,
+            deadline: Some(CellTimeChecker(1_000)),
             ..IDLE
         };
-        assert_eq!(due(facts, &[]), [Duty::Tick, Duty::Archived]);
+        assert_eq!(due(inputs, &[]), [LeaderTask::Tick, LeaderTask::EvictArchived]);
     }
 
     #[test]
     fn buckets_are_proposed_only_when_version_supports_them() {
-        let facts = Facts {
+        let inputs = LeaderInputs {
             buckets_due: true,
             ..IDLE
         };
-        assert_eq!(due(facts, &[]), []);
-        let raised = Facts {
+        assert_eq!(due(inputs, &[]), []);
+        let raised = LeaderInputs {
             version: BUCKETS_SINCE,
-            known: BUCKETS_SINCE,
-            ..facts
+            supported_version: BUCKETS_SINCE,
+            ..inputs
         };
-        assert_eq!(due(raised, &[]), [Duty::HoldBuckets]);
+        assert_eq!(due(raised, &[]), [LeaderTask::HoldBuckets]);
     }
 
     #[test]
     fn quorum_lease_is_lost_after_one_election_timeout() {
-        assert_eq!(quorum(true, 0, 5_000, 300), Quorum::Held);
+        assert_eq!(quorum_state(true, 0, 5_000, 300), QuorumState::Held);
         assert_eq!(
-            quorum(false, 1_000, 1_100, 300),
-            Quorum::Lapsed { since_ms: 100 }
+            quorum_state(false, 1_000, 1_100, 300),
+            QuorumState::Interrupted { since_ms: 100 }
         );
-        assert_eq!(quorum(false, 1_000, 1_300, 300), Quorum::Lost);
+        assert_eq!(quorum_state(false, 1_000, 1_300, 300), QuorumState::Lost);
     }
 }

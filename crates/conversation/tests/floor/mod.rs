@@ -6,16 +6,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conversation::{CellHandle, CellParts, Edge, Faults};
-use domain::cell::command::{Actor, Command, Intent, LogIn, Open, Send};
-use domain::cell::reply::Done;
+use conversation::{CellHandle, CellDeps, ClientEdge, FaultAttribution};
+use domain::cell::command::{Actor, Command, AgentStatus, LogIn, Open, Send};
+use domain::cell::reply::CommandResult;
 use domain::ids::{
     AccountId, AgentId, Body, CellId, ConversationId, CustomerKey, DeviceId, LogIndex, NodeId,
-    PlanVersion, RequestId, Session, SiteId,
+    RoutingConfigVersion, RequestId, Session, SiteId,
 };
-use domain::plan::{FloorPlan, VersionedPlan};
+use domain::routing_config::{RoutingConfig, VersionedRoutingConfig};
 use parking_lot::Mutex;
-use runtime::StopSource;
+use runtime::CancellationSource;
 use tokio::sync::watch;
 
 use crate::group::LocalGroup;
@@ -25,14 +25,14 @@ pub const EDGE: NodeId = NodeId(2);
 
 /// Unreachable edges and degraded sites, as set by the test.
 #[derive(Default)]
-pub struct Lost {
+pub struct FakeFaults {
     edges: Mutex<BTreeSet<NodeId>>,
     sites: Mutex<BTreeSet<SiteId>>,
 }
 
-impl Lost {
+impl FakeFaults {
     /// Makes an edge unreachable.
-    pub fn cut(&self, edge: NodeId) {
+    pub fn disconnect_edge(&self, edge: NodeId) {
         self.edges.lock().insert(edge);
     }
 
@@ -42,9 +42,9 @@ impl Lost {
     }
 }
 
-impl Faults for Lost {
-    fn our_fault(&self, edge: &Edge) -> bool {
-        matches!(edge, Edge::Node(node) if self.edges.lock().contains(node))
+impl FaultAttribution for FakeFaults {
+    fn is_edge_unreachable(&self, edge: &ClientEdge) -> bool {
+        matches!(edge, ClientEdge::Node(node) if self.edges.lock().contains(node))
     }
 
     fn is_degraded(&self, site: &SiteId) -> bool {
@@ -53,75 +53,75 @@ impl Faults for Lost {
 }
 
 /// A cell led by this process, with helpers that act as its clients.
-pub struct Floor {
+pub struct CellFixture {
     pub cell: CellHandle,
     pub group: Arc<LocalGroup>,
     /// The injected edge and site faults.
-    pub faults: Arc<Lost>,
-    _plan: watch::Sender<Option<VersionedPlan>>,
-    _stop: StopSource,
+    pub faults: Arc<FakeFaults>,
+    _plan: watch::Sender<Option<VersionedRoutingConfig>>,
+    _stop: CancellationSource,
     requests: std::cell::Cell<u32>,
 }
 
-impl Floor {
+impl CellFixture {
     pub async fn new() -> Self {
-        Self::with_plan(|_| {}).await
+        Self::with_config(|_| {}).await
     }
 
     /// Starts a cell with the sample routing configuration, modified by `change`.
-    pub async fn with_plan(change: impl FnOnce(&mut FloorPlan)) -> Self {
-        let floor = Self::begun(|_| {}, conversation::Archives::none(), change);
-        floor.group.lead(1);
-        floor.has_a_plan().await;
-        floor
+    pub async fn with_config(change: impl FnOnce(&mut RoutingConfig)) -> Self {
+        let fixture = Self::start(|_| {}, conversation::Archives::none(), change);
+        fixture.group.lead(1);
+        fixture.wait_for_config().await;
+        fixture
     }
 
     /// Waits until the cell has adopted the routing configuration.
-    pub async fn has_a_plan(&self) {
-        let planned = |floor: &Self| {
-            let view = floor.cell.view();
-            view.with(|cell, _| cell.state().meta().plan == PlanVersion(1))
+    pub async fn wait_for_config(&self) {
+        let has_config = |fixture: &Self| {
+            let view = fixture.cell.view();
+            view.with(|cell, _| cell.state().meta().config_version == RoutingConfigVersion(1))
         };
-        self.until(planned).await;
+        self.wait_until(has_config).await;
     }
 
     /// Starts a node that has no leader yet. `disk` sets up the state that an earlier process left
     /// behind.
     pub fn before_any_leader(disk: impl FnOnce(&LocalGroup)) -> Self {
-        Self::begun(disk, conversation::Archives::none(), |_| {})
+        Self::start(disk, conversation::Archives::none(), |_| {})
     }
 
     /// Starts a cell with the sample routing configuration and the given archives.
     pub async fn with_archives(archives: conversation::Archives) -> Self {
-        let floor = Self::begun(|_| {}, archives, |_| {});
-        floor.group.lead(1);
-        floor.has_a_plan().await;
-        floor
+        let fixture = Self::start(|_| {}, archives, |_| {});
+        fixture.group.lead(1);
+        fixture.wait_for_config().await;
+        fixture
     }
 
-    fn begun(
+    fn start(
         disk: impl FnOnce(&LocalGroup),
         archives: conversation::Archives,
-        change: impl FnOnce(&mut FloorPlan),
+        change: impl FnOnce(&mut RoutingConfig),
     ) -> Self {
         let (replica, view) = conversation::replica(CellId(1));
         let group = Arc::new(LocalGroup::new(replica));
         disk(&group);
-        let mut plan = wire::floor::parse(wire::floor::SAMPLE).expect("the sample configuration is valid");
+        let mut plan = wire::routing_toml::parse(wire::routing_toml::SAMPLE).expect("the sample configuration is valid");
         plan.policy.customer_commands_max = 16;
         change(&mut plan);
-        let (plan, newest) = watch::channel(Some(VersionedPlan {
-            version: PlanVersion(1),
+        let (plan, newest) = watch::channel(Some(VersionedRoutingConfig {
+            version: RoutingConfigVersion(1),
             plan: Arc::new(plan),
         }));
-        let faults = Arc::new(Lost::default());
-        let stop = StopSource::new();
-        let (cell, task) = conversation::start(CellParts {
+        let faults = Arc::new(FakeFaults::default());
+        let stop = CancellationSource::new();
+        let (cell, task) = conversation::start_standalone(CellDeps {
             cell: CellId(1),
             env: runtime::memory::env(1),
             group: group.clone(),
             view,
-            plan: newest,
+            routing_config: newest,
             faults: faults.clone(),
             interrupted_after_ms: 300,
             archives,
@@ -139,27 +139,27 @@ impl Floor {
     }
 
     /// Waits until the condition is true. The paused clock advances automatically.
-    pub async fn until(&self, holds: impl Fn(&Self) -> bool) {
-        let mut look = tokio::time::interval(Duration::from_millis(1));
+    pub async fn wait_until(&self, condition: impl Fn(&Self) -> bool) {
+        let mut interval = tokio::time::interval(Duration::from_millis(1));
         for _ in 0..100_000 {
-            look.tick().await;
-            if holds(self) {
+            interval.tick().await;
+            if condition(self) {
                 return;
             }
         }
         panic!("timed out waiting for the condition");
     }
 
-    pub fn request(&self) -> RequestId {
+    pub fn next_request_id(&self) -> RequestId {
         self.requests.set(self.requests.get() + 1);
         RequestId::new(&format!("r{}", self.requests.get())).expect("well formed")
     }
 
-    pub fn opening(&self, customer: &str) -> Command {
+    pub fn open_command(&self, customer: &str) -> Command {
         Command::Open(Open {
             language: Some(domain::ids::LanguageId::new("de").expect("well formed")),
             ..Open::new(
-                self.request(),
+                self.next_request_id(),
                 AccountId::new("web-de").expect("well formed"),
                 CustomerKey::new(customer).expect("well formed"),
                 SiteId::new("fra").expect("well formed"),
@@ -168,18 +168,18 @@ impl Floor {
     }
 
     pub async fn open(&self, customer: &str) -> ConversationId {
-        match self.cell.act(self.opening(customer)).await {
-            Ok(Done::Opened(opened)) => opened.conversation,
+        match self.cell.execute(self.open_command(customer)).await {
+            Ok(CommandResult::Opened(opened)) => opened.conversation,
             other => panic!("not opened: {other:?}"),
         }
     }
 
-    pub fn send(&self, conversation: ConversationId, text: &str) -> Command {
+    pub fn send_command(&self, conversation: ConversationId, text: &str) -> Command {
         Command::Send(Send {
             conversation,
-            request_id: self.request(),
+            request_id: self.next_request_id(),
             author: Actor::Customer,
-            body: Body::clear(text),
+            body: Body::plaintext(text),
             sent_ms: 0,
             instance: None,
         })
@@ -188,24 +188,24 @@ impl Floor {
     pub async fn log_in(&self, agent: &AgentId) -> Session {
         let log_in = Command::LogIn(LogIn {
             agent: agent.clone(),
-            request_id: self.request(),
+            request_id: self.next_request_id(),
             device: DeviceId::new("d1").expect("well formed"),
             session: None,
-            intent: Intent::Ready,
+            status: AgentStatus::Ready,
             site: SiteId::new("fra").expect("well formed"),
-            seat: LogIndex(0),
+            placement: LogIndex(0),
         });
-        match self.cell.act(log_in).await {
-            Ok(Done::LoggedIn(logged_in)) => logged_in.session,
+        match self.cell.execute(log_in).await {
+            Ok(CommandResult::LoggedIn(logged_in)) => logged_in.session,
             other => panic!("sign-in failed: {other:?}"),
         }
     }
 
     /// Returns an agent from the sample configuration who is eligible for the conversation's queue.
-    pub fn eligible(&self, conversation: ConversationId) -> AgentId {
+    pub fn eligible_agent(&self, conversation: ConversationId) -> AgentId {
         self.cell.view().with(|cell, _| {
             let queue = &cell.conversation(conversation).expect("the conversation is open").queue;
-            let plan = cell.state().plan().expect("a routing configuration is active");
+            let plan = cell.state().routing_config().expect("a routing configuration is active");
             let requires = &plan.queues[queue].requires;
             let mut agents = cell.state().agents();
             let found = agents.find(|agent| domain::cell::capacity::is_eligible(agent, requires));

@@ -10,7 +10,7 @@ use domain::cell::command::{Command, LeaderStarted};
 use domain::cell::reply::Reply;
 use parking_lot::Mutex;
 use ports::{
-    Committed, Group, GroupStatus, HandOverError, Leadership, Machine, Position, ProposeError,
+    Committed, Group, GroupStatus, TransferLeadershipError, Leadership, StateMachine, LogPosition, ProposeError,
     ReadError,
 };
 use tokio::sync::watch;
@@ -18,8 +18,8 @@ use tokio::sync::watch;
 pub struct LocalGroup {
     replica: Mutex<CellReplica>,
     index: AtomicU64,
-    asked: AtomicU64,
-    started: Mutex<Vec<LeaderStarted>>,
+    proposals_received: AtomicU64,
+    leader_started_entries: Mutex<Vec<LeaderStarted>>,
     quorum: watch::Sender<bool>,
     held: watch::Sender<bool>,
     leadership: watch::Sender<Leadership>,
@@ -31,8 +31,8 @@ impl LocalGroup {
         Self {
             replica: Mutex::new(replica),
             index: AtomicU64::new(0),
-            asked: AtomicU64::new(0),
-            started: Mutex::new(Vec::new()),
+            proposals_received: AtomicU64::new(0),
+            leader_started_entries: Mutex::new(Vec::new()),
             quorum: watch::Sender::new(true),
             held: watch::Sender::new(false),
             leadership: watch::Sender::new(Leadership::default()),
@@ -63,17 +63,17 @@ impl LocalGroup {
     }
 
     /// Returns the number of proposals received, whether or not they were committed.
-    pub fn asked(&self) -> u64 {
-        self.asked.load(Ordering::Acquire)
+    pub fn proposals_received(&self) -> u64 {
+        self.proposals_received.load(Ordering::Acquire)
     }
 
     /// Returns the `LeaderStarted` entries that were proposed and committed.
-    pub fn started(&self) -> Vec<LeaderStarted> {
-        self.started.lock().clone()
+    pub fn leader_started_entries(&self) -> Vec<LeaderStarted> {
+        self.leader_started_entries.lock().clone()
     }
 
     /// Blocks or unblocks commits.
-    pub fn hold(&self, held: bool) {
+    pub fn block_commits(&self, held: bool) {
         self.held.send_replace(held);
     }
 
@@ -85,13 +85,13 @@ impl LocalGroup {
     fn commit(&self, term: u64, payload: &[u8]) -> Committed<Reply> {
         let mut replica = self.replica.lock();
         let index = self.index.fetch_add(1, Ordering::AcqRel) + 1;
-        let reply = replica.apply(Position { index, term }, payload);
+        let reply = replica.apply(LogPosition { index, term }, payload);
         replica.flush();
         self.applied.send_replace(index);
         Committed { index, reply }
     }
 
-    pub fn proposed(&self) -> u64 {
+    pub fn committed_count(&self) -> u64 {
         self.index.load(Ordering::Acquire)
     }
 }
@@ -108,7 +108,7 @@ impl Group<Reply> for LocalGroup {
         if !now.is_self || now.term != term {
             return Err(ProposeError::NotLeader { leader: now.leader });
         }
-        self.asked.fetch_add(1, Ordering::AcqRel);
+        self.proposals_received.fetch_add(1, Ordering::AcqRel);
         let mut held = self.held.subscribe();
         let _ = held.wait_for(|held| !held).await;
         let mut quorum = self.quorum.subscribe();
@@ -116,7 +116,7 @@ impl Group<Reply> for LocalGroup {
         if let Ok(entry) = wire::cell::decode_entry(&payload)
             && let Command::LeaderStarted(started) = entry.command
         {
-            self.started.lock().push(started);
+            self.leader_started_entries.lock().push(started);
         }
         Ok(self.commit(term, &payload))
     }
@@ -127,7 +127,7 @@ impl Group<Reply> for LocalGroup {
             return Err(ReadError::QuorumLost);
         }
         if now.is_self {
-            Ok(self.proposed())
+            Ok(self.committed_count())
         } else {
             Err(ReadError::NotLeader { leader: now.leader })
         }
@@ -148,14 +148,14 @@ impl Group<Reply> for LocalGroup {
     fn status(&self) -> GroupStatus {
         GroupStatus {
             term: self.leadership.borrow().term,
-            last_log: self.proposed(),
+            last_log: self.committed_count(),
             quorum_ok: *self.quorum.borrow(),
             voters: vec![1, 2, 3],
             ..GroupStatus::default()
         }
     }
 
-    async fn transfer_leadership(&self) -> Result<(), HandOverError> {
-        Err(HandOverError::NotLeader { leader: None })
+    async fn transfer_leadership(&self) -> Result<(), TransferLeadershipError> {
+        Err(TransferLeadershipError::NotLeader { leader: None })
     }
 }

@@ -8,37 +8,37 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Counts the requested bytes and the estimated footprint, which adds an 8-byte header to each
 /// allocation and rounds up to a multiple of 16.
-struct Counting;
+struct CountingAllocator;
 
-static ASKED: AtomicUsize = AtomicUsize::new(0);
-static TAKEN: AtomicUsize = AtomicUsize::new(0);
+static REQUESTED_BYTES: AtomicUsize = AtomicUsize::new(0);
+static ALLOCATED_BYTES: AtomicUsize = AtomicUsize::new(0);
 
-fn rounded(size: usize) -> usize {
+fn with_overhead(size: usize) -> usize {
     ((size + 8 + 15) & !15).max(32)
 }
 
 #[expect(unsafe_code, reason = "implementing `GlobalAlloc` requires unsafe code")]
 // SAFETY: every call is forwarded unchanged to the system allocator.
-unsafe impl GlobalAlloc for Counting {
+unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        ASKED.fetch_add(layout.size(), Ordering::Relaxed);
-        TAKEN.fetch_add(rounded(layout.size()), Ordering::Relaxed);
+        REQUESTED_BYTES.fetch_add(layout.size(), Ordering::Relaxed);
+        ALLOCATED_BYTES.fetch_add(with_overhead(layout.size()), Ordering::Relaxed);
         // SAFETY: the caller upholds the contract of `GlobalAlloc::alloc`.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        ASKED.fetch_sub(layout.size(), Ordering::Relaxed);
-        TAKEN.fetch_sub(rounded(layout.size()), Ordering::Relaxed);
+        REQUESTED_BYTES.fetch_sub(layout.size(), Ordering::Relaxed);
+        ALLOCATED_BYTES.fetch_sub(with_overhead(layout.size()), Ordering::Relaxed);
         // SAFETY: the caller upholds the contract of `GlobalAlloc::dealloc`.
         unsafe { System.dealloc(pointer, layout) }
     }
 }
 
 #[global_allocator]
-static ALLOCATOR: Counting = Counting;
+static ALLOCATOR: CountingAllocator = CountingAllocator;
 
 /// Returns the live heap bytes as requested, and the same including estimated allocator overhead.
-pub fn live() -> (usize, usize) {
-    (ASKED.load(Ordering::Relaxed), TAKEN.load(Ordering::Relaxed))
+pub fn live_bytes() -> (usize, usize) {
+    (REQUESTED_BYTES.load(Ordering::Relaxed), ALLOCATED_BYTES.load(Ordering::Relaxed))
 }

@@ -5,15 +5,15 @@
 
 use std::sync::Arc;
 
-use super::busy::BusyDay;
-use super::command::{Group, Intent, LeaseState};
-use super::lately::HandledMinute;
-use super::requests::Remembered;
+use super::occupancy::OccupancyDay;
+use super::command::{AgentAssignment, AgentStatus, LeaseState};
+use super::hourly_usage::HandledMinute;
+use super::idempotency::IdempotencyRecord;
 use crate::ids::{
-    AgentId, CellTime, ChannelId, DeviceId, LogIndex, PlanVersion, QueueId, Session, SiteId,
+    AgentId, CellTimeChecker, ChannelId, DeviceId, LogIndex, RoutingConfigVersion, QueueId, Session, SiteId,
     StaffId,
 };
-use crate::plan::AgentPlan;
+use crate::routing_config::AgentProfile;
 
 /// Maximum number of devices in one session: enough for a desktop, a phone, a spare and a few that
 /// never signed out. The oldest device is evicted first.
@@ -26,40 +26,40 @@ pub struct Agent {
     pub name: AgentId,
     /// The agent's profile from the newest routing configuration that lists them, with any
     /// supervisor reassignment applied.
-    pub profile: Arc<AgentPlan>,
+    pub profile: Arc<AgentProfile>,
     /// The supervisor's reassignment, if any. It lasts until the session ends or the next routing
     /// configuration is activated.
-    pub moved: Option<Box<Moved>>,
+    pub assignment_override: Option<Box<AssignmentOverride>>,
     /// Whether the agent was removed from the routing configuration. A retired agent gets no new
     /// work, and the record is deleted when their current work ends.
     pub retired: bool,
     /// The current session, or `None` if the agent is signed out.
     pub session: Option<Session>,
     /// When the current session started.
-    pub session_since: CellTime,
+    pub session_since: CellTimeChecker,
     /// The devices in the session, oldest first.
     pub devices: Vec<DeviceId>,
     /// The site of the edge that handled the last sign-in.
     pub site: SiteId,
     /// The agent's current status.
-    pub intent: Intent,
+    pub status: AgentStatus,
     /// The status that takes effect when the agent's current work ends.
-    pub next: Option<Intent>,
+    pub next_status: Option<AgentStatus>,
     /// When the current status was set.
-    pub intent_since: CellTime,
+    pub status_since: CellTimeChecker,
     /// The supervisor override that set the status, or `None` if the agent chose it.
-    pub set_by: Option<Box<SetBy>>,
+    pub status_override: Option<Box<StatusOverride>>,
     /// The liveness of the agent's client. `Gone` when the agent is signed out.
     pub lease: LeaseState,
     /// When `lease` last changed.
-    pub lease_since: CellTime,
+    pub lease_since: CellTimeChecker,
     /// When the client stopped responding. Only meaningful while the lease is not `Alive`.
-    pub silent_since: CellTime,
+    pub silent_since: CellTimeChecker,
     /// When the agent last finished handling a conversation, or their first sign-in if they have
     /// handled none.
-    pub idle_since: CellTime,
+    pub idle_since: CellTimeChecker,
     /// The log index of the last offer to the agent, or 0 if there was none.
-    pub asked_at: LogIndex,
+    pub last_offer_index: LogIndex,
     /// The number of conversations handled since the record was created.
     pub handled: u64,
     /// Total handle time on this cell's conversations, including wrap-up, in milliseconds. Work for
@@ -67,28 +67,28 @@ pub struct Agent {
     pub worked_ms: u64,
     /// The agent's occupancy on the most recent days on which they were signed in to this cell,
     /// oldest first.
-    pub busy: Vec<BusyDay>,
+    pub occupancy_days: Vec<OccupancyDay>,
     /// Conversations handled in the last hour, by minute, oldest first. Only tracked for outsourced
     /// agents whose contract has an hourly limit.
-    pub lately: Vec<HandledMinute>,
+    pub hourly_usage: Vec<HandledMinute>,
     /// Login ramp-up, which spaces out offers after sign-in. Holds the earliest time of the next
     /// offer, or 0 if an offer is allowed now. `None` once the agent's load has caught up with that
     /// of other agents.
-    pub ramp: Option<CellTime>,
+    pub ramp: Option<CellTimeChecker>,
     /// The state of the agent's shift, according to the clocks of a majority of nodes.
     pub shift: Shift,
     /// Queues whose conversations would probably not finish before the shift ends. The agent still
     /// gets work from other queues, even in the same routing class.
-    pub too_long: Vec<QueueId>,
+    pub no_time_queues: Vec<QueueId>,
     /// Missed-offer backoff state, for each channel on which the agent has missed an offer.
-    pub channels: Vec<ChannelPause>,
+    pub backoffs: Vec<ChannelBackoff>,
     /// Idempotency records for the agent's requests of the last ten minutes.
-    pub requests: Vec<Remembered>,
+    pub requests: Vec<IdempotencyRecord>,
     /// The time of the agent's entry in the deadline index, if any.
-    pub deadline: Option<CellTime>,
+    pub deadline: Option<CellTimeChecker>,
     /// The agent's last placement in this cell, set when they move to another cell. Signing in here
     /// again requires a newer placement.
-    pub left_seat: Option<LogIndex>,
+    pub departed_placement: Option<LogIndex>,
 }
 
 /// The state of an agent's shift.
@@ -106,7 +106,7 @@ pub enum Shift {
 
 /// Whether a signed-in agent is available to serve queues, and if not, why.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Attendance {
+pub enum Availability {
     /// The agent accepts work, now or after their current work.
     Ready,
     /// The agent's status is not ready, now or after their current work. The agent or a supervisor
@@ -116,53 +116,53 @@ pub enum Attendance {
     /// action.
     NotResponding,
     /// The agent's client has stopped responding.
-    Silent,
+    Unreachable,
     /// The shift is over or about to end, or the agent was removed from the routing configuration.
     OffShift,
 }
 
 /// A supervisor's temporary override of an agent's configured team, pool or skills.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Moved {
+pub struct AssignmentOverride {
     /// The routing configuration version that was active when the override was made.
-    pub plan: PlanVersion,
+    pub config_version: RoutingConfigVersion,
     /// The overriding team, pool and skills.
-    pub group: Group,
+    pub assignment: AgentAssignment,
     /// The supervisor who made the override.
-    pub staff: StaffId,
+    pub supervisor: StaffId,
     /// The supervisor's reason, at most 1 KiB.
-    pub why: Box<str>,
+    pub reason: Box<str>,
 }
 
 /// A supervisor's override of an agent's status.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SetBy {
+pub struct StatusOverride {
     /// The supervisor who set the status.
-    pub staff: StaffId,
+    pub supervisor: StaffId,
     /// The supervisor's reason, at most 1 KiB.
-    pub why: Box<str>,
+    pub reason: Box<str>,
     /// The status that the agent chose before the override. A supervisor cannot make an agent ready
     /// who chose not to be.
-    pub chosen: Intent,
+    pub chosen: AgentStatus,
     /// The status that the agent chose for after their current work. It replaces `chosen` when that
     /// work ends, or becomes the agent's next status again if the supervisor lifts the override.
-    pub next: Option<Intent>,
+    pub next_status: Option<AgentStatus>,
 }
 
 /// An agent's missed-offer backoff state on one channel.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ChannelPause {
+pub struct ChannelBackoff {
     /// The channel on which offers were missed.
     pub channel: ChannelId,
     /// The number of consecutive missed offers.
     pub misses: u32,
     /// The length of the last backoff, in milliseconds. The next one is twice as long.
-    pub pause_ms: u64,
+    pub backoff_ms: u64,
     /// When the last miss was counted. Offers made before this time belong to the same absence and
     /// are not counted again.
-    pub missed_at: CellTime,
+    pub missed_at: CellTimeChecker,
     /// The agent gets no offers on the channel before this time.
-    pub until: CellTime,
+    pub until: CellTimeChecker,
     /// Whether offers on the channel are suspended until the agent's next action (RONA).
     pub not_responding: bool,
 }
@@ -170,105 +170,105 @@ pub struct ChannelPause {
 impl Agent {
     /// Returns true if the agent's shift is over. No work starts, continues or waits for them until
     /// their next shift.
-    pub fn is_off(&self) -> bool {
+    pub fn is_off_shift(&self) -> bool {
         self.shift == Shift::Over
     }
 
     /// Creates the record for an agent who has never signed in.
-    pub fn new(name: AgentId, profile: Arc<AgentPlan>) -> Self {
+    pub fn new(name: AgentId, profile: Arc<AgentProfile>) -> Self {
         let site = profile.site.clone();
         Self {
             name,
             profile,
-            moved: None,
+            assignment_override: None,
             retired: false,
             session: None,
-            session_since: CellTime(0),
+            session_since: CellTimeChecker(0),
             devices: Vec::new(),
             site,
-            intent: Intent::NotReady {
+            status: AgentStatus::NotReady {
                 reason: String::new(),
             },
-            next: None,
-            intent_since: CellTime(0),
-            set_by: None,
+            next_status: None,
+            status_since: CellTimeChecker(0),
+            status_override: None,
             lease: LeaseState::Gone,
-            lease_since: CellTime(0),
-            silent_since: CellTime(0),
-            idle_since: CellTime(0),
-            asked_at: LogIndex(0),
+            lease_since: CellTimeChecker(0),
+            silent_since: CellTimeChecker(0),
+            idle_since: CellTimeChecker(0),
+            last_offer_index: LogIndex(0),
             handled: 0,
             worked_ms: 0,
-            busy: Vec::new(),
-            lately: Vec::new(),
+            occupancy_days: Vec::new(),
+            hourly_usage: Vec::new(),
             ramp: None,
             shift: Shift::On,
-            too_long: Vec::new(),
-            channels: Vec::new(),
+            no_time_queues: Vec::new(),
+            backoffs: Vec::new(),
             requests: Vec::new(),
             deadline: None,
-            left_seat: None,
+            departed_placement: None,
         }
     }
 
     /// Sets the agent's status. `status_override` is present if a supervisor set it.
-    pub(crate) fn choose(&mut self, intent: Intent, mut set_by: Option<Box<SetBy>>, now: CellTime) {
-        if self.intent != intent {
-            self.intent = intent;
-            self.intent_since = now;
+    pub(crate) fn set_status(&mut self, status: AgentStatus, mut status_override: Option<Box<StatusOverride>>, now: CellTimeChecker) {
+        if self.status != status {
+            self.status = status;
+            self.status_since = now;
         }
-        self.next = match (&self.intent, &mut set_by) {
-            (Intent::Ready, Some(set_by)) => set_by.next.take(),
+        self.next_status = match (&self.status, &mut status_override) {
+            (AgentStatus::Ready, Some(status_override)) => status_override.next_status.take(),
             _ => None,
         };
-        self.set_by = set_by;
+        self.status_override = status_override;
     }
 
     /// Returns true if the agent has chosen a status for after their current work.
-    pub(crate) fn has_next(&self) -> bool {
-        let beneath = self.set_by.as_ref().is_some_and(|by| by.next.is_some());
-        self.next.is_some() || beneath
+    pub(crate) fn has_next_status(&self) -> bool {
+        let overridden = self.status_override.as_ref().is_some_and(|by| by.next_status.is_some());
+        self.next_status.is_some() || overridden
     }
 
     /// Applies the status that the agent chose for after their current work. A supervisor override
     /// still takes precedence.
-    pub(crate) fn end_of_work(&mut self, now: CellTime) {
-        if let Some(next) = self.next.take() {
-            self.choose(next, None, now);
-        } else if let Some(set_by) = &mut self.set_by
-            && let Some(next) = set_by.next.take()
+    pub(crate) fn apply_next_status(&mut self, now: CellTimeChecker) {
+        if let Some(next) = self.next_status.take() {
+            self.set_status(next, None, now);
+        } else if let Some(status_override) = &mut self.status_override
+            && let Some(next) = status_override.next_status.take()
         {
-            set_by.chosen = next;
+            status_override.chosen = next;
         }
     }
 
     /// Returns true if offers are suspended on any channel because the agent missed too many.
     pub fn is_not_responding(&self) -> bool {
-        self.channels.iter().any(|pause| pause.not_responding)
+        self.backoffs.iter().any(|backoff| backoff.not_responding)
     }
 
     /// Returns the agent's availability regardless of current load, or `None` if they are signed
     /// out.
-    pub fn attendance(&self) -> Option<Attendance> {
+    pub fn availability(&self) -> Option<Availability> {
         self.session?;
         Some(match self.lease {
-            LeaseState::Alive if self.retired || self.shift != Shift::On => Attendance::OffShift,
-            LeaseState::Alive if !self.wants_work() => Attendance::NotReady,
-            LeaseState::Alive if self.is_not_responding() => Attendance::NotResponding,
-            LeaseState::Alive => Attendance::Ready,
-            _ => Attendance::Silent,
+            LeaseState::Alive if self.retired || self.shift != Shift::On => Availability::OffShift,
+            LeaseState::Alive if !self.wants_work() => Availability::NotReady,
+            LeaseState::Alive if self.is_not_responding() => Availability::NotResponding,
+            LeaseState::Alive => Availability::Ready,
+            _ => Availability::Unreachable,
         })
     }
 
     /// Returns true if the agent is signed in, is not retired, and has time left in their shift (or
     /// has no shift schedule).
-    pub fn is_at_work(&self) -> bool {
+    pub fn is_on_duty(&self) -> bool {
         self.session.is_some() && !self.retired && self.shift == Shift::On
     }
 
     /// Returns true if the agent is on duty and their client has responded recently.
     pub fn is_present(&self) -> bool {
-        self.is_at_work() && matches!(self.lease, LeaseState::Alive | LeaseState::Suspect)
+        self.is_on_duty() && matches!(self.lease, LeaseState::Alive | LeaseState::Suspect)
     }
 
     /// Returns true if the agent is present and ready, even if currently busy, so that
@@ -284,16 +284,16 @@ impl Agent {
 
     /// Returns true if the agent's status is ready, both now and after their current work.
     pub fn wants_work(&self) -> bool {
-        self.intent == Intent::Ready && !matches!(self.next, Some(Intent::NotReady { .. }))
+        self.status == AgentStatus::Ready && !matches!(self.next_status, Some(AgentStatus::NotReady { .. }))
     }
 
     /// Returns true if a conversation from `queue` would finish before the agent's shift ends.
     pub fn has_time_for(&self, queue: &QueueId) -> bool {
-        !self.too_long.contains(queue)
+        !self.no_time_queues.contains(queue)
     }
 
     /// Returns the backoff state for a channel, if the agent has missed an offer on it.
-    pub fn pause(&self, channel: &ChannelId) -> Option<&ChannelPause> {
-        self.channels.iter().find(|pause| pause.channel == *channel)
+    pub fn backoff(&self, channel: &ChannelId) -> Option<&ChannelBackoff> {
+        self.backoffs.iter().find(|backoff| backoff.channel == *channel)
     }
 }

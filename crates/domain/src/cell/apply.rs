@@ -7,7 +7,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use mutants::{Mutant, planted};
+use mutants::{Mutant, mutant_enabled};
 
 use super::archive::SEALS_MAX;
 use super::checkpoint::Digest;
@@ -15,14 +15,14 @@ use super::command::{Command, Entry, Tick};
 use super::conversation::{Conversation, Phase};
 use super::deadlines::TICK_MAX;
 use super::decide::{self, subject_of};
-use super::draft::Draft;
-use super::event::{Alarm, Event, Subject};
+use super::event_batch::EventBatch;
+use super::event::{Alarm, Event, DeadlineSubject};
 use super::evolve::evolve;
-use super::matching::{MATCHES_MAX, Note};
+use super::matching::{MATCHES_MAX, CurrentConversation};
 use super::refusal::Refusal;
-use super::reply::{Done, Reply, Ticked};
-use super::state::{PLANS_MAX, State};
-use crate::ids::{AgentId, CellId, CellTime, ConversationId, LogIndex, PlanVersion};
+use super::reply::{CommandResult, Reply, Ticked};
+use super::state::{ROUTING_CONFIGS_MAX, State};
+use crate::ids::{AgentId, CellId, CellTimeChecker, ConversationId, LogIndex, RoutingConfigVersion};
 
 /// Retry delay in milliseconds for a command that was refused because of a defect. It is long
 /// because an operator has to investigate first.
@@ -65,41 +65,41 @@ impl Cell {
     }
 
     /// Replaces the state machine's hash chain after an entry has been applied. Only
-    /// `codec::cell::Applier` calls this.
+    /// `codec::cell::HashChainApplier` calls this.
     pub fn set_chain(&mut self, chain: Digest) {
         self.state.meta.chain = chain;
     }
 
     /// Returns the mutable state, so that tests can inject faults.
     #[cfg(any(test, feature = "defects"))]
-    pub(super) fn plantable(&mut self) -> &mut State {
+    pub(super) fn state_mut_for_tests(&mut self) -> &mut State {
         &mut self.state
     }
 
     /// Applies one committed entry. Entries must be applied in log order. This never fails; an
     /// invalid command produces a refusal.
     ///
-    /// Replicas and the verifier call this through `codec::cell::Applier`, which also advances the
+    /// Replicas and the verifier call this through `codec::cell::HashChainApplier`, which also advances the
     /// state machine's hash chain.
     pub fn apply(&mut self, index: LogIndex, entry: &Entry) -> Applied {
-        let mut run = Run {
+        let mut run = ApplyContext {
             state: &mut self.state,
             events: Vec::new(),
         };
         run.advance(index, entry);
         let reply = match &entry.command {
-            Command::Tick(tick) => Ok(Done::Ticked(run.tick(tick))),
-            Command::MatchMore => Ok(Done::Nothing),
+            Command::Tick(tick) => Ok(CommandResult::Ticked(run.tick(tick))),
+            Command::MatchMore => Ok(CommandResult::Nothing),
             command => run.command(command),
         };
-        let lines_left = run.reclass();
-        let plans_left = run.repin();
-        let aside_left = run.stand_aside();
-        let came = matches!(entry.command, Command::LogIn(_) | Command::SetIntent(_));
-        let matches_left = !(came && planted(Mutant::IdleBesideWork)) && run.matches();
+        let classes_left = run.update_routing_classes();
+        let configs_left = run.repin();
+        let parking_left = run.update_parked();
+        let agent_arrived = matches!(entry.command, Command::LogIn(_) | Command::SetStatus(_));
+        let matches_left = !(agent_arrived && mutant_enabled(Mutant::IdleBesideWork)) && run.run_matching();
         run.seal_early();
-        let never = planted(Mutant::MatchingNeverEnds);
-        run.state.meta.more_due = lines_left || plans_left || aside_left || matches_left || never;
+        let never = mutant_enabled(Mutant::MatchingNeverEnds);
+        run.state.meta.more_due = classes_left || configs_left || parking_left || matches_left || never;
         Applied {
             reply,
             events: run.events,
@@ -108,12 +108,12 @@ impl Cell {
 }
 
 /// The context for applying one entry.
-struct Run<'a> {
+struct ApplyContext<'a> {
     state: &'a mut State,
     events: Vec<Event>,
 }
 
-impl Run<'_> {
+impl ApplyContext<'_> {
     fn advance(&mut self, index: LogIndex, entry: &Entry) {
         let meta = &mut self.state.meta;
         let before = meta.now;
@@ -125,7 +125,7 @@ impl Run<'_> {
             meta.wall_ms = entry.wall_ms;
         }
         let (now, wall_ms) = (meta.now, meta.wall_ms);
-        self.state.note_busy((before, now), wall_ms);
+        self.state.record_occupancy((before, now), wall_ms);
     }
 
     fn evolve(&mut self, events: Vec<Event>) {
@@ -140,14 +140,14 @@ impl Run<'_> {
     }
 
     fn command(&mut self, command: &Command) -> Reply {
-        if let Command::Reserve(asked) = command {
-            self.state.know_class(&asked.needs);
+        if let Command::Reserve(request) = command {
+            self.state.ensure_class_for_request(&request.criteria);
         }
         let state = &*self.state;
         let outcome = catch_unwind(AssertUnwindSafe(|| {
-            let mut draft = Draft::new(state);
-            let done = decide::decide(&mut draft, command)?;
-            Ok((draft.finish(), done))
+            let mut batch = EventBatch::new(state);
+            let done = decide::decide(&mut batch, command)?;
+            Ok((batch.finish(), done))
         }));
         match outcome {
             Ok(Ok((events, done))) => {
@@ -158,19 +158,19 @@ impl Run<'_> {
                 Ok(done)
             }
             Ok(Err(refusal)) => Err(refusal),
-            Err(_) => Err(self.defect(subject_of(self.state, command))),
+            Err(_) => Err(self.handle_defect(subject_of(self.state, command))),
         }
     }
 
     /// Handles a caught panic: quarantines the affected conversation, or raises an alarm if there
     /// is none.
-    fn defect(&mut self, subject: Option<LogIndex>) -> Refusal {
+    fn handle_defect(&mut self, subject: Option<LogIndex>) -> Refusal {
         let index = self.state.meta.applied;
         let found = subject
             .and_then(|subject| self.state.conversations.get(&subject))
             .cloned();
         let events = match &found {
-            Some(conversation) => self.set_aside(conversation),
+            Some(conversation) => self.quarantine_events(conversation),
             None => vec![Event::Alarm(Alarm::Defect { index })],
         };
         self.evolve(events);
@@ -183,12 +183,12 @@ impl Run<'_> {
 
     /// Returns the events that quarantine a conversation. If producing them also panics, returns
     /// only the `Quarantined` event.
-    fn set_aside(&self, conversation: &Conversation) -> Vec<Event> {
+    fn quarantine_events(&self, conversation: &Conversation) -> Vec<Event> {
         let state = &*self.state;
         let outcome = catch_unwind(AssertUnwindSafe(|| {
-            let mut draft = Draft::new(state);
-            decide::quarantine(&mut draft, conversation);
-            draft.finish()
+            let mut batch = EventBatch::new(state);
+            decide::quarantine(&mut batch, conversation);
+            batch.finish()
         }));
         outcome.unwrap_or_else(|_| {
             vec![Event::Quarantined {
@@ -200,9 +200,9 @@ impl Run<'_> {
 
     /// Fires due deadlines, each in its own step.
     fn tick(&mut self, tick: &Tick) -> Ticked {
-        let mut draft = Draft::new(self.state);
-        decide::spikes_over(&mut draft);
-        let over = draft.finish();
+        let mut batch = EventBatch::new(self.state);
+        decide::clear_ended_spikes(&mut batch);
+        let over = batch.finish();
         self.evolve(over);
         let mut fired = 0;
         while fired < TICK_MAX {
@@ -212,15 +212,15 @@ impl Run<'_> {
             fired += 1;
             let state = &*self.state;
             let outcome = catch_unwind(AssertUnwindSafe(|| {
-                let mut draft = Draft::new(state);
-                decide::due(&mut draft, &subject, tick);
-                draft.finish()
+                let mut batch = EventBatch::new(state);
+                decide::fire_deadline(&mut batch, &subject, tick);
+                batch.finish()
             }));
             match (outcome, subject) {
                 (Ok(events), _) => self.evolve(events),
-                (Err(_), Subject::Conversation(index)) => drop(self.defect(Some(index))),
-                (Err(_), subject @ Subject::Agent(_)) => {
-                    drop(self.defect(None));
+                (Err(_), DeadlineSubject::Conversation(index)) => drop(self.handle_defect(Some(index))),
+                (Err(_), subject @ DeadlineSubject::Agent(_)) => {
+                    drop(self.handle_defect(None));
                     self.evolve(vec![Event::DeadlineDropped { subject }]);
                 }
             }
@@ -235,7 +235,7 @@ impl Run<'_> {
     fn seal_early(&mut self) {
         let (cell, index) = (self.state.meta.cell, self.state.meta.applied);
         for _ in 0..SEALS_MAX {
-            let Some(oldest) = self.state.ended().too_many() else {
+            let Some(oldest) = self.state.ended().next_to_seal_early() else {
                 return;
             };
             let conversation = ConversationId {
@@ -251,35 +251,35 @@ impl Run<'_> {
 
     /// Moves a batch of waiting conversations to the routing classes of the active routing
     /// configuration. Returns true if more remain.
-    fn reclass(&mut self) -> bool {
-        let conversations = self.state.to_reclass(RECLASS_MAX);
+    fn update_routing_classes(&mut self) -> bool {
+        let conversations = self.state.with_stale_routing_class(RECLASS_MAX);
         if conversations.is_empty() {
             return false;
         }
-        let plan = self.state.meta.plan;
-        self.evolve(vec![Event::Reclassed {
+        let plan = self.state.meta.config_version;
+        self.evolve(vec![Event::RoutingClassesUpdated {
             conversations,
             plan,
         }]);
-        !self.state.to_reclass(1).is_empty()
+        !self.state.with_stale_routing_class(1).is_empty()
     }
 
     /// Repins conversations from the oldest routing configurations to their successors while more
     /// than `ROUTING_CONFIGS_MAX` are retained. Returns true if there are still too many.
     fn repin(&mut self) -> bool {
-        let mut room = RECLASS_MAX;
-        while self.state.plans.len() > PLANS_MAX {
-            let before = self.state.plans.len();
-            if let Some((plan, conversations)) = self.state.to_repin(room) {
-                room -= conversations.len();
+        let mut budget = RECLASS_MAX;
+        while self.state.routing_configs.len() > ROUTING_CONFIGS_MAX {
+            let before = self.state.routing_configs.len();
+            if let Some((plan, conversations)) = self.state.to_repin(budget) {
+                budget -= conversations.len();
                 self.evolve(vec![Event::Repinned {
                     conversations,
                     plan,
                 }]);
             }
-            self.state.drop_plans();
-            if room == 0 || self.state.plans.len() == before {
-                return self.state.plans.len() > PLANS_MAX;
+            self.state.drop_unused_configs();
+            if budget == 0 || self.state.routing_configs.len() == before {
+                return self.state.routing_configs.len() > ROUTING_CONFIGS_MAX;
             }
         }
         false
@@ -287,47 +287,47 @@ impl Run<'_> {
 
     /// Parks or unparks a batch of conversations in queues that a supervisor paused or resumed.
     /// Returns true if more remain.
-    fn stand_aside(&mut self) -> bool {
-        if let Some((queue, from)) = self.state.next_aside(RECLASS_MAX)
-            && !planted(Mutant::PauseForgotten)
+    fn update_parked(&mut self) -> bool {
+        if let Some((queue, from)) = self.state.next_suspension_batch(RECLASS_MAX)
+            && !mutant_enabled(Mutant::PauseForgotten)
         {
-            self.evolve(vec![Event::StoodAside { queue, from }]);
+            self.evolve(vec![Event::ParkingChanged { queue, from }]);
         }
-        !self.state.derived.to_stand_aside.is_empty()
+        !self.state.indexes.queues_to_park.is_empty()
     }
 
     /// Makes at most 64 matches, each in its own step. Returns true if more remain.
-    fn matches(&mut self) -> bool {
+    fn run_matching(&mut self) -> bool {
         let mut steps = 0;
         while self.state.may_match() {
-            let note = Note::new(None);
+            let note = CurrentConversation::new(None);
             let state = &*self.state;
             let outcome = catch_unwind(AssertUnwindSafe(|| {
                 let search = state.match_next(&note);
-                let mut draft = Draft::new(state);
+                let mut batch = EventBatch::new(state);
                 if let Some((index, found)) = search.hit
                     && let Some(conversation) = state.conversations.get(&index)
                 {
-                    if planted(Mutant::TwoOffers) {
-                        draft.offer(conversation, conversation.owner_epoch, found.clone());
+                    if mutant_enabled(Mutant::TwoOffers) {
+                        batch.offer(conversation, conversation.owner_epoch, found.clone());
                     }
-                    draft.offer(conversation, conversation.owner_epoch, found);
+                    batch.offer(conversation, conversation.owner_epoch, found);
                 }
-                if let Some((offer, slot)) = search.slot {
-                    draft.push(Event::SlotAnswered {
+                if let Some((offer, slot)) = search.reservation {
+                    batch.push(Event::ReservationAnswered {
                         offer,
                         settled_below: 0,
                         slot: Some(slot),
                     });
                 }
-                (search.closed, search.closed_lines, draft.finish())
+                (search.closed, search.closed_personal_queues, batch.finish())
             }));
             match outcome {
                 Ok((_, _, events)) if steps >= MATCHES_MAX && !events.is_empty() => return true,
-                Ok((closed, closed_lines, events)) => {
-                    self.state.derived.classes.close(&closed);
-                    for agent in &closed_lines {
-                        self.state.derived.own_lines_open.remove(agent);
+                Ok((closed, closed_personal_queues, events)) => {
+                    self.state.indexes.classes.mark_clean(&closed);
+                    for agent in &closed_personal_queues {
+                        self.state.indexes.dirty_personal_queues.remove(agent);
                     }
                     let idle = events.is_empty();
                     self.evolve(events);
@@ -336,7 +336,7 @@ impl Run<'_> {
                     }
                 }
                 Err(_) if steps >= MATCHES_MAX => return true,
-                Err(_) => drop(self.defect(note.get())),
+                Err(_) => drop(self.handle_defect(note.get())),
             }
             steps += 1;
         }
@@ -346,15 +346,15 @@ impl Run<'_> {
 
 impl State {
     /// Returns the agent or conversation with the earliest deadline, if that deadline is due.
-    pub(crate) fn due_subject(&self) -> Option<Subject> {
+    pub(crate) fn due_subject(&self) -> Option<DeadlineSubject> {
         let (at, subject) = self.first_deadline()?;
         (at <= self.meta.now).then_some(subject)
     }
 
     /// Returns the agents whose offers would expire if the next tick were applied at time `by`.
-    pub fn lapsing(&self, by: CellTime) -> Vec<AgentId> {
+    pub fn agents_with_expiring_offers(&self, by: CellTimeChecker) -> Vec<AgentId> {
         let due = self
-            .derived
+            .indexes
             .deadlines
             .range(..=(by, LogIndex(u64::MAX)))
             .take(TICK_MAX);
@@ -369,11 +369,11 @@ impl State {
     }
 
     /// Returns the earliest entry in the deadline indexes.
-    pub(crate) fn first_deadline(&self) -> Option<(CellTime, Subject)> {
-        let agent = self.derived.agent_deadlines.first();
-        let agent = agent.map(|(at, name)| (*at, Subject::Agent(name.clone())));
-        let conversation = self.derived.deadlines.first();
-        let conversation = conversation.map(|(at, index)| (*at, Subject::Conversation(*index)));
+    pub(crate) fn first_deadline(&self) -> Option<(CellTimeChecker, DeadlineSubject)> {
+        let agent = self.indexes.agent_deadlines.first();
+        let agent = agent.map(|(at, name)| (*at, DeadlineSubject::Agent(name.clone())));
+        let conversation = self.indexes.deadlines.first();
+        let conversation = conversation.map(|(at, index)| (*at, DeadlineSubject::Conversation(*index)));
         match (agent, conversation) {
             (Some(agent), Some(conversation)) => Some(agent.min(conversation)),
             (agent, conversation) => agent.or(conversation),
@@ -382,17 +382,17 @@ impl State {
 
     /// Returns the second-oldest routing configuration version and up to `limit` conversations
     /// pinned to the oldest, or `None` if there are none.
-    fn to_repin(&self, limit: usize) -> Option<(PlanVersion, Vec<ConversationId>)> {
-        let mut versions = self.plans.keys().copied();
+    fn to_repin(&self, limit: usize) -> Option<(RoutingConfigVersion, Vec<ConversationId>)> {
+        let mut versions = self.routing_configs.keys().copied();
         let (oldest, next) = (versions.next()?, versions.next()?);
         // A snapshot may contain configuration versions that are aliases of another.
-        let read_as = self.meta.aliases.iter();
-        let read_as = read_as
+        let aliases = self.meta.aliases.iter();
+        let aliases = aliases
             .filter(|(_, to)| **to == oldest)
             .map(|(from, _)| *from);
-        let named = read_as.chain([oldest]).flat_map(|version| {
+        let named = aliases.chain([oldest]).flat_map(|version| {
             let all = (version, LogIndex(0))..=(version, LogIndex(u64::MAX));
-            self.derived.pinned.range(all)
+            self.indexes.pinned.range(all)
         });
         let cell = self.meta.cell;
         let found: Vec<ConversationId> = named
@@ -410,11 +410,11 @@ impl State {
     ///
     /// This includes conversations whose queue is missing from the active configuration. Such a
     /// queue is no longer paused and keeps its last rules.
-    pub(crate) fn to_reclass(&self, limit: usize) -> Vec<ConversationId> {
-        let before = (self.meta.plan, LogIndex(0));
+    pub(crate) fn with_stale_routing_class(&self, limit: usize) -> Vec<ConversationId> {
+        let before = (self.meta.config_version, LogIndex(0));
         let older = self
-            .derived
-            .classed
+            .indexes
+            .by_class_config
             .range(..before)
             .map(|(_, index)| *index);
         let cell = self.meta.cell;

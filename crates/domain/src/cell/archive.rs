@@ -16,11 +16,11 @@
 use super::checkpoint::Digest;
 use super::conversation::{Conversation, Ending, Phase};
 use super::event::Event;
-use super::floor::CustomerRecord;
+use super::queue_stats::CustomerRecord;
 use super::refusal::Refusal;
-use super::requests::REQUEST_KEPT_MS;
-use super::state::{CustomerAt, State};
-use crate::ids::{CellTime, ConversationId, LogIndex};
+use super::idempotency::IDEMPOTENCY_TTL_MS;
+use super::state::{CustomerRecordKey, State};
+use crate::ids::{CellTimeChecker, ConversationId, LogIndex};
 
 /// Maximum number of ended conversations in the state. At this limit, new conversations are refused
 /// until some are archived.
@@ -30,13 +30,13 @@ pub const ENDED_MAX: u64 = 10_000;
 pub const ENDED_BYTES_MAX: u64 = 64 << 20;
 /// Number of lingering conversations above which the oldest are sealed early. The other half of
 /// [`ENDED_MAX`] is left for conversations that are being archived.
-pub const RESTING_MAX: usize = 5_000;
+pub const LINGERING_MAX: usize = 5_000;
 /// Estimated size in bytes of the lingering conversations above which the oldest are sealed early.
-pub const RESTING_BYTES_MAX: u64 = 32 << 20;
+pub const LINGERING_BYTES_MAX: u64 = 32 << 20;
 /// Maximum number of conversations that one entry seals early. This is more than one entry can end.
 pub const SEALS_MAX: usize = 512;
 /// Maximum number of expired customer records that one `ArchivedUpto` command removes.
-pub const CUSTOMERS_FORGOTTEN_MAX: usize = 16_384;
+pub const CUSTOMER_EVICTIONS_MAX: usize = 16_384;
 /// Approximate memory used by a transcript item, excluding its text, in bytes.
 const ITEM_BYTES: u64 = 160;
 /// Approximate memory used by a conversation, excluding its items, in bytes.
@@ -46,7 +46,7 @@ pub(crate) const ARCHIVE_RETRY_MS: u64 = 2_000;
 
 /// Retry delay in milliseconds for a command whose conversation was just archived. The retry is
 /// answered from the archive.
-pub(crate) const LOOK_AGAIN_MS: u64 = 20;
+pub(crate) const JUST_ARCHIVED_RETRY_MS: u64 = 20;
 
 /// A range of sealed conversations that a quorum of archives has stored. There is one range per UTC
 /// day.
@@ -94,13 +94,13 @@ pub struct ArchiveRecord {
 
 impl ArchiveRecord {
     /// Returns the last range if it belongs to `day`. Further archiving on that day extends it.
-    pub fn of_day(&self, day: u32) -> Option<&ArchivedRange> {
+    pub fn range_for_day(&self, day: u32) -> Option<&ArchivedRange> {
         self.ranges.last().filter(|range| range.day == day)
     }
 
     /// Returns the hash from which the next archived batch of `day` continues.
     pub fn digest_before(&self, day: u32) -> Digest {
-        self.of_day(day)
+        self.range_for_day(day)
             .map(|range| range.digest)
             .unwrap_or_default()
     }
@@ -128,19 +128,19 @@ impl ArchiveRecord {
 
 /// The index entry for an ended conversation that has not been archived yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Leaving {
+pub(crate) struct BacklogEntry {
     /// When the conversation ended.
-    ended_at: CellTime,
+    ended_at: CellTimeChecker,
     /// Whether the conversation may be sealed early.
-    soon: bool,
+    may_seal_early: bool,
     /// The log index at which the conversation was sealed, if it has been.
     sealed: Option<LogIndex>,
     /// The estimated memory use, in bytes.
-    weight: u64,
+    size_bytes: u64,
 }
 
-impl Leaving {
-    pub(crate) fn of(conversation: &Conversation) -> Option<Self> {
+impl BacklogEntry {
+    pub(crate) fn from_conversation(conversation: &Conversation) -> Option<Self> {
         let Phase::Closed(closed) = &conversation.phase else {
             return None;
         };
@@ -149,32 +149,32 @@ impl Leaving {
         let text_bytes = conversation.message_bytes.saturating_sub(remark_bytes);
         Some(Self {
             ended_at: closed.at,
-            soon: closed.how != Ending::Continued,
+            may_seal_early: closed.how != Ending::Continued,
             sealed: closed.sealed,
-            weight: CONVERSATION_BYTES + ITEM_BYTES * conversation.items.len() as u64 + text_bytes,
+            size_bytes: CONVERSATION_BYTES + ITEM_BYTES * conversation.items.len() as u64 + text_bytes,
         })
     }
 }
 
 /// An index of all ended conversations that are still in the state.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Ended {
+pub struct ArchiveBacklog {
     /// Unsealed conversations that may be sealed early, ordered by end time, with their size in
     /// bytes.
-    resting: std::collections::BTreeMap<(CellTime, LogIndex), u64>,
-    resting_bytes: u64,
+    lingering: std::collections::BTreeMap<(CellTimeChecker, LogIndex), u64>,
+    lingering_bytes: u64,
     /// Unsealed conversations that must not be sealed early, because they were continued in
     /// another.
-    going_on: std::collections::BTreeSet<LogIndex>,
+    continued: std::collections::BTreeSet<LogIndex>,
     /// Sealed conversations, ordered by the log index of sealing and then by their own index.
     sealed: std::collections::BTreeSet<(LogIndex, LogIndex)>,
     count: u64,
     bytes: u64,
     /// Customer records with no conversation in the state, ordered by when they may be removed.
-    customers: std::collections::BTreeSet<(CellTime, CustomerAt)>,
+    customers: std::collections::BTreeSet<(CellTimeChecker, CustomerRecordKey)>,
 }
 
-impl Ended {
+impl ArchiveBacklog {
     /// Returns the number of ended conversations in the state.
     pub fn count(&self) -> u64 {
         self.count
@@ -190,45 +190,45 @@ impl Ended {
         self.sealed.len()
     }
 
-    pub(crate) fn put_in(&mut self, index: LogIndex, leaving: &Leaving) {
+    pub(crate) fn insert(&mut self, index: LogIndex, leaving: &BacklogEntry) {
         self.count += 1;
-        self.bytes += leaving.weight;
+        self.bytes += leaving.size_bytes;
         match leaving.sealed {
             Some(sealed) => drop(self.sealed.insert((sealed, index))),
-            None if leaving.soon => {
-                self.resting_bytes += leaving.weight;
-                self.resting
-                    .insert((leaving.ended_at, index), leaving.weight);
+            None if leaving.may_seal_early => {
+                self.lingering_bytes += leaving.size_bytes;
+                self.lingering
+                    .insert((leaving.ended_at, index), leaving.size_bytes);
             }
-            None => drop(self.going_on.insert(index)),
+            None => drop(self.continued.insert(index)),
         }
     }
 
-    pub(crate) fn take_out(&mut self, index: LogIndex, leaving: &Leaving) {
+    pub(crate) fn remove(&mut self, index: LogIndex, leaving: &BacklogEntry) {
         self.count -= 1;
-        self.bytes -= leaving.weight;
+        self.bytes -= leaving.size_bytes;
         match leaving.sealed {
             Some(sealed) => drop(self.sealed.remove(&(sealed, index))),
-            None if leaving.soon => {
-                self.resting_bytes -= leaving.weight;
-                self.resting.remove(&(leaving.ended_at, index));
+            None if leaving.may_seal_early => {
+                self.lingering_bytes -= leaving.size_bytes;
+                self.lingering.remove(&(leaving.ended_at, index));
             }
-            None => drop(self.going_on.remove(&index)),
+            None => drop(self.continued.remove(&index)),
         }
     }
 
     /// Returns the next conversation to seal early, if too many are lingering.
-    pub(crate) fn too_many(&self) -> Option<LogIndex> {
-        let over = self.resting.len() > RESTING_MAX || self.resting_bytes > RESTING_BYTES_MAX;
-        let ((_, oldest), _) = self.resting.first_key_value().filter(|_| over)?;
+    pub(crate) fn next_to_seal_early(&self) -> Option<LogIndex> {
+        let over = self.lingering.len() > LINGERING_MAX || self.lingering_bytes > LINGERING_BYTES_MAX;
+        let ((_, oldest), _) = self.lingering.first_key_value().filter(|_| over)?;
         Some(*oldest)
     }
 
     /// Returns the log index of every ended conversation.
     fn all(&self) -> impl Iterator<Item = LogIndex> + '_ {
-        let resting = self.resting.keys().map(|(_, index)| *index);
+        let lingering = self.lingering.keys().map(|(_, index)| *index);
         let sealed = self.sealed.iter().map(|(_, index)| *index);
-        resting.chain(sealed).chain(self.going_on.iter().copied())
+        lingering.chain(sealed).chain(self.continued.iter().copied())
     }
 
     /// Returns the conversations sealed up to log index `upto`, in sealing order.
@@ -240,20 +240,20 @@ impl Ended {
 
 impl State {
     /// Returns the index of ended conversations that have not been archived yet.
-    pub fn ended(&self) -> &Ended {
-        &self.derived.ended
+    pub fn ended(&self) -> &ArchiveBacklog {
+        &self.indexes.ended
     }
 
     /// Returns the ended conversations that are still in the state, not sorted by time. There are
     /// at most [`ENDED_MAX`] plus the number that one entry can end.
     pub fn ended_conversations(&self) -> impl Iterator<Item = &std::sync::Arc<Conversation>> {
-        let all = self.derived.ended.all();
+        let all = self.indexes.ended.all();
         all.filter_map(|index| self.conversations.get(&index))
     }
 
     /// Returns true if a conversation is missing from the state and may have been archived. One
     /// that was opened after the last archived index cannot have been.
-    pub fn may_have_left(&self, id: ConversationId) -> bool {
+    pub fn may_be_archived(&self, id: ConversationId) -> bool {
         id.cell == self.meta.cell
             && id.index < self.meta.archive.upto
             && self.conversation(id).is_none()
@@ -275,7 +275,7 @@ impl State {
             return Vec::new();
         }
         let all = (after, LogIndex(u64::MAX))..=(upto, LogIndex(u64::MAX));
-        let found = self.derived.ended.sealed.range(all).take(limit);
+        let found = self.indexes.ended.sealed.range(all).take(limit);
         let read = |(sealed, index): &(LogIndex, LogIndex)| {
             Some((*sealed, self.conversations.get(index)?.clone()))
         };
@@ -283,8 +283,8 @@ impl State {
     }
 
     /// Refuses a new conversation while the archive backlog is full.
-    pub(crate) fn check_room_for_ended(&self) -> Result<(), Refusal> {
-        let ended = &self.derived.ended;
+    pub(crate) fn check_archive_backlog(&self) -> Result<(), Refusal> {
+        let ended = &self.indexes.ended;
         if ended.count < ENDED_MAX && ended.bytes < ENDED_BYTES_MAX {
             return Ok(());
         }
@@ -297,8 +297,8 @@ impl State {
 
     /// Seals a conversation, after which its record never changes.
     pub(crate) fn seal(&mut self, id: ConversationId, index: LogIndex) {
-        self.forget_requests(id);
-        self.change(id.index, |record| {
+        self.expire_idempotency_records(id);
+        self.update_conversation(id.index, |record| {
             if let Phase::Closed(closed) = &mut record.phase {
                 closed.sealed = Some(index);
             }
@@ -306,13 +306,13 @@ impl State {
     }
 
     /// Removes the conversations that the archives have stored from the state.
-    pub(crate) fn archived(&mut self, next: &ArchivedUpto) {
-        let leaving: Vec<_> = self.derived.ended.sealed_upto(next.upto).collect();
+    pub(crate) fn remove_archived(&mut self, next: &ArchivedUpto) {
+        let leaving: Vec<_> = self.indexes.ended.sealed_upto(next.upto).collect();
         for (_, index) in leaving {
             self.drop_conversation(index);
         }
         self.meta.archive.add(next);
-        self.forget_customers();
+        self.evict_customers();
     }
 
     /// Removes a sealed conversation from the state.
@@ -322,66 +322,66 @@ impl State {
             return;
         };
         self.meta.conversations = self.meta.conversations.saturating_sub(1);
-        let spot = super::derived::Spot::of(self, &found);
-        self.shift(Some(spot), None);
-        let at = CustomerAt::new(&found.account, &found.customer);
-        self.note_customer(at);
+        let spot = super::indexes::ConversationEntries::from_conversation(self, &found);
+        self.reindex_conversation(Some(spot), None);
+        let at = CustomerRecordKey::new(&found.account, &found.customer);
+        self.schedule_customer_eviction(at);
     }
 
     /// Schedules a customer record for removal if the customer has no conversation left in the
     /// state.
-    pub(crate) fn note_customer(&mut self, at: CustomerAt) {
+    pub(crate) fn schedule_customer_eviction(&mut self, at: CustomerRecordKey) {
         let Some(record) = self.customers.get(&at) else {
             return;
         };
-        if let Some(due) = self.forgotten_at(record) {
-            self.derived.ended.customers.insert((due, at));
+        if let Some(due) = self.customer_expires_at(record) {
+            self.indexes.ended.customers.insert((due, at));
         }
     }
 
     /// Cancels the scheduled removal of a returning customer's record.
-    pub(crate) fn keep_customer(&mut self, at: &CustomerAt) {
+    pub(crate) fn cancel_customer_eviction(&mut self, at: &CustomerRecordKey) {
         let Some(record) = self.customers.get(at) else {
             return;
         };
-        if let Some(due) = self.forgotten_at(record) {
-            self.derived.ended.customers.remove(&(due, at.clone()));
+        if let Some(due) = self.customer_expires_at(record) {
+            self.indexes.ended.customers.remove(&(due, at.clone()));
         }
     }
 
     /// Updates a customer record and reschedules its removal.
-    pub(crate) fn change_customer(
+    pub(crate) fn update_customer(
         &mut self,
-        at: CustomerAt,
+        at: CustomerRecordKey,
         change: impl FnOnce(&mut CustomerRecord),
     ) {
-        self.keep_customer(&at);
+        self.cancel_customer_eviction(&at);
         if let Some(record) = self.customers.get_mut(&at) {
             change(record);
         }
-        self.note_customer(at);
+        self.schedule_customer_eviction(at);
     }
 
     /// Returns when a customer record may be removed. Returns `None` while the customer's last
     /// conversation is in the state, or while another cell may have an open one.
-    fn forgotten_at(&self, record: &CustomerRecord) -> Option<CellTime> {
+    fn customer_expires_at(&self, record: &CustomerRecord) -> Option<CellTimeChecker> {
         let has = |id: Option<ConversationId>| id.is_some_and(|id| self.conversation(id).is_some());
-        if has(record.open) || has(record.last) || record.busy_in.is_some() {
+        if has(record.open) || has(record.last) || record.previous_cell.is_some() {
             return None;
         }
         let youngest = record.requests.iter().map(|row| row.at).max();
-        Some(youngest.map_or(CellTime(0), |at| at.plus_ms(REQUEST_KEPT_MS)))
+        Some(youngest.map_or(CellTimeChecker(0), |at| at.plus_ms(IDEMPOTENCY_TTL_MS)))
     }
 
     /// Removes customer records whose idempotency records have all expired.
-    fn forget_customers(&mut self) {
-        for _ in 0..CUSTOMERS_FORGOTTEN_MAX {
-            let first = self.derived.ended.customers.first();
+    fn evict_customers(&mut self) {
+        for _ in 0..CUSTOMER_EVICTIONS_MAX {
+            let first = self.indexes.ended.customers.first();
             let Some((_, at)) = first.filter(|(due, _)| *due <= self.meta.now) else {
                 return;
             };
             let at = at.clone();
-            self.derived.ended.customers.pop_first();
+            self.indexes.ended.customers.pop_first();
             self.customers.remove(&at);
         }
     }
@@ -394,9 +394,9 @@ pub(crate) fn archived(state: &State, next: &ArchivedUpto) -> Result<Vec<Event>,
         // This is a duplicate: a leader that missed the reply proposes the command again.
         return Ok(Vec::new());
     }
-    let count = state.derived.ended.sealed_upto(next.upto).count() as u64;
+    let count = state.indexes.ended.sealed_upto(next.upto).count() as u64;
     if next.upto >= meta.applied || count != next.count {
-        return Err(Refusal::ArchiveDiffers {
+        return Err(Refusal::ArchiveMismatch {
             upto: next.upto,
             count,
             said: next.count,

@@ -6,18 +6,18 @@
 
 use std::cmp::Ordering;
 
-use mutants::{Mutant, planted};
+use mutants::{Mutant, mutant_enabled};
 
 use super::agent::{Agent, Shift};
-use super::classes::ClassKey;
+use super::routing_classes::ClassKey;
 use super::conversation::Conversation;
-use super::receipts::{Considered, Exclusion, Measure};
+use super::routing_decisions::{RankedCandidate, Exclusion, RankMetric};
 use super::state::State;
-use crate::ids::{AccountId, AgentId, CellTime, ChannelId, LogIndex, PlanVersion, QueueId, SiteId};
-use crate::plan::{AgentPlan, ChannelPlan, FloorPlan, Requirement, Residency, Strategy};
+use crate::ids::{AccountId, AgentId, CellTimeChecker, ChannelId, LogIndex, RoutingConfigVersion, QueueId, SiteId};
+use crate::routing_config::{AgentProfile, ChannelConfig, RoutingConfig, Requirement, Residency, Strategy};
 
 /// Upper bound on the number of additional conversations counted for one agent.
-const SLOTS_MAX: u32 = 64;
+const SPARE_CAPACITY_MAX: u32 = 64;
 
 /// The capacity that an agent's conversations use. Derived from the conversations.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -32,7 +32,7 @@ pub struct Load {
 
 impl Load {
     /// Returns the number of conversations on `channel`.
-    pub fn of_channel(&self, channel: &ChannelId) -> u32 {
+    pub fn count_for_channel(&self, channel: &ChannelId) -> u32 {
         self.channels
             .iter()
             .find(|(name, _)| name == channel)
@@ -63,14 +63,14 @@ impl Load {
 
 /// The ratio of used to total capacity, compared exactly without floating point.
 #[derive(Debug, Clone, Copy)]
-pub struct Ratio {
+pub struct LoadRatio {
     /// The number of capacity units in use.
     pub used: u32,
     /// The total number of capacity units. A capacity of 0 compares as fully loaded.
     pub capacity: u32,
 }
 
-impl Ratio {
+impl LoadRatio {
     /// The ratio of an agent with no load.
     pub const NONE: Self = Self {
         used: 0,
@@ -92,60 +92,60 @@ impl Ratio {
     }
 }
 
-impl Ord for Ratio {
+impl Ord for LoadRatio {
     fn cmp(&self, other: &Self) -> Ordering {
         let (mine, theirs) = self.products(*other);
         mine.cmp(&theirs)
     }
 }
 
-impl PartialOrd for Ratio {
+impl PartialOrd for LoadRatio {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for Ratio {
+impl PartialEq for LoadRatio {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other) == Ordering::Equal
     }
 }
 
-impl Eq for Ratio {}
+impl Eq for LoadRatio {}
 
 /// An agent's rank among the available agents. The lowest rank gets the next offer.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct FreeKey {
+pub struct AgentRank {
     /// The agent's load if the strategy compares load, otherwise 0.
-    pub load: Ratio,
+    pub load: LoadRatio,
     /// A strategy-specific score, lower first, or 0 if the strategy has none.
     pub score: i64,
     /// The number of current conversations if the strategy prefers idle agents, otherwise 0.
     pub count: u32,
     /// When the agent last finished handling a conversation. The longest idle agent ranks first.
-    pub idle_since: CellTime,
+    pub idle_since: CellTimeChecker,
     /// The agent ID, as the final tiebreaker.
     pub agent: AgentId,
 }
 
-impl FreeKey {
+impl AgentRank {
     /// Computes an agent's rank within a routing class.
     pub fn new(class: &ClassKey, agent: &Agent, load: &Load) -> Self {
         let count = match class.strategy {
             Strategy::LongestIdle | Strategy::BestSkill | Strategy::TierOrder => load.count,
             Strategy::LeastLoad | Strategy::RoundRobin | Strategy::Weighted => 0,
         };
-        let load = Ratio {
+        let load = LoadRatio {
             used: load.used,
             capacity: agent.profile.capacity,
         };
         let (load, score) = match class.strategy {
-            Strategy::LongestIdle => (Ratio::NONE, 0),
+            Strategy::LongestIdle => (LoadRatio::NONE, 0),
             Strategy::LeastLoad => (load, 0),
-            Strategy::RoundRobin => (Ratio::NONE, signed(agent.asked_at.0)),
-            Strategy::BestSkill => (Ratio::NONE, -signed(levels(class, agent))),
-            Strategy::TierOrder => (Ratio::NONE, agent.profile.tier.into()),
-            Strategy::Weighted => (Ratio::NONE, weighted(class, agent, load)),
+            Strategy::RoundRobin => (LoadRatio::NONE, signed(agent.last_offer_index.0)),
+            Strategy::BestSkill => (LoadRatio::NONE, -signed(level_sum(class, agent))),
+            Strategy::TierOrder => (LoadRatio::NONE, agent.profile.tier.into()),
+            Strategy::Weighted => (LoadRatio::NONE, weighted_score(class, agent, load)),
         };
         Self {
             load,
@@ -158,29 +158,29 @@ impl FreeKey {
 
     /// Returns true if two ranks are identical and not merely equal in order. A load of 0 out of
     /// 100 units ranks the same as 0 out of 80, but is reported differently.
-    pub(crate) fn is_same(&self, other: &Self) -> bool {
+    pub(crate) fn is_identical(&self, other: &Self) -> bool {
         let units = |key: &Self| (key.load.used, key.load.capacity);
         self == other && units(self) == units(other)
     }
 
     /// Converts the rank to the form that a routing decision records for `strategy`.
-    pub(crate) fn considered(&self, strategy: Strategy) -> Considered {
+    pub(crate) fn to_candidate(&self, strategy: Strategy) -> RankedCandidate {
         let score = self.score.unsigned_abs();
         let small = u32::try_from(score).unwrap_or(u32::MAX);
-        let by = match strategy {
-            Strategy::LongestIdle => Measure::Idle,
-            Strategy::LeastLoad => Measure::Load {
+        let metric = match strategy {
+            Strategy::LongestIdle => RankMetric::Idle,
+            Strategy::LeastLoad => RankMetric::Load {
                 used: self.load.used,
                 capacity: self.load.capacity,
             },
-            Strategy::RoundRobin => Measure::Asked(LogIndex(score)),
-            Strategy::BestSkill => Measure::Levels(small),
-            Strategy::TierOrder => Measure::Tier(u8::try_from(small).unwrap_or(u8::MAX)),
-            Strategy::Weighted => Measure::Weighed(self.score),
+            Strategy::RoundRobin => RankMetric::LastOffer(LogIndex(score)),
+            Strategy::BestSkill => RankMetric::Levels(small),
+            Strategy::TierOrder => RankMetric::Tier(u8::try_from(small).unwrap_or(u8::MAX)),
+            Strategy::Weighted => RankMetric::Weighted(self.score),
         };
-        Considered {
+        RankedCandidate {
             agent: self.agent.clone(),
-            by,
+            metric,
             count: self.count,
             idle_since: self.idle_since,
         }
@@ -192,18 +192,18 @@ fn signed(value: u64) -> i64 {
 }
 
 /// Returns the sum of an agent's levels in the skills and languages that a routing class compares.
-fn levels(class: &ClassKey, agent: &Agent) -> u64 {
-    let levels = class.compares.iter().map(|requirement| match requirement {
+fn level_sum(class: &ClassKey, agent: &Agent) -> u64 {
+    let level_sum = class.compares.iter().map(|requirement| match requirement {
         Requirement::Skill(skill, _) => agent.profile.skills.get(skill),
         Requirement::Language(language, _) => agent.profile.languages.get(language),
         _ => None,
     });
-    levels.flatten().map(|level| u64::from(level.0)).sum()
+    level_sum.flatten().map(|level| u64::from(level.0)).sum()
 }
 
 /// Returns an agent's idle-since time, adjusted by converting load, skill and tier to time. The
 /// passage of time does not change the resulting order.
-fn weighted(class: &ClassKey, agent: &Agent, load: Ratio) -> i64 {
+fn weighted_score(class: &ClassKey, agent: &Agent, load: LoadRatio) -> i64 {
     let weights = &class.weights;
     let share = u64::from(load.used) * 1_000 / u64::from(load.capacity.max(1));
     let tiers = u64::from(agent.profile.tier.saturating_sub(1));
@@ -212,7 +212,7 @@ fn weighted(class: &ClassKey, agent: &Agent, load: Ratio) -> i64 {
         weights.tier_ms.saturating_mul(tiers),
     ];
     let taken = taken.into_iter().fold(0, u64::saturating_add);
-    let added = weights.skill_ms.saturating_mul(levels(class, agent));
+    let added = weights.skill_ms.saturating_mul(level_sum(class, agent));
     signed(agent.idle_since.0)
         .saturating_add(signed(taken))
         .saturating_sub(signed(added))
@@ -234,15 +234,15 @@ impl State {
     /// Returns the sites that may serve customers of an account under the active routing
     /// configuration.
     pub fn residency_of(&self, account: &AccountId) -> &Residency {
-        self.residency_by(self.meta.plan, account)
+        self.residency_at_version(self.meta.config_version, account)
     }
 
     /// Returns an account's residency under a given routing configuration version. If that version
     /// removed the account, conversations that were already open keep their restriction.
-    pub(crate) fn residency_by(&self, version: PlanVersion, account: &AccountId) -> &Residency {
-        let plan = self.plan_at(version);
-        let found = plan.and_then(|plan| plan.accounts.get(account));
-        let kept = || self.meta.bounds.get(&version)?.get(account);
+    pub(crate) fn residency_at_version(&self, version: RoutingConfigVersion, account: &AccountId) -> &Residency {
+        let plan = self.routing_config_at(version);
+        let found = plan.and_then(|plan| plan.channel_accounts.get(account));
+        let kept = || self.meta.retained_residency.get(&version)?.get(account);
         let bound = found.map(|found| &found.residency).or_else(kept);
         bound.unwrap_or(Residency::ANYWHERE)
     }
@@ -255,12 +255,12 @@ impl State {
 
 /// Returns true if an agent with no other work could take a conversation on a channel. If not,
 /// waiting for the agent is pointless.
-pub(crate) fn can_ever_hold(channel: &ChannelPlan, profile: &AgentPlan, name: &ChannelId) -> bool {
+pub(crate) fn can_ever_hold(channel: &ChannelConfig, profile: &AgentProfile, name: &ChannelId) -> bool {
     channel.cost <= profile.capacity && count_max(channel, profile, name) != Some(0)
 }
 
 /// Returns the lower of the channel's and the agent's limit on concurrent conversations.
-fn count_max(channel: &ChannelPlan, profile: &AgentPlan, name: &ChannelId) -> Option<u32> {
+fn count_max(channel: &ChannelConfig, profile: &AgentProfile, name: &ChannelId) -> Option<u32> {
     match (channel.count_max, profile.count_max.get(name)) {
         (Some(channels), Some(own)) => Some(channels.min(*own)),
         (limit, own) => limit.or(own.copied()),
@@ -269,35 +269,35 @@ fn count_max(channel: &ChannelPlan, profile: &AgentPlan, name: &ChannelId) -> Op
 
 /// Returns the capacity units that another conversation on `channel` would use, or why the agent
 /// has no capacity for it. Ignores the agent's status.
-pub(crate) fn units_free(
+pub(crate) fn check_capacity(
     state: &State,
     agent: &Agent,
     load: &Load,
     channel: &ChannelId,
 ) -> Result<u32, Exclusion> {
-    let cost = own_units(state, agent, load, channel)?;
-    match state.is_contract_full_beside(agent, load) {
+    let cost = check_own_capacity(state, agent, load, channel)?;
+    match state.is_contract_full_at_load(agent, load) {
         true => Err(Exclusion::Contract),
         false => Ok(cost),
     }
 }
 
 /// Like `check_capacity`, but ignores outsourcer contract limits.
-fn own_units(
+fn check_own_capacity(
     state: &State,
     agent: &Agent,
     load: &Load,
     channel: &ChannelId,
 ) -> Result<u32, Exclusion> {
     let plan = state.channel(channel);
-    let count = load.of_channel(channel);
+    let count = load.count_for_channel(channel);
     let count_max = count_max(plan, &agent.profile, channel);
     let fits = load.used.saturating_add(plan.cost) <= agent.profile.capacity
-        || planted(Mutant::CapacityIgnored);
+        || mutant_enabled(Mutant::CapacityIgnored);
     let alone = !plan.exclusive || load.count == 0;
     let excluded = state
-        .plan()
-        .is_some_and(|floor| holds_exclusive(floor, load));
+        .routing_config()
+        .is_some_and(|config| holds_exclusive(config, load));
     if !fits || !alone || excluded || count_max.is_some_and(|limit| count >= limit) {
         return Err(Exclusion::AtCapacity);
     }
@@ -306,16 +306,16 @@ fn own_units(
 
 /// Returns how many more conversations on `channel` an agent can take now, up to
 /// `SPARE_CAPACITY_MAX`.
-pub(crate) fn room(state: &State, agent: &Agent, load: &Load, channel: &ChannelId) -> u32 {
+pub(crate) fn spare_capacity(state: &State, agent: &Agent, load: &Load, channel: &ChannelId) -> u32 {
     match state.is_contract_full(agent) {
         true => 0,
-        false => own_room(state, agent, load, channel),
+        false => own_spare_capacity(state, agent, load, channel),
     }
 }
 
 /// Like `spare_capacity`, but ignores outsourcer contract limits.
-pub(crate) fn own_room(state: &State, agent: &Agent, load: &Load, channel: &ChannelId) -> u32 {
-    let cost = check_takes(agent, channel).and_then(|()| own_units(state, agent, load, channel));
+pub(crate) fn own_spare_capacity(state: &State, agent: &Agent, load: &Load, channel: &ChannelId) -> u32 {
+    let cost = check_accepts_work(agent, channel).and_then(|()| check_own_capacity(state, agent, load, channel));
     let Ok(cost) = cost else {
         return 0;
     };
@@ -324,19 +324,19 @@ pub(crate) fn own_room(state: &State, agent: &Agent, load: &Load, channel: &Chan
         return 1;
     }
     let left = agent.profile.capacity.saturating_sub(load.used);
-    let by_units = left.checked_div(cost).unwrap_or(SLOTS_MAX);
-    let by_count = count_max(plan, &agent.profile, channel).map_or(SLOTS_MAX, |limit| {
-        limit.saturating_sub(load.of_channel(channel))
+    let by_units = left.checked_div(cost).unwrap_or(SPARE_CAPACITY_MAX);
+    let by_count = count_max(plan, &agent.profile, channel).map_or(SPARE_CAPACITY_MAX, |limit| {
+        limit.saturating_sub(load.count_for_channel(channel))
     });
-    match planted(Mutant::CapacityIgnored) {
-        true => by_count.min(SLOTS_MAX),
-        false => by_units.min(by_count).min(SLOTS_MAX),
+    match mutant_enabled(Mutant::CapacityIgnored) {
+        true => by_count.min(SPARE_CAPACITY_MAX),
+        false => by_units.min(by_count).min(SPARE_CAPACITY_MAX),
     }
 }
 
-fn holds_exclusive(floor: &FloorPlan, load: &Load) -> bool {
+fn holds_exclusive(config: &RoutingConfig, load: &Load) -> bool {
     load.channels.iter().any(|(name, _)| {
-        floor
+        config
             .channels
             .get(name)
             .is_some_and(|channel| channel.exclusive)
@@ -351,16 +351,16 @@ pub(crate) fn can_take(
     load: &Load,
     channel: &ChannelId,
 ) -> Result<u32, Exclusion> {
-    check_takes(agent, channel)?;
-    units_free(state, agent, load, channel)
+    check_accepts_work(agent, channel)?;
+    check_capacity(state, agent, load, channel)
 }
 
 /// Checks the conditions for taking work on `channel` that do not depend on the agent's load.
-fn check_takes(agent: &Agent, channel: &ChannelId) -> Result<(), Exclusion> {
+fn check_accepts_work(agent: &Agent, channel: &ChannelId) -> Result<(), Exclusion> {
     if agent.retired {
         return Err(Exclusion::Retired);
     }
-    if !agent.is_reachable() && !planted(Mutant::OfferToLost) {
+    if !agent.is_reachable() && !mutant_enabled(Mutant::OfferToLost) {
         return Err(Exclusion::Unreachable);
     }
     if !agent.wants_work() {
@@ -369,15 +369,15 @@ fn check_takes(agent: &Agent, channel: &ChannelId) -> Result<(), Exclusion> {
     if agent.shift != Shift::On {
         return Err(Exclusion::OffShift);
     }
-    if let Some(pause) = agent.pause(channel) {
+    if let Some(pause) = agent.backoff(channel) {
         if pause.not_responding {
             return Err(Exclusion::NotResponding);
         }
-        if pause.until > CellTime(0) {
+        if pause.until > CellTimeChecker(0) {
             return Err(Exclusion::BackOff);
         }
     }
-    if agent.ramp.is_some_and(|until| until > CellTime(0)) {
+    if agent.ramp.is_some_and(|until| until > CellTimeChecker(0)) {
         return Err(Exclusion::Ramp);
     }
     Ok(())

@@ -6,7 +6,7 @@
 
 use std::fmt;
 
-use crate::ids::{CellTime, LogIndex};
+use crate::ids::{CellTimeChecker, LogIndex};
 
 /// A 16-byte hash of a sequence: either a prefix of one of the two hash chains, or the
 /// conversations archived on one day.
@@ -27,7 +27,7 @@ impl fmt::Debug for Digest {
 
 /// The values of both hash chains at one log index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Mark {
+pub struct ChainHashes {
     /// The log index, at which a command was applied.
     pub index: LogIndex,
     /// The hash chain over the log records, `c`. Replicas with identical logs have the same value.
@@ -41,9 +41,9 @@ pub struct Mark {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Checkpoint {
     /// The hashes that a majority of voters agreed on.
-    pub mark: Mark,
+    pub hashes: ChainHashes,
     /// When the checkpoint was logged, in cell time.
-    pub at: CellTime,
+    pub at: CellTimeChecker,
     /// The log index of the checkpoint entry itself.
     pub logged: LogIndex,
 }

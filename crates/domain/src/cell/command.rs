@@ -3,40 +3,40 @@
 //! A command carries every input that its decision needs other than the state. The decisions are in
 //! `decide`.
 
-mod across;
-mod group;
-mod moves;
+mod cross_cell;
+mod assignment;
+mod migration;
 mod open;
-mod pass_on;
+mod transfer;
 mod shift;
-mod widen;
+mod overflow;
 
 use std::fmt;
 use std::sync::Arc;
 
 use super::archive::ArchivedUpto;
-use super::checkpoint::Mark;
-use super::homes::HeldBuckets;
+use super::checkpoint::ChainHashes;
+use super::bucket_ownership::OwnedBuckets;
 use crate::ids::{
-    AgentId, Body, CellTime, ConversationId, DeviceId, LogIndex, MachineVersion, OfferId,
+    AgentId, Body, CellTimeChecker, ConversationId, DeviceId, LogIndex, MachineVersion, OfferId,
     OwnerEpoch, QueueId, RequestId, Session, SiteId, StaffId,
 };
-use crate::plan::VersionedPlan;
+use crate::routing_config::VersionedRoutingConfig;
 
-pub use across::{AgentAway, ClaimAnswered, Reserve, Settle, StartClaim};
-pub use group::{GROUP_SKILLS_MAX, Group, SetGroup};
-pub use moves::{CUSTOMERS_MAX, GiveAgents, TakeRegion};
-pub use open::{Decided, Open, OutOfHours, Says, Sort};
-pub use pass_on::{AgentTarget, Assign, Requeue, Target, Transfer};
+pub use cross_cell::{RemoteAgentPresence, RemoteRequestAnswered, Reserve, ReleaseReservation, RequestRemoteAgent};
+pub use assignment::{ASSIGNMENT_SKILLS_MAX, AgentAssignment, ReassignAgent};
+pub use migration::{CUSTOMERS_MAX, GiveAgents, TakeRegion};
+pub use open::{RoutingHookResult, Open, OutOfHours, IntakeMatches, Classify};
+pub use transfer::{AgentTarget, Assign, Requeue, TransferTarget, Transfer};
 pub use shift::SetShift;
-pub use widen::WidenQueue;
+pub use overflow::OverflowQueue;
 
 /// One entry in a cell's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
     /// The leader's cell time when it proposed the entry. `apply` uses the later of this and the
     /// current cell time.
-    pub at: CellTime,
+    pub at: CellTimeChecker,
     /// The leader's wall clock in Unix milliseconds, used only for display.
     pub wall_ms: u64,
     /// The command to apply.
@@ -57,14 +57,14 @@ pub enum Command {
     RaiseVersion(MachineVersion),
     /// Assigns customer buckets to the cell, for regions that it has no assignment for yet.
     /// Proposed by the leader from the control group's state.
-    HoldBuckets(Arc<HeldBuckets>),
+    AssignBuckets(Arc<OwnedBuckets>),
     /// Activates a routing configuration. Proposed by the leader.
-    AdoptPlan(VersionedPlan),
+    ActivateRoutingConfig(VersionedRoutingConfig),
     /// Opens a conversation, or returns the customer's open conversation if there is one (rule 7).
     Open(Open),
     /// Classifies a conversation that was opened without a message, using the customer's first
     /// message. Proposed by the leader.
-    Sort(Sort),
+    Classify(Classify),
     /// Adds a message to a conversation.
     Send(Send),
     /// Records that the customer's client connected or disconnected. Proposed by the leader.
@@ -80,15 +80,15 @@ pub enum Command {
     /// Signs an agent out, or removes one device from their session.
     LogOut(LogOut),
     /// Sets an agent's status.
-    SetIntent(SetIntent),
+    SetStatus(SetStatus),
     /// Sets the status that takes effect when an agent's current work ends.
-    SetNextStatus(SetIntent),
+    SetNextStatus(SetStatus),
     /// Temporarily changes an agent's team, pool or skills. Sent by a supervisor.
-    SetGroup(SetGroup),
+    ReassignAgent(ReassignAgent),
     /// Changes an agent's lease state. Proposed by the leader.
     Lease(Lease),
     /// Acknowledges that the agent's client is displaying an offer.
-    OfferShown(OfferRef),
+    AckOffer(OfferRef),
     /// Accepts an offer.
     Accept(Accept),
     /// Declines an offer.
@@ -96,20 +96,20 @@ pub enum Command {
     /// Adds an internal note, which customers never see.
     Note(Note),
     /// Puts a conversation on hold and frees the agent's capacity.
-    Hold(OwnerAct),
+    Hold(OwnerAction),
     /// Resumes a conversation that is on hold.
-    Resume(OwnerAct),
+    Resume(OwnerAction),
     /// Transfers a conversation. Sent by its agent or a supervisor.
     Transfer(Transfer),
     /// Ends the agent's wrap-up (after-contact work).
-    FinishWrapUp(OwnerAct),
+    FinishWrapUp(OwnerAction),
     /// Returns a quarantined conversation to its previous queue position. Sent by a supervisor.
-    Release(Release),
+    Unquarantine(Unquarantine),
     /// Removes the conversations sealed up to a log index from the state. Proposed by the leader
     /// once the archives of a majority of voters, on at least two sites, have stored them.
     ArchivedUpto(ArchivedUpto),
     /// Records the hashes that a majority of voters had at one log index. Proposed by the leader.
-    Checkpoint(Mark),
+    Checkpoint(ChainHashes),
     /// Takes a conversation from its agent and returns it to its previous queue position. Sent by a
     /// supervisor.
     Requeue(Requeue),
@@ -117,31 +117,31 @@ pub enum Command {
     Assign(Assign),
     /// Pauses a queue, so that it accepts no new conversations and makes no offers. Sent by a
     /// supervisor.
-    PauseQueue(QueueAct),
+    PauseQueue(QueueAction),
     /// Resumes a queue that a supervisor paused. Sent by a supervisor.
-    ResumeQueue(QueueAct),
+    ResumeQueue(QueueAction),
     /// Records that an agent's shift has started, ends soon or has ended. Proposed by the leader.
     SetShift(SetShift),
     /// Applies overflow steps to all conversations waiting in a queue. Proposed by the leader.
-    WidenQueue(WidenQueue),
+    OverflowQueue(OverflowQueue),
     /// Starts a remote agent request for a waiting conversation. Proposed by the leader.
-    StartClaim(StartClaim),
+    RequestRemoteAgent(RequestRemoteAgent),
     /// Records the other cell's reply to a remote agent request. Proposed by the leader.
-    ClaimAnswered(ClaimAnswered),
+    RemoteRequestAnswered(RemoteRequestAnswered),
     /// Cancels a remote agent request that timed out, so that another can start. Proposed by the
     /// leader.
-    AbandonClaim(OfferId),
+    CancelRemoteRequest(OfferId),
     /// Records that the agent's cell has committed the release of a reservation. Proposed by the
     /// leader.
-    ClaimSettled(OfferId),
+    RemoteRequestReleased(OfferId),
     /// Reserves a local agent for another cell. Proposed by the leader at that cell's request.
     Reserve(Reserve),
     /// Releases another cell's reservation on a local agent. Proposed by the leader at that cell's
     /// request.
-    Settle(Settle),
+    ReleaseReservation(ReleaseReservation),
     /// Records that a remote agent is unresponsive, gone or back. Proposed by the leader when the
     /// agent's cell reports it.
-    AgentAway(AgentAway),
+    RemoteAgentPresence(RemoteAgentPresence),
     /// Hands a region to another cell, where its customers start new conversations from now on.
     /// Open conversations stay here. Proposed by the leader at the control group's request.
     GiveRegion(SiteId),
@@ -172,7 +172,7 @@ macro_rules! named {
     ($command:expr, $($how:tt)+) => {
         match $command {
             Self::Send(act) => Some($($how)+ act.conversation),
-            Self::Sort(act) => Some($($how)+ act.conversation),
+            Self::Classify(act) => Some($($how)+ act.conversation),
             Self::CustomerPresence(act) => Some($($how)+ act.conversation),
             Self::Close(act) => Some($($how)+ act.conversation),
             Self::Rate(act) => Some($($how)+ act.conversation),
@@ -182,24 +182,24 @@ macro_rules! named {
                 Some($($how)+ act.conversation)
             }
             Self::Transfer(act) => Some($($how)+ act.conversation),
-            Self::Release(act) => Some($($how)+ act.conversation),
+            Self::Unquarantine(act) => Some($($how)+ act.conversation),
             Self::Requeue(act) => Some($($how)+ act.conversation),
             Self::Assign(act) => Some($($how)+ act.conversation),
-            Self::StartClaim(act) => Some($($how)+ act.conversation),
+            Self::RequestRemoteAgent(act) => Some($($how)+ act.conversation),
             Self::LeaderStarted(_)
             | Self::Tick(_)
             | Self::MatchMore
             | Self::RaiseVersion(_)
-            | Self::HoldBuckets(_)
-            | Self::AdoptPlan(_)
+            | Self::AssignBuckets(_)
+            | Self::ActivateRoutingConfig(_)
             | Self::Open(_)
             | Self::LogIn(_)
             | Self::LogOut(_)
-            | Self::SetIntent(_)
+            | Self::SetStatus(_)
             | Self::SetNextStatus(_)
-            | Self::SetGroup(_)
+            | Self::ReassignAgent(_)
             | Self::Lease(_)
-            | Self::OfferShown(_)
+            | Self::AckOffer(_)
             | Self::Accept(_)
             | Self::Decline(_)
             | Self::ArchivedUpto(_)
@@ -207,13 +207,13 @@ macro_rules! named {
             | Self::PauseQueue(_)
             | Self::ResumeQueue(_)
             | Self::SetShift(_)
-            | Self::WidenQueue(_)
-            | Self::ClaimAnswered(_)
-            | Self::AbandonClaim(_)
-            | Self::ClaimSettled(_)
+            | Self::OverflowQueue(_)
+            | Self::RemoteRequestAnswered(_)
+            | Self::CancelRemoteRequest(_)
+            | Self::RemoteRequestReleased(_)
             | Self::Reserve(_)
-            | Self::Settle(_)
-            | Self::AgentAway(_)
+            | Self::ReleaseReservation(_)
+            | Self::RemoteAgentPresence(_)
             | Self::GiveRegion(_)
             | Self::TakeRegion(_)
             | Self::GiveAgents(_) => None,
@@ -231,7 +231,7 @@ impl Command {
     /// Redirects the command to the continuation conversation `next`. Returns `None` if the command
     /// does not target a conversation.
     #[must_use]
-    pub fn for_episode(mut self, next: ConversationId) -> Option<Self> {
+    pub fn for_continuation(mut self, next: ConversationId) -> Option<Self> {
         *named!(&mut self, &mut)? = next;
         Some(self)
     }
@@ -270,16 +270,16 @@ pub enum Actor {
         owner_epoch: OwnerEpoch,
     },
     /// A supervisor or operator.
-    Staff {
+    Supervisor {
         /// The ID of the supervisor or operator.
-        staff: StaffId,
+        supervisor: StaffId,
     },
 }
 
 /// The client device that sent a message, with its message counter. Message order is guaranteed per
 /// device.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Instance {
+pub struct ClientInstance {
     /// The ID of the device.
     pub device: DeviceId,
     /// The device's message counter, starting at 1.
@@ -300,7 +300,7 @@ pub struct Send {
     /// When the message was written according to the client, in Unix milliseconds, or 0 if unknown.
     pub sent_ms: u64,
     /// The client device that sent the message.
-    pub instance: Option<Instance>,
+    pub instance: Option<ClientInstance>,
 }
 
 /// The command that records whether a customer's client is connected.
@@ -380,7 +380,7 @@ pub struct HandOff {
 
 /// An agent's status: whether they accept new work.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Intent {
+pub enum AgentStatus {
     /// The agent accepts new work.
     Ready,
     /// The agent does not accept new work.
@@ -402,12 +402,12 @@ pub struct LogIn {
     /// The session that the device wants to resume, or `None` on a first sign-in.
     pub session: Option<Session>,
     /// The initial status for a new session. An existing session keeps its status.
-    pub intent: Intent,
+    pub status: AgentStatus,
     /// The site of the edge that received the request.
     pub site: SiteId,
     /// The agent's placement in this cell: the index of the control group entry that assigned it,
     /// or 0 if it follows from the agent's site.
-    pub seat: LogIndex,
+    pub placement: LogIndex,
 }
 
 /// The command that signs out one device or ends an agent's session.
@@ -425,7 +425,7 @@ pub struct LogOut {
 
 /// The command that sets an agent's status. Sent by the agent or a supervisor.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SetIntent {
+pub struct SetStatus {
     /// The ID of the agent.
     pub agent: AgentId,
     /// The idempotency key of the request.
@@ -433,11 +433,11 @@ pub struct SetIntent {
     /// The agent's session, or `None` if a supervisor sets the status.
     pub session: Option<Session>,
     /// The supervisor who sets the status, if any.
-    pub staff: Option<StaffId>,
+    pub supervisor: Option<StaffId>,
     /// The new status.
-    pub intent: Intent,
+    pub status: AgentStatus,
     /// The supervisor's reason, at most 1 KiB. Empty if the agent sets the status.
-    pub why: String,
+    pub reason: String,
 }
 
 /// The command that changes an agent's lease state.
@@ -517,7 +517,7 @@ pub struct Note {
 
 /// An action by a conversation's owner: hold, resume or finish wrap-up.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OwnerAct {
+pub struct OwnerAction {
     /// The ID of the conversation.
     pub conversation: ConversationId,
     /// The idempotency key of the request.
@@ -528,26 +528,26 @@ pub struct OwnerAct {
 
 /// The command that returns a quarantined conversation to its queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Release {
+pub struct Unquarantine {
     /// The ID of the conversation.
     pub conversation: ConversationId,
     /// The idempotency key of the request.
     pub request_id: RequestId,
     /// The supervisor who lifts the quarantine.
-    pub staff: StaffId,
+    pub supervisor: StaffId,
     /// The reason to record, at most 1 KiB.
     pub reason: String,
 }
 
 /// The command that pauses or resumes a queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct QueueAct {
+pub struct QueueAction {
     /// The ID of the queue.
     pub queue: QueueId,
     /// The idempotency key of the request.
     pub request_id: RequestId,
     /// The supervisor who pauses or resumes the queue.
-    pub staff: StaffId,
+    pub supervisor: StaffId,
     /// The reason to record, at most 1 KiB.
     pub reason: String,
 }

@@ -6,15 +6,15 @@
 use std::sync::Arc;
 
 use super::items::{self, Items};
-use super::receipts::Receipt;
+use super::routing_decisions::RoutingDecision;
 use super::refusal::Refusal;
-use super::requests::Remembered;
+use super::idempotency::IdempotencyRecord;
 use super::transcript::{Author, HoldReason, Item, RemarkItem};
 use crate::ids::{
-    AccountId, AgentId, CellTime, ChannelId, ConversationId, CustomerKey, LanguageId, LogIndex,
-    OfferId, OwnerEpoch, PlanVersion, QueueId, RequestId, Sequence, Session, SiteId, TenantId,
+    AccountId, AgentId, CellTimeChecker, ChannelId, ConversationId, CustomerKey, LanguageId, LogIndex,
+    OfferId, OwnerEpoch, RoutingConfigVersion, QueueId, RequestId, Sequence, Session, SiteId, TenantId,
 };
-use crate::plan::{CustomerAttribute, QueuePlan, Requirement, Urgency, WrapUpMode};
+use crate::routing_config::{CustomerAttribute, QueueConfig, Requirement, Priority, WrapUpMode};
 
 /// Maximum number of transcript items and internal notes in one conversation.
 ///
@@ -32,7 +32,7 @@ pub const ITEMS_RESERVE: usize = 64;
 pub const MESSAGE_BYTES_MAX: u64 = 1 << 20;
 /// Maximum number of agents that one conversation skips at a time. The oldest entry is evicted
 /// first.
-pub const PASSED_OVER_MAX: usize = 16;
+pub const SKIPPED_AGENTS_MAX: usize = 16;
 
 /// The stored state of one conversation.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,43 +59,43 @@ pub struct Conversation {
     pub attributes: Box<[CustomerAttribute]>,
     /// Whether the customer's first message has yet to select the queue. True if the conversation
     /// was opened with neither a message nor a requested queue.
-    pub unsorted: bool,
+    pub unclassified: bool,
     /// The customer's previous conversation, if any.
     pub previous: Option<ConversationId>,
     /// The conversation that continues this one because this one became full.
     pub continued_to: Option<ConversationId>,
     /// When the conversation was opened.
-    pub created_at: CellTime,
+    pub created_at: CellTimeChecker,
     /// The leader's wall clock when the conversation was opened, in Unix milliseconds, for display.
     pub created_wall_ms: u64,
     /// When the conversation first entered a queue. Together with the boost, this determines its
     /// queue position. It is never reset.
-    pub aged_from: CellTime,
+    pub first_queued_at: CellTimeChecker,
     /// When the conversation entered its current queue.
-    pub entered_at: CellTime,
+    pub entered_at: CellTimeChecker,
     /// The conversation's current queue.
     pub queue: QueueId,
     /// The routing configuration version that was active when the conversation entered its queue.
     /// Its timers, texts and service level target come from this version.
-    pub pinned: PlanVersion,
+    pub pinned: RoutingConfigVersion,
     /// The routing configuration version whose requirements determine the conversation's routing
     /// class.
-    pub classed_by: PlanVersion,
+    pub class_config_version: RoutingConfigVersion,
     /// The number of overflow steps that apply. Each step makes more agents eligible.
-    pub widened: u8,
+    pub overflow_steps: u8,
     /// Requirements carried over from an earlier routing configuration, which replace those of the
     /// current overflow step. They keep previously eligible agents eligible until a step includes
     /// them.
-    pub let_in: Option<Arc<[Requirement]>>,
+    pub carried_requirements: Option<Arc<[Requirement]>>,
     /// The customer's last agent, if the conversation's first queue uses last-agent routing for
     /// returning customers.
-    pub served_by: Option<AgentId>,
+    pub last_agent: Option<AgentId>,
     /// The strict priority class, fixed when the conversation enters a queue.
-    pub urgency: Urgency,
+    pub priority: Priority,
     /// The priority class set by the intake table, which overrides that of any queue.
-    pub urgency_asked: Option<Urgency>,
+    pub requested_priority: Option<Priority>,
     /// The requested boost in milliseconds. It is kept because a later queue may have a higher cap.
-    pub boost_asked_ms: u64,
+    pub requested_boost_ms: u64,
     /// The effective boost in milliseconds: the requested boost, capped by the current queue.
     pub boost_ms: u64,
     /// The current lifecycle phase.
@@ -105,20 +105,20 @@ pub struct Conversation {
     /// The log index at which a defect quarantined the conversation, if it is quarantined.
     pub quarantined: Option<LogIndex>,
     /// Set while the customer's client is disconnected.
-    pub gone: Option<Gone>,
+    pub disconnect: Option<CustomerDisconnect>,
     /// When the conversation last returned to a queue from an agent or from quarantine, or 0 if
     /// never. A disconnected customer's abandon timeout starts no earlier than this.
-    pub returned_at: CellTime,
+    pub returned_at: CellTimeChecker,
     /// Whether the customer's client has ever connected.
     pub attached_once: bool,
     /// Whether an agent has accepted the conversation since it entered its current queue.
     pub answered: bool,
     /// When an agent first sent a message.
-    pub first_response_at: Option<CellTime>,
+    pub first_response_at: Option<CellTimeChecker>,
     /// The total handle time so far, in milliseconds.
     pub handled_ms: u64,
     /// Agents who declined the conversation and are temporarily not offered it again.
-    pub passed_over: Vec<PassedOver>,
+    pub skipped_agents: Vec<SkippedAgent>,
     /// The transcript. The item with sequence number n is at index n - 1.
     pub items: Items,
     /// Internal notes, which the customer never sees. The note with number n is at index n - 1.
@@ -128,14 +128,14 @@ pub struct Conversation {
     /// The total size of the messages and notes, in bytes.
     pub message_bytes: u64,
     /// Idempotency records for the requests of the last ten minutes, except messages.
-    pub requests: Vec<Remembered>,
+    pub requests: Vec<IdempotencyRecord>,
     /// The most recent routing decisions, oldest first.
-    pub receipts: Vec<Arc<Receipt>>,
+    pub routing_decisions: Vec<Arc<RoutingDecision>>,
     /// The customer's rating.
     pub rating: Option<Box<Rating>>,
     /// The time of the conversation's entry in the deadline index. Never later than its earliest
     /// timer.
-    pub deadline: Option<CellTime>,
+    pub deadline: Option<CellTimeChecker>,
 }
 
 /// The lifecycle phase of a conversation.
@@ -163,43 +163,43 @@ pub struct Waiting {
     /// The preferred agent, who gets the offer first.
     pub prefer: Option<AgentId>,
     /// Whether other agents may be offered the conversation.
-    pub held: Held,
+    pub exclusivity: Exclusivity,
 }
 
 impl Waiting {
     /// No preference: any eligible agent may be offered the conversation.
-    pub(crate) const FOR_ANYBODY: Self = Self {
+    pub(crate) const FOR_ANY_AGENT: Self = Self {
         prefer: None,
-        held: Held::No,
+        exclusivity: Exclusivity::No,
     };
 
     /// Returns the agent that the conversation is waiting for exclusively, if any.
-    pub fn kept_for(&self) -> Option<&AgentId> {
-        self.prefer.as_ref().filter(|_| self.held != Held::No)
+    pub fn exclusive_agent(&self) -> Option<&AgentId> {
+        self.prefer.as_ref().filter(|_| self.exclusivity != Exclusivity::No)
     }
 }
 
 /// Whether a queued conversation waits exclusively for its preferred agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Held {
+pub enum Exclusivity {
     /// Any eligible agent may be offered the conversation.
     No,
     /// The conversation waits for the preferred agent for a limited time.
     For {
         /// When the exclusive period started.
-        since: CellTime,
+        since: CellTimeChecker,
         /// The length of the exclusive period, in milliseconds.
         ms: u64,
     },
     /// The conversation waits in the agent's personal queue, as requested by a transfer.
-    OwnLine,
+    PersonalQueue,
 }
 
 /// The open offers of a conversation. The first agent to accept gets the conversation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Offered {
     /// When the offers were made. All are made in the same step.
-    pub made_at: CellTime,
+    pub made_at: CellTimeChecker,
     /// The offers expire after this many milliseconds.
     pub period_ms: u64,
     /// The preferred agent, saved in case the conversation returns to its queue.
@@ -218,7 +218,7 @@ pub struct Offer {
     /// The agent session that the offer was made to.
     pub session: Session,
     /// When the agent's client acknowledged that it is displaying the offer.
-    pub shown_at: Option<CellTime>,
+    pub shown_at: Option<CellTimeChecker>,
     /// The number of capacity units reserved.
     pub units: u32,
 }
@@ -244,13 +244,13 @@ pub struct Active {
     /// The agent who owns the conversation.
     pub agent: AgentId,
     /// When the agent accepted or last resumed the conversation.
-    pub since: CellTime,
+    pub since: CellTimeChecker,
     /// The number of capacity units in use.
     pub units: u32,
     /// Whether the agent has sent a message since taking the conversation.
     pub replied: bool,
     /// When the agent started waiting for the customer's next message.
-    pub awaiting_customer: Option<CellTime>,
+    pub awaiting_customer: Option<CellTimeChecker>,
     /// Milliseconds that the first-reply timer had run before `since`. A hold pauses the timer but
     /// does not reset it.
     pub first_reply_spent_ms: u64,
@@ -268,7 +268,7 @@ pub struct OnHold {
     /// The agent who owns the conversation.
     pub agent: AgentId,
     /// When the hold started.
-    pub since: CellTime,
+    pub since: CellTimeChecker,
     /// The reason for the hold.
     pub reason: HoldReason,
     /// Whether the agent had sent a message before the hold. If not, a first reply is still due
@@ -286,7 +286,7 @@ pub struct WrapUp {
     /// The agent who is doing the wrap-up.
     pub agent: AgentId,
     /// When wrap-up started, which is when the conversation ended for the customer.
-    pub since: CellTime,
+    pub since: CellTimeChecker,
     /// The number of capacity units in use.
     pub units: u32,
     /// The wrap-up mode, which determines how wrap-up may end.
@@ -299,7 +299,7 @@ pub struct WrapUp {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Closed {
     /// When the conversation ended.
-    pub at: CellTime,
+    pub at: CellTimeChecker,
     /// How the conversation ended.
     pub how: Ending,
     /// The party that ended the conversation.
@@ -321,16 +321,16 @@ pub enum Ending {
         short: bool,
     },
     /// The conversation was on hold for too long.
-    HoldOver,
+    HoldTimedOut,
     /// The conversation was continued in another one.
     Continued,
 }
 
 /// Records that a customer's client is disconnected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Gone {
+pub struct CustomerDisconnect {
     /// When the client disconnected.
-    pub at: CellTime,
+    pub at: CellTimeChecker,
     /// Whether an outage on our side caused the disconnect, in which case the longer abandon
     /// timeout applies.
     pub our_fault: bool,
@@ -338,11 +338,11 @@ pub struct Gone {
 
 /// An agent who declined a conversation and is temporarily skipped for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PassedOver {
+pub struct SkippedAgent {
     /// The ID of the agent.
     pub agent: AgentId,
     /// The agent is not offered the conversation before this time.
-    pub until: CellTime,
+    pub until: CellTimeChecker,
 }
 
 /// A customer's satisfaction (CSAT) rating.
@@ -353,12 +353,12 @@ pub struct Rating {
     /// A free-text comment.
     pub comment: Box<str>,
     /// When the rating was given, in cell time.
-    pub at: CellTime,
+    pub at: CellTimeChecker,
 }
 
 impl Phase {
     /// Returns the name of the phase for display and for refusal messages.
-    pub fn word(&self) -> &'static str {
+    pub fn as_str(&self) -> &'static str {
         match self {
             Self::Bot => "with a bot",
             Self::Queued(_) => "queued",
@@ -387,20 +387,20 @@ impl Phase {
 
     /// Returns each agent whose capacity the conversation uses, with the number of units.
     /// Simultaneous offers yield several agents.
-    pub fn taken(&self) -> impl Iterator<Item = (&AgentId, u32)> {
-        let (asked, has) = match self {
+    pub fn capacity_users(&self) -> impl Iterator<Item = (&AgentId, u32)> {
+        let (offers, has) = match self {
             Self::Offered(offered) => (&offered.to[..], None),
             Self::Active(active) => (&[][..], Some((&active.agent, active.units))),
             Self::WrapUp(wrap_up) => (&[][..], Some((&wrap_up.agent, wrap_up.units))),
             Self::Bot | Self::Queued(_) | Self::OnHold(_) | Self::Closed(_) => (&[][..], None),
         };
-        let asked = asked.iter().map(|offer| (&offer.agent, offer.units));
-        asked.chain(has)
+        let offers = offers.iter().map(|offer| (&offer.agent, offer.units));
+        offers.chain(has)
     }
 
     /// Returns the owner, or the first agent that the conversation is offered to.
     pub fn holder(&self) -> Option<&AgentId> {
-        let first = self.taken().next().map(|(agent, _)| agent);
+        let first = self.capacity_users().next().map(|(agent, _)| agent);
         first.or_else(|| self.owner())
     }
 }
@@ -440,19 +440,19 @@ impl Conversation {
     }
 
     /// Returns true if the customer's client has connected and is not known to have disconnected.
-    pub fn believed_here(&self) -> bool {
-        self.attached_once && self.gone.is_none()
+    pub fn is_customer_connected(&self) -> bool {
+        self.attached_once && self.disconnect.is_none()
     }
 
     /// Returns the customer's first message if it can still select the queue: no agent has accepted
     /// the conversation, and it was not routed manually.
-    pub fn first_words(&self) -> Option<Item> {
+    pub fn unclassified_first_message(&self) -> Option<Item> {
         let waits = matches!(self.phase, Phase::Queued(_) | Phase::Offered(_));
-        if !self.unsorted || !waits || self.answered || self.quarantined.is_some() {
+        if !self.unclassified || !waits || self.answered || self.quarantined.is_some() {
             return None;
         }
-        let mut ordered = self.receipts.iter().filter_map(|one| one.ordered.as_ref());
-        if ordered.any(|order| order.by != Author::Machine) {
+        let mut ordered = self.routing_decisions.iter().filter_map(|one| one.directive.as_ref());
+        if ordered.any(|order| order.by != Author::System) {
             return None;
         }
         self.items.iter().find(|item| {
@@ -462,7 +462,7 @@ impl Conversation {
     }
 
     /// Returns the time of the customer's last message, or the opening time if there is none.
-    pub fn customer_acted_at(&self) -> CellTime {
+    pub fn customer_acted_at(&self) -> CellTimeChecker {
         let mut newest_first = self.items.iter().rev();
         let wrote = newest_first.find(|item| {
             item.message()
@@ -480,7 +480,7 @@ impl Conversation {
 
     /// Returns true if an agent put the conversation on hold while the customer was awaiting a
     /// reply.
-    pub(crate) fn is_owed_an_answer(&self) -> bool {
+    pub(crate) fn is_held_awaiting_reply(&self) -> bool {
         let Phase::OnHold(hold) = &self.phase else {
             return false;
         };
@@ -491,13 +491,13 @@ impl Conversation {
     /// Returns the conversation's rank within its priority class. Lower is served first, and the
     /// value is constant while it waits.
     pub fn rank(&self) -> i64 {
-        let from = i64::try_from(self.aged_from.0).unwrap_or(i64::MAX);
+        let from = i64::try_from(self.first_queued_at.0).unwrap_or(i64::MAX);
         from.saturating_sub(i64::try_from(self.boost_ms).unwrap_or(i64::MAX))
     }
 
     /// Returns the priority class that the conversation would have in a queue with these rules.
-    pub(crate) fn urgency_in(&self, rules: &QueuePlan) -> Urgency {
-        self.urgency_asked.unwrap_or(rules.urgency)
+    pub(crate) fn priority_in(&self, rules: &QueueConfig) -> Priority {
+        self.requested_priority.unwrap_or(rules.priority)
     }
 
     /// Returns the total number of transcript items and internal notes.
@@ -512,8 +512,8 @@ impl Conversation {
 
     /// Returns when the customer abandoned a conversation that ended unanswered at `ended_at`. This
     /// is the disconnect time if the client had disconnected earlier.
-    pub fn left_at(&self, ended_at: CellTime) -> CellTime {
-        self.gone.map_or(ended_at, |gone| gone.at)
+    pub fn abandoned_at(&self, ended_at: CellTimeChecker) -> CellTimeChecker {
+        self.disconnect.map_or(ended_at, |gone| gone.at)
     }
 
     /// Returns true if the conversation is sealed for archiving. A sealed record never changes.
@@ -522,9 +522,9 @@ impl Conversation {
     }
 
     /// Returns the agent that the conversation is waiting for exclusively, if any.
-    pub fn kept_for(&self) -> Option<&AgentId> {
+    pub fn exclusive_agent(&self) -> Option<&AgentId> {
         match &self.phase {
-            Phase::Queued(waiting) => waiting.kept_for(),
+            Phase::Queued(waiting) => waiting.exclusive_agent(),
             _ => None,
         }
     }

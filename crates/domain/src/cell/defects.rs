@@ -10,9 +10,9 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 #[cfg(any(test, feature = "defects"))]
-use super::{Cell, homes::HeldBuckets, state::CONVERSATIONS_MAX};
+use super::{Cell, bucket_ownership::OwnedBuckets, state::CONVERSATIONS_MAX};
 #[cfg(any(test, feature = "defects"))]
-use crate::ids::PlanVersion;
+use crate::ids::RoutingConfigVersion;
 
 /// A message with this text, or a customer with this name, makes `decide` panic.
 #[cfg(any(test, feature = "defects"))]
@@ -30,7 +30,7 @@ pub(crate) const IN_EVOLVE: &str = "\u{2620} evolve";
 
 /// A code location at which a defect can be injected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Spot {
+pub(crate) enum InjectionPoint {
     Decide,
     Matching,
     Deadline,
@@ -49,15 +49,15 @@ pub fn arm_defects() {
 
 /// Panics if `text` is the marker for this injection point and markers are enabled.
 #[cfg(any(test, feature = "defects"))]
-pub(crate) fn trip(spot: Spot, text: &[u8]) {
+pub(crate) fn trip(point: InjectionPoint, text: &[u8]) {
     if !ARMED.load(Ordering::Relaxed) {
         return;
     }
-    let marker = match spot {
-        Spot::Decide => IN_DECIDE,
-        Spot::Matching => IN_MATCHING,
-        Spot::Deadline => IN_DEADLINE,
-        Spot::Evolve => IN_EVOLVE,
+    let marker = match point {
+        InjectionPoint::Decide => IN_DECIDE,
+        InjectionPoint::Matching => IN_MATCHING,
+        InjectionPoint::Deadline => IN_DEADLINE,
+        InjectionPoint::Evolve => IN_EVOLVE,
     };
     if text == marker.as_bytes() {
         // Unwind without running the panic hook, to keep the test output clean.
@@ -77,24 +77,24 @@ pub(crate) fn trip(_spot: Spot, _text: &[u8]) {}
 /// cells.
 #[cfg(any(test, feature = "defects"))]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Planted {
+pub enum InjectedState {
     /// The cell holds the maximum number of conversations.
     Full,
     /// Every bucket belongs to another cell.
-    OthersBuckets,
+    NoBuckets,
     /// The cell has no active routing configuration.
-    NoPlan,
+    NoRoutingConfig,
 }
 
 #[cfg(any(test, feature = "defects"))]
 impl Cell {
     /// Forces this replica into the given state. Doing so on only one replica makes it diverge.
-    pub fn plant(&mut self, planted: Planted) {
-        let meta = &mut self.plantable().meta;
-        match planted {
-            Planted::Full => meta.conversations = CONVERSATIONS_MAX,
-            Planted::OthersBuckets => meta.buckets = Some(Box::new(HeldBuckets::default())),
-            Planted::NoPlan => meta.plan = PlanVersion(0),
+    pub fn inject_state(&mut self, injected: InjectedState) {
+        let meta = &mut self.state_mut_for_tests().meta;
+        match injected {
+            InjectedState::Full => meta.conversations = CONVERSATIONS_MAX,
+            InjectedState::NoBuckets => meta.buckets = Some(Box::new(OwnedBuckets::default())),
+            InjectedState::NoRoutingConfig => meta.config_version = RoutingConfigVersion(0),
         }
     }
 }

@@ -6,24 +6,24 @@
 
 use std::sync::Arc;
 
-use super::across::{InLine, Slot, SlotEnd};
+use super::cross_cell::{QueuedRemoteRequest, Reservation, ReservationOutcome};
 use super::agent::Agent;
 use super::archive::ArchivedUpto;
-use super::checkpoint::Mark;
-use super::choice::Choice;
+use super::checkpoint::ChainHashes;
+use super::cell_selection::CellSelection;
 use super::command::TakeRegion;
-use super::conversation::{Conversation, Ending, Gone, PassedOver, Phase, Rating};
-use super::derived::LineKey;
-use super::floor::{OfferOutcome, Steered};
-use super::homes::HeldBuckets;
-use super::receipts::Receipt;
-use super::requests::Remembered;
+use super::conversation::{Conversation, Ending, CustomerDisconnect, SkippedAgent, Phase, Rating};
+use super::indexes::QueueSortKey;
+use super::queue_stats::{OfferOutcome, QueueOverride};
+use super::bucket_ownership::OwnedBuckets;
+use super::routing_decisions::RoutingDecision;
+use super::idempotency::IdempotencyRecord;
 use super::transcript::{Item, RemarkItem};
 use crate::ids::{
-    AccountId, AgentId, CellTime, ConversationId, CustomerKey, LogIndex, MachineVersion, OfferId,
-    OwnerEpoch, PlanVersion, QueueId, Session, SiteId,
+    AccountId, AgentId, CellTimeChecker, ConversationId, CustomerKey, LogIndex, MachineVersion, OfferId,
+    OwnerEpoch, RoutingConfigVersion, QueueId, Session, SiteId,
 };
-use crate::plan::{Urgency, VersionedPlan};
+use crate::routing_config::{Priority, VersionedRoutingConfig};
 
 /// A change to a cell's state. Each variant lists the streams that it is published to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub enum Event {
     },
     /// The customer's details changed, or classifying the first message changed the conversation's
     /// routing inputs. Published to supervisor streams.
-    Described {
+    DetailsUpdated {
         /// The updated record. Only the customer's details and routing inputs are copied into the
         /// state.
         conversation: Arc<Conversation>,
@@ -86,26 +86,26 @@ pub enum Event {
         /// The queue that it entered.
         queue: QueueId,
         /// The active routing configuration version, to which the conversation is pinned.
-        pinned: PlanVersion,
+        pinned: RoutingConfigVersion,
         /// The strict priority class.
-        urgency: Urgency,
+        priority: Priority,
         /// The boost in milliseconds, capped by the queue.
         boost_ms: u64,
         /// Whether this is the conversation's first queue, so that its age starts now.
         first: bool,
         /// When the conversation entered the queue.
-        at: CellTime,
+        at: CellTimeChecker,
     },
     /// An offer was made. Published to the agent and supervisor streams.
     OfferMade(Box<OfferMade>),
     /// The agent's client acknowledged an offer. Published to supervisor streams.
-    OfferShown {
+    OfferAcked {
         /// The ID of the conversation.
         conversation: ConversationId,
         /// The ID of the offer.
         offer: OfferId,
         /// When the offer was acknowledged.
-        at: CellTime,
+        at: CellTimeChecker,
     },
     /// An offer ended. Published to the agent and supervisor streams.
     OfferEnded {
@@ -122,15 +122,15 @@ pub enum Event {
         /// How the offer ended.
         outcome: OfferOutcome,
         /// When the offer ended.
-        at: CellTime,
+        at: CellTimeChecker,
     },
     /// An agent is temporarily skipped for a conversation. Not published, but kept for the routing
     /// decision.
-    PassedOver {
+    AgentSkipped {
         /// The ID of the conversation.
         conversation: ConversationId,
         /// The agent and the time until which they are skipped.
-        passed: PassedOver,
+        skipped: SkippedAgent,
         /// The agent's reason for declining. May be empty.
         reason: Box<str>,
     },
@@ -144,11 +144,11 @@ pub enum Event {
         index: LogIndex,
     },
     /// Expired entries were removed from a conversation's skipped agents. Not published.
-    PassesLapsed {
+    SkipsExpired {
         /// The ID of the conversation.
         conversation: ConversationId,
         /// Entries that expire up to this time were removed.
-        upto: CellTime,
+        upto: CellTimeChecker,
     },
     /// The customer's client connected or disconnected. Published to the owner and supervisor
     /// streams.
@@ -156,7 +156,7 @@ pub enum Event {
         /// The ID of the conversation.
         conversation: ConversationId,
         /// The disconnect, or `None` if the client is connected.
-        gone: Option<Gone>,
+        disconnect: Option<CustomerDisconnect>,
     },
     /// A timer is about to expire. Published to the owner and supervisor streams.
     Warned {
@@ -174,7 +174,7 @@ pub enum Event {
         /// The customer's site.
         site: SiteId,
         /// The change to the counters.
-        tally: Tally,
+        delta: CounterDelta,
     },
     /// An agent finished a period of work on a conversation. Added to its handle time. Not
     /// published.
@@ -215,7 +215,7 @@ pub enum Event {
         index: LogIndex,
     },
     /// A supervisor lifted a conversation's quarantine. Published to supervisor streams.
-    Released {
+    Unquarantined {
         /// The ID of the conversation.
         conversation: ConversationId,
     },
@@ -226,23 +226,23 @@ pub enum Event {
         agent: Arc<Agent>,
     },
     /// The reply to a request was recorded for idempotency. Not published.
-    Remembered {
+    ReplyRecorded {
         /// The object that stores the record.
-        object: Object,
+        object: IdempotencyScope,
         /// The idempotency record.
-        row: Box<Remembered>,
+        row: Box<IdempotencyRecord>,
     },
     /// A deadline fired whose timer had been extended or canceled, so it was rescheduled. Not
     /// published.
-    DeadlinePutBack {
+    DeadlineRescheduled {
         /// The agent or conversation that the deadline belongs to.
-        subject: Subject,
+        subject: DeadlineSubject,
     },
     /// A deadline's handler panicked, so the deadline was removed. Applying this cannot fail.
     /// Raises an alarm.
     DeadlineDropped {
         /// The agent or conversation that the deadline belonged to.
-        subject: Subject,
+        subject: DeadlineSubject,
     },
     /// The active machine version was raised. Not published.
     VersionRaised {
@@ -250,9 +250,9 @@ pub enum Event {
         version: MachineVersion,
     },
     /// Customer buckets were assigned to the cell. Not published.
-    BucketsHeld {
+    BucketsAssigned {
         /// The additional buckets.
-        buckets: Arc<HeldBuckets>,
+        buckets: Arc<OwnedBuckets>,
     },
     /// A region's customers now start conversations in another cell. Not published.
     RegionGiven {
@@ -262,21 +262,21 @@ pub enum Event {
     /// A region, or one batch of its customers, was transferred to this cell. Not published.
     RegionTaken(Arc<TakeRegion>),
     /// A routing configuration was activated. Published to supervisor streams.
-    PlanAdopted {
+    RoutingConfigActivated {
         /// The routing configuration and its version.
-        plan: VersionedPlan,
+        config: VersionedRoutingConfig,
     },
     /// Waiting conversations moved to the routing classes of the active routing configuration. Not
     /// published.
-    Reclassed {
+    RoutingClassesUpdated {
         /// The conversations that moved, at most 1,024.
         conversations: Vec<ConversationId>,
         /// The routing configuration version that now applies to them.
-        plan: PlanVersion,
+        config: RoutingConfigVersion,
     },
     /// A conversation waited long enough to overflow to more agents. Published to supervisor
     /// streams.
-    Widened {
+    Overflowed {
         /// The ID of the conversation.
         conversation: ConversationId,
         /// The number of overflow steps that now apply.
@@ -284,7 +284,7 @@ pub enum Event {
     },
     /// Overflow steps now apply to every conversation that enters a queue. Published to supervisor
     /// streams.
-    QueueWidened {
+    QueueOverflowed {
         /// The ID of the queue.
         queue: QueueId,
         /// The number of overflow steps.
@@ -296,7 +296,7 @@ pub enum Event {
         /// The conversations that were repinned, at most 1,024.
         conversations: Vec<ConversationId>,
         /// The routing configuration version that they are now pinned to.
-        plan: PlanVersion,
+        config: RoutingConfigVersion,
     },
     /// A new leader started and extended every lease and offer. Not published.
     LeaderStarted {
@@ -318,7 +318,7 @@ pub enum Event {
         queue: QueueId,
         /// When the spike started, or `None` if it has ended. Missed offers do not penalize agents
         /// during a spike.
-        since: Option<CellTime>,
+        since: Option<CellTimeChecker>,
     },
     /// A condition needs human attention. Published to supervisor streams and alarms.
     Alarm(Alarm),
@@ -328,50 +328,50 @@ pub enum Event {
     /// A checkpoint was recorded. Not published.
     Checkpointed {
         /// The hashes that a majority of voters agreed on.
-        mark: Mark,
+        hashes: ChainHashes,
     },
     /// A routing decision was made without an offer. Published to supervisor streams.
-    Decided {
+    RoutingDecided {
         /// The ID of the conversation.
         conversation: ConversationId,
         /// The routing decision.
-        receipt: Arc<Receipt>,
+        decision: Arc<RoutingDecision>,
     },
     /// A supervisor paused or resumed a queue. Published to supervisor streams.
-    QueueSteered {
+    QueueOverridden {
         /// The ID of the queue.
         queue: QueueId,
         /// The supervisor's action.
-        steered: Box<Steered>,
+        queue_override: Box<QueueOverride>,
     },
     /// A batch of a queue's conversations was parked (excluded from matching) or unparked. Not
     /// published.
-    StoodAside {
+    ParkingChanged {
         /// The ID of the queue.
         queue: QueueId,
         /// Conversations at or after this sort key are now parked. One event moves at most 1,024
         /// conversations.
-        from: Option<LineKey>,
+        from: Option<QueueSortKey>,
     },
     /// A remote agent request was started. Consumed by the leader, which sends it to the other
     /// cell.
-    ClaimStarted {
+    RemoteRequestStarted {
         /// The ID of the remote agent request.
         offer: OfferId,
         /// The conversation that needs an agent.
         conversation: ConversationId,
         /// The specific agent that the conversation is waiting for, or `None` for any eligible
         /// agent.
-        only: Option<AgentId>,
+        only_agent: Option<AgentId>,
         /// Whether the request waits in the other cell's queue if no agent is available.
-        in_line: bool,
+        queued: bool,
         /// Why that cell was selected, or `None` if the request is for a specific agent of that
         /// cell.
-        choice: Option<Arc<Choice>>,
+        selection: Option<Arc<CellSelection>>,
     },
     /// A remote agent was reserved for a conversation. Not published, because the offer that
     /// follows is.
-    ClaimHeld {
+    RemoteAgentReserved {
         /// The ID of the remote agent request.
         offer: OfferId,
         /// The conversation for which the agent was reserved.
@@ -383,43 +383,43 @@ pub enum Event {
     },
     /// A remote agent request ended. Consumed by the leader, which sends the release to the agent's
     /// cell.
-    ClaimEnded {
+    RemoteRequestEnded {
         /// The ID of the remote agent request.
         offer: OfferId,
         /// How the reservation ended.
-        end: SlotEnd,
+        outcome: ReservationOutcome,
     },
     /// Both cells have released a remote agent request. Not published.
-    ClaimSettled {
+    RemoteRequestReleased {
         /// The ID of the remote agent request.
         offer: OfferId,
     },
     /// Another cell's request for an agent was answered. Published to the agent, and consumed by
     /// the leader, which sends the reply.
-    SlotAnswered {
+    ReservationAnswered {
         /// The ID of the remote agent request.
         offer: OfferId,
         /// Every request from that cell with a lower number has been released.
-        settled_below: u64,
+        released_below: u64,
         /// The new reservation, or `None` if no agent is available.
-        slot: Option<Box<Slot>>,
+        reservation: Option<Box<Reservation>>,
     },
     /// Another cell's request was queued in this cell, or its position was updated. Not published,
     /// because that cell polls.
-    ClaimInLine {
+    RemoteRequestQueued {
         /// The ID of the remote agent request.
         offer: OfferId,
         /// Every request from that cell with a lower number has been released.
-        settled_below: u64,
+        released_below: u64,
         /// The request's criteria and queue position.
-        place: Box<InLine>,
+        request: Box<QueuedRemoteRequest>,
     },
     /// Another cell's reservation was released. Published to the agent.
-    SlotFreed {
+    ReservationReleased {
         /// The ID of the remote agent request.
         offer: OfferId,
         /// How the reservation ended.
-        end: SlotEnd,
+        outcome: ReservationOutcome,
     },
 }
 
@@ -439,13 +439,13 @@ pub struct OfferMade {
     /// The owner epoch that the agent must send when accepting.
     pub owner_epoch: OwnerEpoch,
     /// When the offer expires, unless a leader change extends it.
-    pub expires_at: CellTime,
+    pub expires_at: CellTimeChecker,
     /// The customer's key.
     pub customer: CustomerKey,
     /// Milliseconds since the conversation first entered a queue.
     pub waited_ms: u64,
     /// The routing decision that selected this agent.
-    pub receipt: Arc<Receipt>,
+    pub decision: Arc<RoutingDecision>,
 }
 
 /// The kind of warning about a conversation.
@@ -461,7 +461,7 @@ pub enum Warning {
 
 /// A change to a queue's counters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Tally {
+pub enum CounterDelta {
     /// A conversation entered the queue.
     Entered,
     /// A conversation was accepted for the first time in this queue.
@@ -507,7 +507,7 @@ pub enum Tally {
 
 /// The object that stores a request's idempotency record.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Object {
+pub enum IdempotencyScope {
     /// A conversation.
     Conversation(ConversationId),
     /// An agent.
@@ -520,7 +520,7 @@ pub enum Object {
 
 /// The agent or conversation that a deadline belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Subject {
+pub enum DeadlineSubject {
     /// An agent's deadline, such as the end of a backoff.
     Agent(AgentId),
     /// A conversation's deadline.
@@ -537,16 +537,16 @@ pub enum Alarm {
     },
     /// Too many of a queue's offers are expiring. Agents are not penalized for missed offers while
     /// this lasts.
-    OffersLapse {
+    OfferExpirySpike {
         /// The ID of the queue.
         queue: QueueId,
         /// The number of offers that expired within the window.
-        lapsed: u32,
+        expired: u32,
         /// The total number of offers that ended within the window.
         ended: u32,
     },
     /// No agent in the routing configuration is eligible for a queue.
-    NobodyEligible {
+    NoEligibleAgents {
         /// The ID of the queue.
         queue: QueueId,
     },

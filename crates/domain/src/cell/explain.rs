@@ -6,21 +6,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::agent::{Agent, SetBy};
+use super::agent::{Agent, StatusOverride};
 use super::capacity::{Load, can_take, is_eligible};
-use super::command::{Intent, LeaseState};
-use super::conversation::{Conversation, Held, Phase};
-use super::floor::Steered;
-use super::receipts::{Exclusion, Receipt};
+use super::command::{AgentStatus, LeaseState};
+use super::conversation::{Conversation, Exclusivity, Phase};
+use super::queue_stats::QueueOverride;
+use super::routing_decisions::{Exclusion, RoutingDecision};
 use super::state::{OFFER_SHARDS, State};
-use crate::ids::{AgentId, CellTime, ChannelId, ConversationId, LogIndex, QueueId};
-use crate::plan::{Requirement, Residency};
+use crate::ids::{AgentId, CellTimeChecker, ChannelId, ConversationId, LogIndex, QueueId};
+use crate::routing_config::{Requirement, Residency};
 
 /// Maximum number of agents listed in a wait explanation: about one team, or one screen.
 pub const AGENTS_EXPLAINED_MAX: usize = 64;
 /// Number of conversations at the head of each queue that are examined when explaining an idle
 /// agent.
-pub const LINE_EXPLAINED_MAX: usize = 256;
+pub const QUEUE_EXPLAINED_MAX: usize = 256;
 /// Maximum number of kinds of waiting work listed when explaining an idle agent.
 pub const WORK_EXPLAINED_MAX: usize = 64;
 /// Number of recent offers whose conversations are searched for mentions of an agent. With 8
@@ -33,42 +33,42 @@ pub const MENTIONS_MAX: usize = 8;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WaitCause<'s> {
     /// The conversation was quarantined after a defect at this log index.
-    SetAside(LogIndex),
+    Quarantined(LogIndex),
     /// A supervisor has paused the queue.
-    PausedByStaff(&'s Steered),
+    PausedBySupervisor(&'s QueueOverride),
     /// The routing configuration pauses the queue.
-    PausedByPlan,
+    PausedByConfig,
     /// The conversation waits exclusively for this agent until the given time.
-    KeptFor(&'s AgentId, CellTime),
+    ExclusiveTo(&'s AgentId, CellTimeChecker),
     /// The conversation waits in this agent's personal queue.
-    OwnLine(&'s AgentId),
+    PersonalQueue(&'s AgentId),
     /// No agent in the routing configuration meets the requirements.
-    NobodyEligible,
+    NoEligibleAgents,
     /// No eligible agent is signed in.
-    NobodyLoggedIn,
+    NoAgentsLoggedIn,
     /// All signed-in, eligible agents are busy, unavailable or skipped for this conversation.
-    NobodyFree,
+    NoAgentsAvailable,
     /// Agents are available, but this many conversations are ahead in the queue.
     BehindOthers(u64),
     /// The channel account only allows agents at these sites. Other agents are not considered, in
     /// this cell or any other.
-    KeptWithin(&'s Residency),
+    RestrictedTo(&'s Residency),
 }
 
 /// An agent's availability for a waiting conversation.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Standing<'s> {
+pub struct CandidateStatus<'s> {
     /// The agent's record.
     pub agent: &'s Agent,
     /// Why the agent is not offered the conversation, or `None` if they are available.
-    pub why: Option<Exclusion>,
+    pub exclusion: Option<Exclusion>,
     /// When the exclusion expires, if it is time-limited.
-    pub until: Option<CellTime>,
+    pub until: Option<CellTimeChecker>,
 }
 
 /// An explanation of why a conversation is waiting.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Waits<'s> {
+pub struct WaitExplanation<'s> {
     /// The causes, starting with the one to fix first.
     pub causes: Vec<WaitCause<'s>>,
     /// The requirements that an agent must meet.
@@ -76,16 +76,16 @@ pub struct Waits<'s> {
     /// The sites whose agents may serve the conversation.
     pub residency: &'s Residency,
     /// When the next overflow step starts, if there is one.
-    pub widens_at: Option<CellTime>,
+    pub next_overflow_at: Option<CellTimeChecker>,
     /// The number of conversations waiting in the queue.
-    pub line: u64,
+    pub queue_length: u64,
     /// The number of configured agents who meet the requirements and work at an allowed site.
     pub eligible: u32,
     /// The number of eligible agents who are signed in.
     pub logged_in: u32,
     /// The signed-in agents who meet the requirements, available ones first, at most 64. Includes
     /// agents at sites that are not allowed.
-    pub agents: Vec<Standing<'s>>,
+    pub agents: Vec<CandidateStatus<'s>>,
     /// The number of additional agents that are not listed.
     pub agents_more: u32,
 }
@@ -96,48 +96,48 @@ pub enum IdleCause<'s> {
     /// The agent was removed from the routing configuration.
     Retired,
     /// The agent has been signed out since the given time.
-    LoggedOut(CellTime),
+    LoggedOut(CellTimeChecker),
     /// The agent's client has been silent since the given time.
-    Unreachable(LeaseState, CellTime),
+    Unreachable(LeaseState, CellTimeChecker),
     /// The agent has been not ready, for the given reason, since the given time. Includes the
     /// supervisor override, if any.
-    NotReady(&'s str, CellTime, Option<&'s SetBy>),
+    NotReady(&'s str, CellTimeChecker, Option<&'s StatusOverride>),
     /// The agent becomes not ready after their current work, for the given reason.
     NotReadyNext(&'s str),
     /// No conversations are waiting.
-    NothingWaits,
+    NoWaitingWork,
     /// The agent does not meet the requirements of any waiting conversation.
-    NothingFits,
+    NoMatchingWork,
 }
 
 /// The reason that an agent is unavailable, and when it expires if it is time-limited.
-pub type Busy = (Exclusion, Option<CellTime>);
+pub type TimedExclusion = (Exclusion, Option<CellTimeChecker>);
 
 /// The reason that one kind of waiting work is not offered to an agent.
 ///
 /// Reasons that concern the work take precedence over reasons that concern the agent, who may be
 /// signed in to another cell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum WorkWhy<'s> {
+pub enum NotOfferedReason<'s> {
     /// The agent does not meet this requirement.
     Lacks(&'s Requirement),
     /// The queue is paused.
     Paused,
     /// The agent is unavailable for this work. Includes the expiry time if the exclusion is
     /// time-limited.
-    Busy(Exclusion, Option<CellTime>),
+    Excluded(Exclusion, Option<CellTimeChecker>),
     /// The agent recently declined, or was removed from, all of these conversations, and is skipped
     /// until the given time.
-    Declined(CellTime),
+    Declined(CellTimeChecker),
     /// All of these conversations wait exclusively for other agents.
-    KeptForOthers,
+    ExclusiveToOthers,
     /// Nothing prevents it: the agent is next to get an offer.
     Next,
 }
 
 /// The waiting conversations of one queue and channel, from one agent's perspective.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Work<'s> {
+pub struct WaitingWork<'s> {
     /// The ID of the queue.
     pub queue: &'s QueueId,
     /// The ID of the channel.
@@ -147,78 +147,78 @@ pub struct Work<'s> {
     /// The first of these conversations.
     pub first: ConversationId,
     /// Why these conversations are not offered to the agent.
-    pub why: WorkWhy<'s>,
+    pub reason: NotOfferedReason<'s>,
 }
 
 /// An explanation of why an agent gets no new work.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Idle<'s> {
+pub struct IdleExplanation<'s> {
     /// The causes, starting with the one to fix first.
     pub causes: Vec<IdleCause<'s>>,
     /// The waiting work by queue and channel, at most 64 entries.
-    pub work: Vec<Work<'s>>,
+    pub work: Vec<WaitingWork<'s>>,
     /// For each configured channel, what prevents the agent from taking another conversation, or
     /// `None` if nothing does.
-    pub channels: Vec<(&'s ChannelId, Option<Busy>)>,
+    pub channels: Vec<(&'s ChannelId, Option<TimedExclusion>)>,
     /// Up to 8 routing decisions that mention the agent, newest first, from the cell's last 512
     /// offers.
-    pub mentions: Vec<(ConversationId, Arc<Receipt>)>,
+    pub mentions: Vec<(ConversationId, Arc<RoutingDecision>)>,
 }
 
 impl State {
     /// Explains why a conversation is waiting. Returns `None` if it is not queued.
-    pub fn waits<'s>(&'s self, conversation: &'s Conversation) -> Option<Waits<'s>> {
+    pub fn explain_wait<'s>(&'s self, conversation: &'s Conversation) -> Option<WaitExplanation<'s>> {
         let Phase::Queued(waiting) = &conversation.phase else {
             return None;
         };
-        let requires = self.requires(conversation);
-        let kept_for = waiting.kept_for();
-        let asked = self.agents.values().filter(|agent| {
+        let requires = self.requirements_of(conversation);
+        let exclusive_agent = waiting.exclusive_agent();
+        let candidates = self.agents.values().filter(|agent| {
             !agent.retired
                 && is_eligible(agent, requires)
-                && kept_for.is_none_or(|only| *only == agent.name)
+                && exclusive_agent.is_none_or(|only| *only == agent.name)
         });
         let (mut eligible, mut logged_in, mut agents) = (0, 0, Vec::new());
-        for agent in asked {
+        for agent in candidates {
             // Agents at sites that are not allowed are listed, but not counted as eligible.
             let may_serve = u32::from(self.may_serve_at(&agent.profile.site, conversation));
             eligible += may_serve;
             if agent.session.is_some() {
                 logged_in += may_serve;
-                agents.push(self.beside(conversation, agent));
+                agents.push(self.candidate_status(conversation, agent));
             }
         }
-        agents.sort_by_key(|standing| standing.why.map(|why| why as u8));
+        agents.sort_by_key(|candidate| candidate.exclusion.map(|why| why as u8));
         let named = agents.len();
-        let mut causes = self.hindrances(conversation);
-        let hindered = !causes.is_empty();
-        if let (Some(agent), held) = (kept_for, waiting.held) {
+        let mut causes = self.blocking_causes(conversation);
+        let is_blocked = !causes.is_empty();
+        if let (Some(agent), held) = (exclusive_agent, waiting.exclusivity) {
             causes.push(match held {
-                Held::For { since, ms } => {
-                    WaitCause::KeptFor(agent, self.meta.leader.renewed(since, ms))
+                Exclusivity::For { since, ms } => {
+                    WaitCause::ExclusiveTo(agent, self.meta.leader.extended_deadline(since, ms))
                 }
-                _ => WaitCause::OwnLine(agent),
+                _ => WaitCause::PersonalQueue(agent),
             });
         }
-        let free = agents.iter().any(|standing| standing.why.is_none());
+        let free = agents.iter().any(|candidate| candidate.exclusion.is_none());
         causes.extend(match (eligible, logged_in, free) {
-            (0, _, _) => Some(WaitCause::NobodyEligible),
-            (_, 0, _) => Some(WaitCause::NobodyLoggedIn),
-            (_, _, false) => Some(WaitCause::NobodyFree),
-            _ if hindered => None,
+            (0, _, _) => Some(WaitCause::NoEligibleAgents),
+            (_, 0, _) => Some(WaitCause::NoAgentsLoggedIn),
+            (_, _, false) => Some(WaitCause::NoAgentsAvailable),
+            _ if is_blocked => None,
             _ => self
                 .position(conversation.id)
                 .map(|position| WaitCause::BehindOthers(position - 1)),
         });
         let residency = self.residency_of(&conversation.account);
-        causes.extend((!residency.is_anywhere()).then_some(WaitCause::KeptWithin(residency)));
+        causes.extend((!residency.is_anywhere()).then_some(WaitCause::RestrictedTo(residency)));
         agents.truncate(AGENTS_EXPLAINED_MAX);
-        Some(Waits {
+        Some(WaitExplanation {
             causes,
             requires,
             residency,
-            widens_at: self.widens_at(conversation),
-            line: self.waiting(&conversation.queue),
+            next_overflow_at: self.next_overflow_at(conversation),
+            queue_length: self.waiting(&conversation.queue),
             eligible,
             logged_in,
             agents_more: (named - agents.len()) as u32,
@@ -227,51 +227,51 @@ impl State {
     }
 
     /// Returns the causes that prevent a conversation from being offered to any agent.
-    fn hindrances<'s>(&'s self, conversation: &Conversation) -> Vec<WaitCause<'s>> {
+    fn blocking_causes<'s>(&'s self, conversation: &Conversation) -> Vec<WaitCause<'s>> {
         let record = self.queues.get(&conversation.queue);
         let mut causes = Vec::new();
-        causes.extend(conversation.quarantined.map(WaitCause::SetAside));
+        causes.extend(conversation.quarantined.map(WaitCause::Quarantined));
         let paused = record.and_then(|record| record.paused_by());
-        causes.extend(paused.map(WaitCause::PausedByStaff));
-        if self.is_paused_by_plan(&conversation.queue) {
-            causes.push(WaitCause::PausedByPlan);
+        causes.extend(paused.map(WaitCause::PausedBySupervisor));
+        if self.is_paused_by_config(&conversation.queue) {
+            causes.push(WaitCause::PausedByConfig);
         }
         causes
     }
 
     /// Returns whether an eligible agent is available for a conversation, and if not, why.
-    fn beside<'s>(&'s self, conversation: &Conversation, agent: &'s Agent) -> Standing<'s> {
+    fn candidate_status<'s>(&'s self, conversation: &Conversation, agent: &'s Agent) -> CandidateStatus<'s> {
         let channel = &conversation.channel;
         if !self.may_serve_at(&agent.profile.site, conversation) {
-            return Standing {
+            return CandidateStatus {
                 agent,
-                why: Some(Exclusion::Residency),
+                exclusion: Some(Exclusion::Residency),
                 until: None,
             };
         }
         let busy = can_take(self, agent, &self.load_of(&agent.name), channel).err();
-        let is_late = conversation.kept_for().is_none() && !agent.has_time_for(&conversation.queue);
+        let is_late = conversation.exclusive_agent().is_none() && !agent.has_time_for(&conversation.queue);
         let busy = busy.or(is_late.then_some(Exclusion::OffShift));
-        let passed = passed_until(conversation, &agent.name);
-        let why = busy.or(passed.map(|_| Exclusion::PassedOver));
-        let until = match why {
-            Some(Exclusion::PassedOver) => passed,
-            Some(why) => pause_until(agent, channel, why),
+        let skipped = skipped_until(conversation, &agent.name);
+        let exclusion = busy.or(skipped.map(|_| Exclusion::RecentlyDeclined));
+        let until = match exclusion {
+            Some(Exclusion::RecentlyDeclined) => skipped,
+            Some(exclusion) => exclusion_ends_at(agent, channel, exclusion),
             None => None,
         };
-        Standing { agent, why, until }
+        CandidateStatus { agent, exclusion, until }
     }
 
     /// Returns a local agent's load, including reservations for other cells.
     pub fn load_of(&self, name: &AgentId) -> Load {
-        let index = self.derived.agents.get(name);
+        let index = self.indexes.agents.get(name);
         index.map(|index| index.load.clone()).unwrap_or_default()
     }
 
     /// Explains why an agent gets no new work. Returns `None` if the agent is unknown to this cell.
-    pub fn idle<'s>(&'s self, name: &AgentId) -> Option<Idle<'s>> {
+    pub fn explain_idle<'s>(&'s self, name: &AgentId) -> Option<IdleExplanation<'s>> {
         let agent = &**self.agents.get(name)?;
-        let work = self.work_beside(agent);
+        let work = self.waiting_work_for(agent);
         let mut causes = Vec::new();
         if agent.retired {
             causes.push(IdleCause::Retired);
@@ -281,28 +281,28 @@ impl State {
         } else if agent.lease != LeaseState::Alive {
             causes.push(IdleCause::Unreachable(agent.lease, agent.silent_since));
         }
-        match (&agent.intent, &agent.next) {
-            (Intent::NotReady { reason }, _) if agent.session.is_some() => {
-                let set_by = agent.set_by.as_deref();
-                causes.push(IdleCause::NotReady(reason, agent.intent_since, set_by));
+        match (&agent.status, &agent.next_status) {
+            (AgentStatus::NotReady { reason }, _) if agent.session.is_some() => {
+                let set_by = agent.status_override.as_deref();
+                causes.push(IdleCause::NotReady(reason, agent.status_since, set_by));
             }
-            (Intent::Ready, Some(Intent::NotReady { reason })) => {
+            (AgentStatus::Ready, Some(AgentStatus::NotReady { reason })) => {
                 causes.push(IdleCause::NotReadyNext(reason));
             }
             _ => {}
         }
         if work.is_empty() {
-            causes.push(IdleCause::NothingWaits);
-        } else if work.iter().all(|one| matches!(one.why, WorkWhy::Lacks(_))) {
-            causes.push(IdleCause::NothingFits);
+            causes.push(IdleCause::NoWaitingWork);
+        } else if work.iter().all(|one| matches!(one.reason, NotOfferedReason::Lacks(_))) {
+            causes.push(IdleCause::NoMatchingWork);
         }
         let load = self.load_of(name);
         let channels = self
-            .plan()
+            .routing_config()
             .into_iter()
             .flat_map(|plan| plan.channels.keys());
-        let channels = channels.map(|channel| (channel, self.busy(agent, &load, channel)));
-        Some(Idle {
+        let channels = channels.map(|channel| (channel, self.channel_exclusion(agent, &load, channel)));
+        Some(IdleExplanation {
             causes,
             work,
             channels: channels.collect(),
@@ -311,11 +311,11 @@ impl State {
     }
 
     /// Returns the waiting work by queue and channel, from an agent's perspective.
-    fn work_beside<'s>(&'s self, agent: &Agent) -> Vec<Work<'s>> {
+    fn waiting_work_for<'s>(&'s self, agent: &Agent) -> Vec<WaitingWork<'s>> {
         let load = self.load_of(&agent.name);
         let mut all = Vec::new();
-        for (queue, index) in &self.derived.queues {
-            let head = index.line.iter().take(LINE_EXPLAINED_MAX);
+        for (queue, index) in &self.indexes.queues {
+            let head = index.waiting.iter().take(QUEUE_EXPLAINED_MAX);
             let head = head.filter_map(|key| self.conversations.get(&key.index));
             let mut kinds = BTreeMap::<&ChannelId, Vec<&Conversation>>::new();
             for found in head {
@@ -323,12 +323,12 @@ impl State {
             }
             for (channel, waiting) in kinds {
                 if all.len() < WORK_EXPLAINED_MAX {
-                    all.push(Work {
+                    all.push(WaitingWork {
                         queue,
                         channel,
                         waiting: waiting.len() as u32,
                         first: waiting[0].id,
-                        why: self.why_not(agent, &load, queue, &waiting),
+                        reason: self.not_offered_reason(agent, &load, queue, &waiting),
                     });
                 }
             }
@@ -338,63 +338,63 @@ impl State {
 
     /// Returns why none of these conversations, all of one queue and channel, is offered to an
     /// agent.
-    fn why_not<'s>(
+    fn not_offered_reason<'s>(
         &'s self,
         agent: &Agent,
         load: &Load,
         queue: &QueueId,
         waiting: &[&'s Conversation],
-    ) -> WorkWhy<'s> {
-        let widest = waiting.iter().copied().max_by_key(|found| found.widened);
-        let requires = widest.map_or(&[][..], |found| self.requires(found));
-        let own = |found: &&Conversation| found.kept_for() == Some(&agent.name);
+    ) -> NotOfferedReason<'s> {
+        let widest = waiting.iter().copied().max_by_key(|found| found.overflow_steps);
+        let requires = widest.map_or(&[][..], |found| self.requirements_of(found));
+        let own = |found: &&Conversation| found.exclusive_agent() == Some(&agent.name);
         let lacks = requires
             .iter()
             .find(|one| !is_eligible(agent, std::slice::from_ref(one)));
         if let Some(lacks) = lacks.filter(|_| !waiting.iter().any(own)) {
-            return WorkWhy::Lacks(lacks);
+            return NotOfferedReason::Lacks(lacks);
         }
         if self.is_paused(queue) {
-            return WorkWhy::Paused;
+            return NotOfferedReason::Paused;
         }
         let site = &agent.profile.site;
-        let there = waiting
+        let allowed = waiting
             .iter()
             .filter(|found| self.may_serve_at(site, found));
-        if there.clone().next().is_none() {
-            return WorkWhy::Busy(Exclusion::Residency, None);
+        if allowed.clone().next().is_none() {
+            return NotOfferedReason::Excluded(Exclusion::Residency, None);
         }
-        let offerable = there.filter(|found| found.kept_for().is_none() || own(found));
+        let offerable = allowed.filter(|found| found.exclusive_agent().is_none() || own(found));
         let mut offerable = offerable.peekable();
         if offerable.peek().is_none() {
-            return WorkWhy::KeptForOthers;
+            return NotOfferedReason::ExclusiveToOthers;
         }
-        let passed: Option<Vec<CellTime>> = offerable
-            .map(|found| passed_until(found, &agent.name))
+        let skipped: Option<Vec<CellTimeChecker>> = offerable
+            .map(|found| skipped_until(found, &agent.name))
             .collect();
-        if let Some(soonest) = passed.and_then(|passed| passed.into_iter().min()) {
-            return WorkWhy::Declined(soonest);
+        if let Some(soonest) = skipped.and_then(|skipped| skipped.into_iter().min()) {
+            return NotOfferedReason::Declined(soonest);
         }
-        match self.busy(agent, load, &waiting[0].channel) {
-            Some((why, until)) => WorkWhy::Busy(why, until),
+        match self.channel_exclusion(agent, load, &waiting[0].channel) {
+            Some((why, until)) => NotOfferedReason::Excluded(why, until),
             None if !agent.has_time_for(queue) && !waiting.iter().any(own) => {
-                WorkWhy::Busy(Exclusion::OffShift, None)
+                NotOfferedReason::Excluded(Exclusion::OffShift, None)
             }
-            None => WorkWhy::Next,
+            None => NotOfferedReason::Next,
         }
     }
 
     /// Returns what prevents an agent from taking another conversation on a channel, if anything.
-    fn busy(&self, agent: &Agent, load: &Load, channel: &ChannelId) -> Option<Busy> {
+    fn channel_exclusion(&self, agent: &Agent, load: &Load, channel: &ChannelId) -> Option<TimedExclusion> {
         let why = can_take(self, agent, load, channel).err()?;
-        Some((why, pause_until(agent, channel, why)))
+        Some((why, exclusion_ends_at(agent, channel, why)))
     }
 
     /// Returns the routing decisions of recently offered conversations that mention an agent,
     /// newest first.
-    fn mentions(&self, name: &AgentId) -> Vec<(ConversationId, Arc<Receipt>)> {
+    fn mentions(&self, name: &AgentId) -> Vec<(ConversationId, Arc<RoutingDecision>)> {
         let last = self.meta.offers;
-        let mut looked = BTreeSet::new();
+        let mut visited = BTreeSet::new();
         let mut found = Vec::new();
         for n in (last.saturating_sub(OFFERS_SEARCHED_MAX)..last).rev() {
             let Some(index) = self.conversation_of_offer(n + 1) else {
@@ -403,11 +403,11 @@ impl State {
             let Some(conversation) = self
                 .conversations
                 .get(&index)
-                .filter(|_| looked.insert(index))
+                .filter(|_| visited.insert(index))
             else {
                 continue;
             };
-            let named = conversation.receipts.iter().filter(|receipt| {
+            let named = conversation.routing_decisions.iter().filter(|receipt| {
                 receipt.chosen.as_ref() == Some(name)
                     || receipt.considered.iter().any(|one| one.agent == *name)
                     || receipt.excluded.iter().any(|(agent, _)| agent == name)
@@ -421,7 +421,7 @@ impl State {
 
     /// Returns the conversation of a local offer that is open or ended recently.
     fn conversation_of_offer(&self, n: u64) -> Option<LogIndex> {
-        let open = self.derived.offers.get(&(n, self.meta.cell)).copied();
+        let open = self.indexes.offers.get(&(n, self.meta.cell)).copied();
         open.or_else(|| {
             let shard = self.ended_offers.get(n as usize % OFFER_SHARDS)?;
             shard
@@ -432,16 +432,16 @@ impl State {
 }
 
 /// Returns the time until which an agent is skipped for a conversation.
-fn passed_until(conversation: &Conversation, name: &AgentId) -> Option<CellTime> {
-    let passed = conversation.passed_over.iter();
-    let mut passed = passed.filter(|passed| passed.agent == *name);
-    passed.next().map(|passed| passed.until)
+fn skipped_until(conversation: &Conversation, name: &AgentId) -> Option<CellTimeChecker> {
+    let skipped = conversation.skipped_agents.iter();
+    let mut skipped = skipped.filter(|skipped| skipped.agent == *name);
+    skipped.next().map(|skipped| skipped.until)
 }
 
 /// Returns when an agent's backoff or ramp-up delay on a channel ends.
-fn pause_until(agent: &Agent, channel: &ChannelId, why: Exclusion) -> Option<CellTime> {
+fn exclusion_ends_at(agent: &Agent, channel: &ChannelId, why: Exclusion) -> Option<CellTimeChecker> {
     match why {
-        Exclusion::BackOff => agent.pause(channel).map(|pause| pause.until),
+        Exclusion::BackOff => agent.backoff(channel).map(|pause| pause.until),
         Exclusion::Ramp => agent.ramp,
         _ => None,
     }

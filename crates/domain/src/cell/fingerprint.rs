@@ -5,16 +5,16 @@
 
 use xxhash_rust::xxh3::Xxh3;
 
-use super::command::{Assign, Close, Intent, Open, Rate, SetGroup, Target, Transfer};
+use super::command::{Assign, Close, AgentStatus, Open, Rate, ReassignAgent, TransferTarget, Transfer};
 use crate::ids::Body;
-use crate::plan::Pool;
+use crate::routing_config::Pool;
 
 /// Hashes the fields of a command in order.
 pub(crate) struct Fingerprint(Xxh3);
 
 impl Fingerprint {
     /// Starts a hash with the kind of the command.
-    pub(crate) fn of(kind: &str) -> Self {
+    pub(crate) fn new(kind: &str) -> Self {
         Self(Xxh3::new()).text(kind)
     }
 
@@ -29,7 +29,7 @@ impl Fingerprint {
         self
     }
 
-    pub(crate) fn maybe(self, text: Option<&str>) -> Self {
+    pub(crate) fn optional_text(self, text: Option<&str>) -> Self {
         match text {
             Some(text) => self.number(1).text(text),
             None => self.number(0),
@@ -46,10 +46,10 @@ impl Fingerprint {
         self
     }
 
-    pub(crate) fn intent(self, intent: &Intent) -> Self {
+    pub(crate) fn status(self, intent: &AgentStatus) -> Self {
         match intent {
-            Intent::Ready => self.number(1),
-            Intent::NotReady { reason } => self.number(2).text(reason),
+            AgentStatus::Ready => self.number(1),
+            AgentStatus::NotReady { reason } => self.number(2).text(reason),
         }
     }
 
@@ -58,68 +58,68 @@ impl Fingerprint {
     }
 }
 
-pub(crate) fn of_open(open: &Open) -> u64 {
-    let mut print = Fingerprint::of("open")
+pub(crate) fn hash_open(open: &Open) -> u64 {
+    let mut fingerprint = Fingerprint::new("open")
         .text(open.account.as_str())
         .text(open.customer.as_str())
         .text(&open.display_name)
-        .maybe(open.queue.as_ref().map(|queue| queue.as_str()))
-        .maybe(open.language.as_ref().map(|language| language.as_str()))
+        .optional_text(open.queue.as_ref().map(|queue| queue.as_str()))
+        .optional_text(open.language.as_ref().map(|language| language.as_str()))
         .number(open.boost_ms)
         .number(u64::from(open.bot_first))
         .number(open.topics.len() as u64);
     for topic in &open.topics {
-        print = print.text(topic);
+        fingerprint = fingerprint.text(topic);
     }
     // No length prefix, so that a command without attributes keeps its hash. The state machine's
     // hash chain depends on it.
-    for said in &open.attributes {
-        print = print.text(said.name.as_str()).text(&said.value);
+    for attribute in &open.attributes {
+        fingerprint = fingerprint.text(attribute.name.as_str()).text(&attribute.value);
     }
-    print.body(open.body.as_ref()).hash()
+    fingerprint.body(open.body.as_ref()).hash()
 }
 
-pub(crate) fn of_close(close: &Close) -> u64 {
-    Fingerprint::of("close")
+pub(crate) fn hash_close(close: &Close) -> u64 {
+    Fingerprint::new("close")
         .text(&close.reason)
         .number(u64::from(close.wrap_up))
         .hash()
 }
 
-pub(crate) fn of_rate(rate: &Rate) -> u64 {
-    Fingerprint::of("rate")
+pub(crate) fn hash_rate(rate: &Rate) -> u64 {
+    Fingerprint::new("rate")
         .number(u64::from(rate.score))
         .text(&rate.comment)
         .hash()
 }
 
-pub(crate) fn of_transfer(transfer: &Transfer) -> u64 {
-    let print = Fingerprint::of("transfer");
-    let print = match &transfer.target {
+pub(crate) fn hash_transfer(transfer: &Transfer) -> u64 {
+    let fingerprint = Fingerprint::new("transfer");
+    let fingerprint = match &transfer.target {
         // The agent's cell is excluded, because it may differ when the request is retried.
-        Target::Agent(to) => print
+        TransferTarget::Agent(to) => fingerprint
             .number(1)
             .text(to.agent.as_str())
             .number(u64::from(to.wait)),
-        Target::Queue(queue) => print.number(2).text(queue.as_str()),
+        TransferTarget::Queue(queue) => fingerprint.number(2).text(queue.as_str()),
     };
-    print.body(transfer.note.as_ref()).hash()
+    fingerprint.body(transfer.note.as_ref()).hash()
 }
 
-pub(crate) fn of_group(act: &SetGroup) -> u64 {
-    let group = &act.group;
-    let mut print = Fingerprint::of("group")
+pub(crate) fn hash_reassign(command: &ReassignAgent) -> u64 {
+    let group = &command.assignment;
+    let mut fingerprint = Fingerprint::new("group")
         .text(&group.team)
-        .maybe(group.pool.map(Pool::word))
-        .text(&act.why);
+        .optional_text(group.pool.map(Pool::name))
+        .text(&command.reason);
     for (skill, level) in &group.skills {
-        print = print.text(skill.as_str()).number(level.0.into());
+        fingerprint = fingerprint.text(skill.as_str()).number(level.0.into());
     }
-    print.hash()
+    fingerprint.hash()
 }
 
-pub(crate) fn of_assign(assign: &Assign) -> u64 {
-    Fingerprint::of("assign")
+pub(crate) fn hash_assign(assign: &Assign) -> u64 {
+    Fingerprint::new("assign")
         .text(assign.to.agent.as_str())
         .number(u64::from(assign.to.wait))
         .text(&assign.reason)

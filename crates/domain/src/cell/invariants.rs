@@ -7,96 +7,96 @@
 //! against the full state. History that several rules need is kept in `shadow`. History that only
 //! one rule needs is kept in that rule's file.
 
-mod alike;
-mod frame;
-mod known;
-mod leaders;
+mod eligibility_cache;
+mod framework;
+mod shadow;
+mod leader_history;
 #[cfg(test)]
-mod made;
-pub(crate) mod plain;
-mod recent;
+mod fixtures;
+pub(crate) mod reference;
+mod history;
 mod rules;
 mod timers;
-mod watch;
+mod checker;
 
-mod answered_once;
-mod capacity_holds;
-mod claims_settle;
-mod contracts_hold;
+mod requests_idempotent;
+mod within_capacity;
+mod remote_requests_consistent;
+mod within_contract_limit;
 mod deadlines_fire_once;
-mod epochs_grow;
-mod indexes_follow;
-mod matching_ends;
+mod epochs_monotonic;
+mod indexes_consistent;
+mod matching_terminates;
 mod memory_bounded;
-mod nobody_abandoned;
-mod nobody_idle;
-mod offers_name_the_epoch;
+mod no_outage_penalty;
+mod work_conserving;
+mod offers_match_epoch;
 mod one_owner_per_epoch;
 mod one_state;
 mod overtakes_bounded;
-mod passes_hold;
+mod declines_respected;
 mod paused_offers_nothing;
-mod places_stay;
-mod sealed_stays;
-mod served_within;
-mod time_never_runs_back;
+mod queue_position_kept;
+mod sealed_immutable;
+mod residency_respected;
+mod time_monotonic;
 mod transcripts_gapless;
 
 use super::state::State;
-use answered_once::AnsweredOnce;
-use capacity_holds::CapacityHolds;
-use claims_settle::ClaimsSettle;
-use contracts_hold::ContractsHold;
+use requests_idempotent::RequestsIdempotent;
+use within_capacity::WithinCapacity;
+use remote_requests_consistent::RemoteRequestsConsistent;
+use within_contract_limit::WithinContractLimit;
 use deadlines_fire_once::DeadlinesFireOnce;
-use epochs_grow::EpochsGrow;
-use frame::{Invariant, Whole};
-use indexes_follow::IndexesFollow;
-use matching_ends::MatchingEnds;
+use epochs_monotonic::EpochsMonotonic;
+use framework::{Invariant, FullState};
+use indexes_consistent::IndexesConsistent;
+use matching_terminates::MatchingTerminates;
 use memory_bounded::MemoryBounded;
-use nobody_abandoned::NobodyAbandoned;
-use nobody_idle::NobodyIdle;
-use offers_name_the_epoch::OffersNameTheEpoch;
+use no_outage_penalty::NoOutagePenalty;
+use work_conserving::WorkConserving;
+use offers_match_epoch::OffersMatchEpoch;
 use one_owner_per_epoch::OneOwnerPerEpoch;
 use one_state::OneState;
 use overtakes_bounded::OvertakesBounded;
-use passes_hold::PassesHold;
+use declines_respected::DeclinesRespected;
 use paused_offers_nothing::PausedOffersNothing;
-use places_stay::PlacesStay;
-use sealed_stays::SealedStays;
-use served_within::ServedWithin;
-use time_never_runs_back::TimeNeverRunsBack;
+use queue_position_kept::QueuePositionKept;
+use sealed_immutable::SealedImmutable;
+use residency_respected::ResidencyRespected;
+use time_monotonic::TimeMonotonic;
 use transcripts_gapless::TranscriptsGapless;
 
-pub use frame::{About, Violation};
-pub use rules::Rule;
-pub use watch::Watch;
+pub use framework::{ViolationSubject, InvariantViolation};
+pub use rules::InvariantKind;
+pub use checker::InvariantChecker;
 
 /// Returns all invariants in the order in which they are checked. Only the first violation is
 /// reported. Stateful invariants are initialized from `from`, if given.
-fn all(from: Option<&State>) -> Vec<Box<dyn Invariant>> {
+fn all_invariants(from: Option<&State>) -> Vec<Box<dyn Invariant>> {
     vec![
-        Box::new(TimeNeverRunsBack),
-        Box::new(MatchingEnds::default()),
-        Box::new(EpochsGrow),
+        Box::new(TimeMonotonic),
+        Box::new(MatchingTerminates::default()),
+        Box::new(EpochsMonotonic),
         Box::new(OneOwnerPerEpoch),
         Box::new(TranscriptsGapless),
-        Box::new(PlacesStay),
-        Box::new(AnsweredOnce),
-        Box::new(PassesHold::default()),
-        Box::new(OffersNameTheEpoch),
-        Box::new(from.map(DeadlinesFireOnce::of).unwrap_or_default()),
-        Box::new(from.map(NobodyAbandoned::of).unwrap_or_default()),
+        Box::new(QueuePositionKept),
+        Box::new(RequestsIdempotent),
+        Box::new(DeclinesRespected::default()),
+        Box::new(OffersMatchEpoch),
+        Box::new(from.map(DeadlinesFireOnce::from_state).unwrap_or_default()),
+        Box::new(from.map(NoOutagePenalty::from_state).unwrap_or_default()),
         Box::new(PausedOffersNothing),
-        Box::new(SealedStays),
-        Box::new(ServedWithin),
+        Box::new(SealedImmutable),
+        Box::new(ResidencyRespected),
         Box::new(MemoryBounded),
-        Box::new(ClaimsSettle),
-        Box::new(IndexesFollow),
+        Box::new(RemoteRequestsConsistent),
+        Box::new(IndexesConsistent),
         Box::new(OneState),
         Box::new(OvertakesBounded),
-        Box::new(CapacityHolds::default()),
-        Box::new(ContractsHold::default()),
-        Box::new(NobodyIdle),
+        Box::new(WithinCapacity::default()),
+        Box::new(WithinContractLimit::default()),
+        Box::new(WorkConserving),
     ]
 }
 
@@ -104,16 +104,16 @@ fn all(from: Option<&State>) -> Vec<Box<dyn Invariant>> {
 ///
 /// # Errors
 /// Returns the first violation.
-pub fn check_invariants(state: &State) -> Result<(), Violation> {
-    let whole = Whole::of(state);
-    all(None).iter().try_for_each(|rule| rule.whole(&whole))
+pub fn check_invariants(state: &State) -> Result<(), InvariantViolation> {
+    let whole = FullState::new(state);
+    all_invariants(None).iter().try_for_each(|rule| rule.check_state(&whole))
 }
 
 /// Checks all invariants that relate a state to a later one.
 ///
 /// # Errors
 /// Returns the first violation.
-pub fn check_step(before: &State, after: &State) -> Result<(), Violation> {
-    let (from, to) = (Whole::of(before), Whole::of(after));
-    all(None).iter().try_for_each(|rule| rule.step(&from, &to))
+pub fn check_state_transition(before: &State, after: &State) -> Result<(), InvariantViolation> {
+    let (from, to) = (FullState::new(before), FullState::new(after));
+    all_invariants(None).iter().try_for_each(|rule| rule.check_transition(&from, &to))
 }

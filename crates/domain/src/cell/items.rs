@@ -11,7 +11,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::known::KnownMessages;
+use super::dedup_index::MessageDedupIndex;
 use super::transcript::Item;
 use crate::ids::RequestId;
 
@@ -19,19 +19,19 @@ use crate::ids::RequestId;
 mod items_test;
 mod pack;
 
-use pack::Common;
+use pack::PackContext;
 
 /// The item list grows by four at a time up to this length. Most transcripts are short, so doubling
 /// would waste half of each allocation.
-const FEW: usize = 16;
+const LINEAR_GROWTH_MAX: usize = 16;
 
 /// The items of one transcript, in order. An item is unpacked on every access.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Items {
     packed: Vec<Arc<[u8]>>,
-    common: Common,
+    context: PackContext,
     /// An index of the messages by ID.
-    known: KnownMessages,
+    dedup_index: MessageDedupIndex,
 }
 
 impl Items {
@@ -54,7 +54,7 @@ impl Items {
     pub fn after(&self, count: usize) -> Iter<'_> {
         Iter {
             packed: self.packed.get(count..).unwrap_or_default().iter(),
-            common: &self.common,
+            common: &self.context,
         }
     }
 
@@ -69,52 +69,52 @@ impl Items {
     }
 
     /// Returns the item at a zero-based index.
-    pub fn get(&self, place: usize) -> Option<Item> {
-        pack::unpack(self.packed.get(place)?, &self.common)
+    pub fn get(&self, index: usize) -> Option<Item> {
+        pack::unpack(self.packed.get(index)?, &self.context)
     }
 
     /// Returns the messages with this ID, from any author.
     pub(crate) fn messages_with(&self, id: &RequestId) -> impl Iterator<Item = Item> {
-        let items = self.known.places(id.tag()).filter_map(|at| self.get(at));
+        let items = self.dedup_index.positions(id.tag()).filter_map(|at| self.get(at));
         items.filter(|item| item.message().is_some_and(|message| message.id == *id))
     }
 
     /// Returns the [`RequestId::tag`] of each item in order, with 0 for items that are not
     /// messages.
     pub(crate) fn tags(&self) -> &[u32] {
-        self.known.tags()
+        self.dedup_index.tags()
     }
 
     /// Returns true if `prefix` is a prefix of these items.
-    pub(crate) fn begin_with(&self, those: &Self) -> bool {
-        those.is_empty()
-            || self.packed.starts_with(&those.packed) && self.common.begin_with(&those.common)
+    pub(crate) fn starts_with(&self, prefix: &Self) -> bool {
+        prefix.is_empty()
+            || self.packed.starts_with(&prefix.packed) && self.context.starts_with(&prefix.context)
     }
 
     /// Appends an item.
     pub fn push(&mut self, item: &Item) {
         if self.is_empty() {
-            self.common = Common::of_first(item);
+            self.context = PackContext::from_first_item(item);
         }
-        if self.packed.len() == self.packed.capacity() && self.packed.len() < FEW {
+        if self.packed.len() == self.packed.capacity() && self.packed.len() < LINEAR_GROWTH_MAX {
             self.packed.reserve_exact(4);
         }
-        self.packed.push(pack::pack(item, &mut self.common));
+        self.packed.push(pack::pack(item, &mut self.context));
         let tag = item.message().map_or(0, |message| message.id.tag());
-        self.known.push(tag);
+        self.dedup_index.push(tag);
     }
 
     /// Releases unused capacity.
     pub(crate) fn shrink(&mut self) {
         self.packed.shrink_to_fit();
-        self.common.shrink();
-        self.known.shrink();
+        self.context.shrink();
+        self.dedup_index.shrink();
     }
 
     /// Deduplicates strings: replaces each with the equal shared string that `known` returns, if
     /// any.
-    pub(crate) fn share(&mut self, known: impl FnMut(&Arc<str>) -> Option<Arc<str>>) {
-        self.common.share(known);
+    pub(crate) fn intern_strings(&mut self, known: impl FnMut(&Arc<str>) -> Option<Arc<str>>) {
+        self.context.intern_strings(known);
     }
 }
 
@@ -148,7 +148,7 @@ impl<'i> IntoIterator for &'i Items {
 #[derive(Clone)]
 pub struct Iter<'i> {
     packed: std::slice::Iter<'i, Arc<[u8]>>,
-    common: &'i Common,
+    common: &'i PackContext,
 }
 
 impl Iterator for Iter<'_> {

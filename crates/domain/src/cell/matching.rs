@@ -9,17 +9,17 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, btree_set};
 use std::sync::Arc;
 
-use mutants::{Mutant, planted};
+use mutants::{Mutant, mutant_enabled};
 
-use super::across::{IN_LINE_HEARD_MS, Slot};
-use super::capacity::{FreeKey, can_take};
-use super::choice::Choice;
-use super::classes::{Class, ClassId, ClassKey, WorkKind};
-use super::conversation::{Conversation, Held, Phase};
-use super::costs::Worth;
+use super::cross_cell::{QUEUED_REQUEST_TTL_MS, Reservation};
+use super::capacity::{AgentRank, can_take};
+use super::cell_selection::CellSelection;
+use super::routing_classes::{RoutingClass, ClassId, ClassKey, WorkKind};
+use super::conversation::{Conversation, Exclusivity, Phase};
+use super::costs::CostBudget;
 use super::defects;
-use super::derived::LineKey;
-use super::receipts::{CONSIDERED_MAX, EXCLUSIONS_MAX, Exclusion, Found, Order, Others};
+use super::indexes::QueueSortKey;
+use super::routing_decisions::{CONSIDERED_MAX, EXCLUSIONS_MAX, Exclusion, RoutingMethod, RoutingDirective, RoutingAlternatives};
 use super::state::State;
 use crate::ids::{AgentId, LogIndex, OfferId, QueueId, Session};
 
@@ -28,7 +28,7 @@ pub const MATCHES_MAX: usize = 64;
 
 /// An agent who is to receive an offer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Asked {
+pub(crate) struct OfferTarget {
     pub(crate) agent: AgentId,
     pub(crate) session: Session,
     pub(crate) units: u32,
@@ -37,38 +37,38 @@ pub(crate) struct Asked {
 /// The agent, or agents for simultaneous offers, matched to a conversation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Match {
-    pub(crate) asked: Asked,
+    pub(crate) target: OfferTarget,
     /// Additional local agents who receive a simultaneous offer.
-    pub(crate) beside: Vec<Asked>,
-    pub(crate) found: Found,
-    pub(crate) others: Others,
-    pub(crate) ordered: Option<Box<Order>>,
+    pub(crate) simultaneous: Vec<OfferTarget>,
+    pub(crate) method: RoutingMethod,
+    pub(crate) alternatives: RoutingAlternatives,
+    pub(crate) directive: Option<Box<RoutingDirective>>,
     /// The remote agent request that found the agent, if the agent is remote.
-    pub(crate) claim: Option<OfferId>,
+    pub(crate) remote_request: Option<OfferId>,
     /// Why the remote agent's cell was selected.
-    pub(crate) choice: Option<Arc<Choice>>,
+    pub(crate) selection: Option<Arc<CellSelection>>,
 }
 
 /// The result of one search for a match.
 #[derive(Debug, Default)]
-pub(crate) struct Search {
+pub(crate) struct MatchSearch {
     /// The next conversation to offer, with its agent.
     pub(crate) hit: Option<(LogIndex, Match)>,
     /// The next queued request of another cell to serve, with its reservation. Never set together
     /// with `hit`.
-    pub(crate) slot: Option<(OfferId, Box<Slot>)>,
+    pub(crate) reservation: Option<(OfferId, Box<Reservation>)>,
     /// The routing classes that have no match until something changes.
     pub(crate) closed: Vec<ClassId>,
     /// For each routing class, the number of its waiting lists that may still have a match.
-    left: BTreeMap<ClassId, usize>,
+    lists_left: BTreeMap<ClassId, usize>,
     /// The agents whose personal queue has no match until something changes.
-    pub(crate) closed_lines: Vec<AgentId>,
+    pub(crate) closed_personal_queues: Vec<AgentId>,
 }
 
-impl Search {
+impl MatchSearch {
     /// Records that one waiting list of a routing class has no match.
     fn exhausted(&mut self, class: ClassId) {
-        let left = self.left.entry(class).or_default();
+        let left = self.lists_left.entry(class).or_default();
         *left = left.saturating_sub(1);
         if *left == 0 {
             self.closed.push(class);
@@ -78,51 +78,51 @@ impl Search {
 
 /// Holds the conversation that is being matched, so that the right one is quarantined after a
 /// panic.
-pub(crate) type Note = Noted<Option<LogIndex>>;
+pub(crate) type CurrentConversation = Noted<Option<LogIndex>>;
 
 impl State {
     /// Returns true if any routing class or personal queue may have a match.
     pub(crate) fn may_match(&self) -> bool {
-        !self.derived.classes.open().is_empty() || !self.derived.own_lines_open.is_empty()
+        !self.indexes.classes.dirty().is_empty() || !self.indexes.dirty_personal_queues.is_empty()
     }
 
     /// Finds the next conversation to offer across all queues.
     ///
     /// Candidates are examined in global service order, whichever list they are in, so that a
     /// defect affects the same conversation on every replica.
-    pub(crate) fn match_next(&self, note: &Note) -> Search {
-        let mut search = Search::default();
-        let mut lines = self.open_lines(&mut search);
-        let mut heads: BinaryHeap<Reverse<(LineKey, usize)>> = BinaryHeap::new();
-        for (at, line) in lines.iter_mut().enumerate() {
-            line.step(at, &mut heads, &mut search);
+    pub(crate) fn match_next(&self, current: &CurrentConversation) -> MatchSearch {
+        let mut search = MatchSearch::default();
+        let mut cursors = self.wait_list_cursors(&mut search);
+        let mut heads: BinaryHeap<Reverse<(QueueSortKey, usize)>> = BinaryHeap::new();
+        for (at, line) in cursors.iter_mut().enumerate() {
+            line.advance(at, &mut heads, &mut search);
         }
         while let Some(Reverse((key, at))) = heads.pop() {
-            note.set(Some(key.index));
-            if let Some(offer) = self.derived.in_line.get(&key.index) {
-                if let Some(slot) = self.slot_for(*offer, lines[at].source) {
-                    search.slot = Some((*offer, Box::new(slot)));
+            current.set(Some(key.index));
+            if let Some(offer) = self.indexes.queued_requests.get(&key.index) {
+                if let Some(slot) = self.reservation_for(*offer, cursors[at].source) {
+                    search.reservation = Some((*offer, Box::new(slot)));
                     return search;
                 }
-                lines[at].step(at, &mut heads, &mut search);
+                cursors[at].advance(at, &mut heads, &mut search);
                 continue;
             }
-            let found = match lines[at].source {
-                Source::Class(id, class) => self
+            let found = match cursors[at].source {
+                WaitListSource::Class(id, class) => self
                     .conversations
                     .get(&key.index)
                     .and_then(|conversation| self.pick(id, class, conversation)),
-                Source::OwnLine(agent) => self
-                    .fits_own_line(agent, key.index)
-                    .then(|| (agent.clone(), Found::Preferred)),
+                WaitListSource::PersonalQueue(agent) => self
+                    .can_take_from_personal_queue(agent, key.index)
+                    .then(|| (agent.clone(), RoutingMethod::Preferred)),
             };
             if let Some((agent, found)) = found {
                 search.hit = self
-                    .explain(key.index, agent, found)
+                    .build_match(key.index, agent, found)
                     .map(|hit| (key.index, hit));
                 return search;
             }
-            lines[at].step(at, &mut heads, &mut search);
+            cursors[at].advance(at, &mut heads, &mut search);
         }
         search
     }
@@ -132,67 +132,67 @@ impl State {
     ///
     /// Each queue has its own list, because an agent may have enough shift time left for one queue
     /// but not for another.
-    fn open_lines(&self, search: &mut Search) -> Vec<OpenLine<'_>> {
-        let mut lines = Vec::new();
-        let classes = &self.derived.classes;
-        for id in classes.open() {
-            let before = lines.len();
+    fn wait_list_cursors(&self, search: &mut MatchSearch) -> Vec<WaitListCursor<'_>> {
+        let mut cursors = Vec::new();
+        let classes = &self.indexes.classes;
+        for id in classes.dirty() {
+            let before = cursors.len();
             if let Some(class) = classes.get(*id) {
                 let kinds = class.kinds.iter();
                 let served =
-                    kinds.filter(|((queue, _), _)| classes.free_for(class, queue).next().is_some());
-                lines.extend(served.map(|(_, line)| OpenLine {
-                    source: Source::Class(*id, class),
+                    kinds.filter(|((queue, _), _)| classes.available_for(class, queue).next().is_some());
+                cursors.extend(served.map(|(_, line)| WaitListCursor {
+                    source: WaitListSource::Class(*id, class),
                     keys: line.iter(),
                 }));
             }
-            match lines.len() - before {
+            match cursors.len() - before {
                 0 => search.closed.push(*id),
-                left => drop(search.left.insert(*id, left)),
+                left => drop(search.lists_left.insert(*id, left)),
             }
         }
-        for agent in &self.derived.own_lines_open {
-            match self.derived.agents.get(agent) {
-                Some(index) => lines.push(OpenLine {
-                    source: Source::OwnLine(agent),
-                    keys: index.own_line.iter(),
+        for agent in &self.indexes.dirty_personal_queues {
+            match self.indexes.agents.get(agent) {
+                Some(index) => cursors.push(WaitListCursor {
+                    source: WaitListSource::PersonalQueue(agent),
+                    keys: index.personal_queue.iter(),
                 }),
-                None => search.closed_lines.push(agent.clone()),
+                None => search.closed_personal_queues.push(agent.clone()),
             }
         }
-        lines
+        cursors
     }
 
     /// Builds a reservation for another cell's queued request, if an agent is available for it.
-    fn slot_for(&self, offer: OfferId, line: Source<'_>) -> Option<Slot> {
-        let of_cell = self.across.slots.get(&offer.cell)?;
-        let place = of_cell.in_line.get(&offer.n)?;
-        let place = Some(place).filter(|place| place.is_heard(self.meta.now, IN_LINE_HEARD_MS))?;
-        let (chosen, others) = match line {
-            Source::Class(id, class) => {
+    fn reservation_for(&self, offer: OfferId, line: WaitListSource<'_>) -> Option<Reservation> {
+        let peer = self.cross_cell.reservations.get(&offer.cell)?;
+        let request = peer.queued.get(&offer.n)?;
+        let request = Some(request).filter(|request| request.is_refreshed_within(self.meta.now, QUEUED_REQUEST_TTL_MS))?;
+        let (chosen, alternatives) = match line {
+            WaitListSource::Class(id, class) => {
                 // Use the wait as of the last refresh. If time alone could create a match, a
                 // replica that just loaded a snapshot and rescans every list would find it earlier
                 // than the others.
-                let worth = Worth::InLine(place.key.waited_ms(place.heard_at));
-                let wanted = (&place.queue, &place.passed_over[..]);
-                let chosen = self.cheapest(class, wanted, worth)?;
-                let passed: Vec<&AgentId> = place.passed_over.iter().collect();
-                (chosen, self.others_in((id, class), &place.queue, &passed))
+                let budget = CostBudget::QueuedWait(request.key.waited_ms(request.refreshed_at));
+                let wanted = (&request.queue, &request.skipped_agents[..]);
+                let chosen = self.cheapest_agent(class, wanted, budget)?;
+                let declined: Vec<&AgentId> = request.skipped_agents.iter().collect();
+                (chosen, self.alternatives_in((id, class), &request.queue, &declined))
             }
-            Source::OwnLine(agent) => {
-                self.free_for(agent, &place.queue, &place.channel).ok()?;
-                (agent, Others::alone())
+            WaitListSource::PersonalQueue(agent) => {
+                self.units_available_for(agent, &request.queue, &request.channel).ok()?;
+                (agent, RoutingAlternatives::single_candidate())
             }
         };
-        Some(Slot {
+        Some(Reservation {
             agent: chosen.clone(),
             session: self.agents.get(chosen)?.session?,
-            conversation: place.conversation,
-            queue: place.queue.clone(),
-            channel: place.channel.clone(),
-            units: self.channel(&place.channel).cost,
+            conversation: request.conversation,
+            queue: request.queue.clone(),
+            channel: request.channel.clone(),
+            units: self.channel(&request.channel).cost,
             since: self.meta.now,
-            others: Arc::new(others),
+            alternatives: Arc::new(alternatives),
         })
     }
 
@@ -200,42 +200,42 @@ impl State {
     fn pick(
         &self,
         id: ClassId,
-        class: &Class,
+        class: &RoutingClass,
         conversation: &Conversation,
-    ) -> Option<(AgentId, Found)> {
+    ) -> Option<(AgentId, RoutingMethod)> {
         defects::trip(
-            defects::Spot::Matching,
+            defects::InjectionPoint::Matching,
             conversation.display_name.as_bytes(),
         );
-        if self.is_paused(&conversation.queue) && !planted(Mutant::PauseForgotten) {
+        if self.is_paused(&conversation.queue) && !mutant_enabled(Mutant::PauseForgotten) {
             return None;
         }
         let Phase::Queued(waiting) = &conversation.phase else {
             return None;
         };
-        let may_ask = |agent: &AgentId| {
-            !is_passed(conversation, agent) && self.sits_within(agent, conversation)
+        let may_offer = |agent: &AgentId| {
+            !is_skipped(conversation, agent) && self.is_site_allowed(agent, conversation)
         };
         if let Some(agent) = &waiting.prefer
-            && self.is_free_in(id, agent, &conversation.queue)
-            && may_ask(agent)
+            && self.is_available_in(id, agent, &conversation.queue)
+            && may_offer(agent)
         {
-            return Some((agent.clone(), Found::Preferred));
+            return Some((agent.clone(), RoutingMethod::Preferred));
         }
-        let free = self.derived.classes.free_for(class, &conversation.queue);
-        let mut asked = free.filter(|agent| may_ask(agent));
-        let first = match planted(Mutant::OrderByHash) {
-            true => mutants::first_by_hash(asked.clone().count()),
+        let free = self.indexes.classes.available_for(class, &conversation.queue);
+        let mut target = free.filter(|agent| may_offer(agent));
+        let first = match mutant_enabled(Mutant::OrderByHash) {
+            true => mutants::first_by_hash(target.clone().count()),
             false => 0,
         };
-        let chosen = asked.nth(first)?;
-        Some((chosen.clone(), Found::ByStrategy(class.key.strategy)))
+        let chosen = target.nth(first)?;
+        Some((chosen.clone(), RoutingMethod::ByStrategy(class.key.strategy)))
     }
 
     /// Returns true if an agent's site may serve a conversation. This must be rechecked while a
     /// long queue is still classified under an older routing configuration.
-    fn sits_within(&self, agent: &AgentId, conversation: &Conversation) -> bool {
-        let is_known = conversation.classed_by == self.meta.plan;
+    fn is_site_allowed(&self, agent: &AgentId, conversation: &Conversation) -> bool {
+        let is_known = conversation.class_config_version == self.meta.config_version;
         is_known
             || self.agents.get(agent).is_some_and(|agent| {
                 let site = &agent.profile.site;
@@ -245,180 +245,180 @@ impl State {
 
     /// Returns true if an agent is available in a routing class and has enough shift time left for
     /// `queue`.
-    pub(crate) fn is_free_in(&self, id: ClassId, agent: &AgentId, queue: &QueueId) -> bool {
-        let (index, classes) = (self.derived.agents.get(agent), &self.derived.classes);
-        let free = index.and_then(|index| index.stands_in.get(&id)?.as_ref());
-        free.is_some_and(|free| classes.may_have_more(free)) && !classes.is_late(agent, queue)
+    pub(crate) fn is_available_in(&self, id: ClassId, agent: &AgentId, queue: &QueueId) -> bool {
+        let (index, classes) = (self.indexes.agents.get(agent), &self.indexes.classes);
+        let free = index.and_then(|index| index.class_memberships.get(&id)?.as_ref());
+        free.is_some_and(|free| classes.is_within_contract(free)) && !classes.is_short_on_time(agent, queue)
     }
 
     /// Returns true if an agent can take a conversation from their personal queue.
-    fn fits_own_line(&self, name: &AgentId, index: LogIndex) -> bool {
+    fn can_take_from_personal_queue(&self, name: &AgentId, index: LogIndex) -> bool {
         let (Some(found), Some(agent), Some(conversation)) = (
-            self.derived.agents.get(name),
+            self.indexes.agents.get(name),
             self.agents.get(name),
             self.conversations.get(&index),
         ) else {
             return false;
         };
         defects::trip(
-            defects::Spot::Matching,
+            defects::InjectionPoint::Matching,
             conversation.display_name.as_bytes(),
         );
-        !is_passed(conversation, name)
+        !is_skipped(conversation, name)
             && !self.is_paused(&conversation.queue)
             && self.may_serve_at(&agent.profile.site, conversation)
             && can_take(self, agent, &found.load, &conversation.channel).is_ok()
     }
 
     /// Builds the match for a chosen agent, including the data for its routing decision.
-    pub(crate) fn explain(&self, index: LogIndex, chosen: AgentId, found: Found) -> Option<Match> {
+    pub(crate) fn build_match(&self, index: LogIndex, chosen: AgentId, method: RoutingMethod) -> Option<Match> {
         let conversation = self.conversations.get(&index)?;
         let agent = self.agents.get(&chosen)?;
         let load = self
-            .derived
+            .indexes
             .agents
             .get(&chosen)
-            .map(|found| found.load.clone())
+            .map(|method| method.load.clone())
             .unwrap_or_default();
         let plan = self.channel(&conversation.channel);
-        let others = self.others(conversation, found);
+        let alternatives = self.alternatives(conversation, method);
         // A corrupt index of available agents must not overbook an agent. The panic quarantines the
         // conversation instead.
         assert!(
-            found.is_by_name() || can_take(self, agent, &load, &conversation.channel).is_ok(),
+            method.is_by_name() || can_take(self, agent, &load, &conversation.channel).is_ok(),
             "agent {chosen} is indexed as available but cannot take the conversation"
         );
-        let units = plan.cost * u32::from(!planted(Mutant::OfferWithoutUnits));
+        let units = plan.cost * u32::from(!mutant_enabled(Mutant::OfferWithoutUnits));
         let session = agent.session?;
         Some(Match {
-            beside: self.at_once(conversation, (&chosen, found), units),
-            asked: Asked {
+            simultaneous: self.simultaneous_targets(conversation, (&chosen, method), units),
+            target: OfferTarget {
                 agent: chosen,
                 session,
                 units,
             },
-            found,
-            others,
-            ordered: None,
-            claim: None,
-            choice: None,
+            method,
+            alternatives,
+            directive: None,
+            remote_request: None,
+            selection: None,
         })
     }
 
     /// Returns the additional agents for a queue with simultaneous offers: available agents, in
     /// offer order, who are not needed for other waiting conversations.
-    fn at_once(
+    fn simultaneous_targets(
         &self,
         conversation: &Conversation,
-        (first, found): (&AgentId, Found),
+        (first, found): (&AgentId, RoutingMethod),
         units: u32,
-    ) -> Vec<Asked> {
+    ) -> Vec<OfferTarget> {
         let rules = self.rules(conversation);
-        let more = rules.map_or(0, |rules| usize::from(rules.offer_to).saturating_sub(1));
-        if more == 0 || !matches!(found, Found::ByStrategy(_)) {
+        let more = rules.map_or(0, |rules| usize::from(rules.simultaneous_offers).saturating_sub(1));
+        if more == 0 || !matches!(found, RoutingMethod::ByStrategy(_)) {
             return Vec::new();
         }
-        let kind = WorkKind::of(self, conversation);
-        let id = self.derived.classes.cached(&kind);
-        let Some((id, class)) = id.and_then(|id| Some((id, self.derived.classes.get(id)?))) else {
+        let kind = WorkKind::from_conversation(self, conversation);
+        let id = self.indexes.classes.cached(&kind);
+        let Some((id, class)) = id.and_then(|id| Some((id, self.indexes.classes.get(id)?))) else {
             return Vec::new();
         };
         // The conversation is itself in the waiting list, which accounts for the first agent.
-        let classes = &self.derived.classes;
-        let spare = classes.count_free(class, &conversation.queue);
-        let spare = spare.saturating_sub(class.line.len());
-        let free = classes.free_for(class, &conversation.queue);
-        let asked = free.filter(|agent| {
+        let classes = &self.indexes.classes;
+        let spare = classes.count_available(class, &conversation.queue);
+        let spare = spare.saturating_sub(class.waiting.len());
+        let free = classes.available_for(class, &conversation.queue);
+        let target = free.filter(|agent| {
             *agent != first
-                && !is_passed(conversation, agent)
-                && !self.is_wanted(agent, id)
+                && !is_skipped(conversation, agent)
+                && !self.is_needed_by_other_class(agent, id)
                 && !self.has_contract(agent)
-                && self.sits_within(agent, conversation)
+                && self.is_site_allowed(agent, conversation)
         });
-        let asked = asked.filter_map(|agent| {
-            Some(Asked {
+        let target = target.filter_map(|agent| {
+            Some(OfferTarget {
                 agent: agent.clone(),
                 session: self.agents.get(agent)?.session?,
                 units,
             })
         });
-        asked.take(more.min(spare)).collect()
+        target.take(more.min(spare)).collect()
     }
 
     /// Returns true if an available agent could serve a waiting conversation of another routing
     /// class.
-    fn is_wanted(&self, agent: &AgentId, class: ClassId) -> bool {
-        let index = self.derived.agents.get(agent);
-        let stands = index.into_iter().flat_map(|index| &index.stands_in);
-        let mut others = stands.filter(|(id, key)| **id != class && key.is_some());
-        others.any(|(id, _)| {
-            let other = self.derived.classes.get(*id);
-            other.is_some_and(|other| !other.line.is_empty())
+    fn is_needed_by_other_class(&self, agent: &AgentId, class: ClassId) -> bool {
+        let index = self.indexes.agents.get(agent);
+        let memberships = index.into_iter().flat_map(|index| &index.class_memberships);
+        let mut alternatives = memberships.filter(|(id, key)| **id != class && key.is_some());
+        alternatives.any(|(id, _)| {
+            let other = self.indexes.classes.get(*id);
+            other.is_some_and(|other| !other.waiting.is_empty())
         })
     }
 
     /// Returns the available agents for a conversation, and the signed-in, eligible agents who were
     /// excluded with their reasons.
-    fn others(&self, conversation: &Conversation, found: Found) -> Others {
+    fn alternatives(&self, conversation: &Conversation, found: RoutingMethod) -> RoutingAlternatives {
         let held =
-            matches!(&conversation.phase, Phase::Queued(waiting) if waiting.held != Held::No);
-        let classes = &self.derived.classes;
-        let id = classes.cached(&WorkKind::of(self, conversation));
+            matches!(&conversation.phase, Phase::Queued(waiting) if waiting.exclusivity != Exclusivity::No);
+        let classes = &self.indexes.classes;
+        let id = classes.cached(&WorkKind::from_conversation(self, conversation));
         let Some(class) = id.and_then(|id| Some((id, classes.get(id)?))) else {
-            return Others::alone();
+            return RoutingAlternatives::single_candidate();
         };
         if found.is_by_name() || held {
-            return Others::alone();
+            return RoutingAlternatives::single_candidate();
         }
-        let passed = conversation.passed_over.iter();
-        let passed: Vec<&AgentId> = passed.map(|passed| &passed.agent).collect();
-        self.others_in(class, &conversation.queue, &passed)
+        let declined = conversation.skipped_agents.iter();
+        let declined: Vec<&AgentId> = declined.map(|declined| &declined.agent).collect();
+        self.alternatives_in(class, &conversation.queue, &declined)
     }
 
     /// Returns the available agents of a routing class for `queue`, and the excluded agents with
     /// their reasons.
-    pub(crate) fn others_in(
+    pub(crate) fn alternatives_in(
         &self,
-        (id, class): (ClassId, &Class),
+        (id, class): (ClassId, &RoutingClass),
         queue: &QueueId,
-        passed: &[&AgentId],
-    ) -> Others {
-        let (mut others, classes) = (Others::default(), &self.derived.classes);
-        let late = classes.late_for(queue);
-        let skipped = passed.iter().copied().chain(late);
+        declined: &[&AgentId],
+    ) -> RoutingAlternatives {
+        let (mut alternatives, classes) = (RoutingAlternatives::default(), &self.indexes.classes);
+        let late = classes.short_on_time_for(queue);
+        let skipped = declined.iter().copied().chain(late);
         let skipped = skipped.filter_map(|agent| {
-            let index = self.derived.agents.get(agent)?;
-            let free = index.stands_in.get(&id)?.as_ref()?;
-            classes.may_have_more(free).then_some(&free.key)
+            let index = self.indexes.agents.get(agent)?;
+            let free = index.class_memberships.get(&id)?.as_ref()?;
+            classes.is_within_contract(free).then_some(&free.key)
         });
-        let skipped: BTreeSet<&FreeKey> = skipped.collect();
-        others.candidates = (classes.count_free_in(class) - skipped.len()) as u32;
-        let asked = classes.free_in(class).filter(|key| !skipped.contains(key));
-        let asked = asked.take(CONSIDERED_MAX);
-        others.considered = asked
-            .map(|key| key.considered(class.key.strategy))
+        let skipped: BTreeSet<&AgentRank> = skipped.collect();
+        alternatives.candidates = (classes.count_available_in(class) - skipped.len()) as u32;
+        let target = classes.available_in(class).filter(|key| !skipped.contains(key));
+        let target = target.take(CONSIDERED_MAX);
+        alternatives.considered = target
+            .map(|key| key.to_candidate(class.key.strategy))
             .collect();
-        for FreeKey { agent, .. } in skipped {
-            let why = match passed.contains(&agent) {
-                true => Exclusion::PassedOver,
+        for AgentRank { agent, .. } in skipped {
+            let why = match declined.contains(&agent) {
+                true => Exclusion::RecentlyDeclined,
                 false => Exclusion::OffShift,
             };
-            others.leave_out(agent, why);
+            alternatives.exclude(agent, why);
         }
-        let room = EXCLUSIONS_MAX - others.excluded.len();
-        let all = class.busy.len() + classes.count_kept_by_contract(class);
-        others.excluded.reserve_exact(room.min(all));
-        let busy = class.busy.iter().chain(classes.kept_by_contract(class));
+        let room = EXCLUSIONS_MAX - alternatives.excluded.len();
+        let all = class.busy.len() + classes.count_blocked_by_contract(class);
+        alternatives.excluded.reserve_exact(room.min(all));
+        let busy = class.busy.iter().chain(classes.blocked_by_contract(class));
         for name in busy.take(room) {
-            let why = self.why_busy(name, &class.key);
-            others.leave_out(name, why);
+            let why = self.exclusion_reason(name, &class.key);
+            alternatives.exclude(name, why);
         }
-        others.excluded_more += all.saturating_sub(room) as u32;
-        others
+        alternatives.excluded_more += all.saturating_sub(room) as u32;
+        alternatives
     }
 
-    fn why_busy(&self, name: &AgentId, class: &ClassKey) -> Exclusion {
-        let (agent, index) = (self.agents.get(name), self.derived.agents.get(name));
+    fn exclusion_reason(&self, name: &AgentId, class: &ClassKey) -> Exclusion {
+        let (agent, index) = (self.agents.get(name), self.indexes.agents.get(name));
         let (Some(agent), Some(index)) = (agent, index) else {
             return Exclusion::Unreachable;
         };
@@ -432,41 +432,41 @@ impl State {
 }
 
 /// Returns true if an agent declined a conversation and is still skipped for it.
-pub(super) fn is_passed(conversation: &Conversation, agent: &AgentId) -> bool {
-    let mut passed = conversation.passed_over.iter();
-    passed.any(|passed| passed.agent == *agent)
+pub(super) fn is_skipped(conversation: &Conversation, agent: &AgentId) -> bool {
+    let mut declined = conversation.skipped_agents.iter();
+    declined.any(|declined| declined.agent == *agent)
 }
 
 /// The routing class or agent that a waiting list belongs to.
 #[derive(Clone, Copy)]
-enum Source<'a> {
-    Class(ClassId, &'a Class),
-    OwnLine(&'a AgentId),
+enum WaitListSource<'a> {
+    Class(ClassId, &'a RoutingClass),
+    PersonalQueue(&'a AgentId),
 }
 
 /// A cursor over a waiting list, starting at its head.
-struct OpenLine<'a> {
-    source: Source<'a>,
-    keys: btree_set::Iter<'a, LineKey>,
+struct WaitListCursor<'a> {
+    source: WaitListSource<'a>,
+    keys: btree_set::Iter<'a, QueueSortKey>,
 }
 
-impl OpenLine<'_> {
+impl WaitListCursor<'_> {
     /// Pushes the list's next candidate onto the heap. At the end of the list, records that it has
     /// no match.
-    fn step(
+    fn advance(
         &mut self,
         at: usize,
-        heads: &mut BinaryHeap<Reverse<(LineKey, usize)>>,
-        search: &mut Search,
+        heads: &mut BinaryHeap<Reverse<(QueueSortKey, usize)>>,
+        search: &mut MatchSearch,
     ) {
-        let next = match planted(Mutant::YoungestFirst) {
+        let next = match mutant_enabled(Mutant::YoungestFirst) {
             true => self.keys.next_back(),
             false => self.keys.next(),
         };
         match (next, self.source) {
             (Some(key), _) => heads.push(Reverse((*key, at))),
-            (None, Source::Class(id, _)) => search.exhausted(id),
-            (None, Source::OwnLine(agent)) => search.closed_lines.push(agent.clone()),
+            (None, WaitListSource::Class(id, _)) => search.exhausted(id),
+            (None, WaitListSource::PersonalQueue(agent)) => search.closed_personal_queues.push(agent.clone()),
         }
     }
 }

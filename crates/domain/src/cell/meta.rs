@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 
 use super::archive::ArchiveRecord;
 use super::checkpoint::{Checkpoint, Digest};
-use super::homes::HeldBuckets;
+use super::bucket_ownership::OwnedBuckets;
 use super::version::FIRST_VERSION;
-use crate::ids::{AccountId, CellId, CellTime, LogIndex, MachineVersion, PlanVersion};
-use crate::plan::Residency;
+use crate::ids::{AccountId, CellId, CellTimeChecker, LogIndex, MachineVersion, RoutingConfigVersion};
+use crate::routing_config::Residency;
 
 /// Leader changes less than this many milliseconds apart form a series.
 pub const SERIES_GAP_MS: u64 = 60_000;
@@ -36,9 +36,9 @@ pub struct Meta {
     pub version: MachineVersion,
     /// The customer buckets that the cell owns. `None` means that none have been assigned yet, and
     /// the cell accepts all customers.
-    pub buckets: Option<Box<HeldBuckets>>,
+    pub buckets: Option<Box<OwnedBuckets>>,
     /// The current cell time.
-    pub now: CellTime,
+    pub now: CellTimeChecker,
     /// The wall clock of the last entry that had one, in Unix milliseconds.
     pub wall_ms: u64,
     /// Whether batched work remains for `MatchMore`: matching, moving queued conversations or
@@ -51,13 +51,13 @@ pub struct Meta {
     /// The number of conversations in the state that have not ended for the customer.
     pub open: u64,
     /// The active routing configuration version, or 0 if there is none.
-    pub plan: PlanVersion,
+    pub config_version: RoutingConfigVersion,
     /// Maps dropped routing configuration versions to the version that replaces them. Only loaded
     /// from snapshots; no new entries are added.
-    pub aliases: BTreeMap<PlanVersion, PlanVersion>,
+    pub aliases: BTreeMap<RoutingConfigVersion, RoutingConfigVersion>,
     /// For each routing configuration version, the residency restrictions of the accounts that it
     /// removed while they still had open conversations.
-    pub bounds: BTreeMap<PlanVersion, BTreeMap<AccountId, Residency>>,
+    pub retained_residency: BTreeMap<RoutingConfigVersion, BTreeMap<AccountId, Residency>>,
     /// The history of leader changes.
     pub leader: LeaderRecord,
     /// The record of which conversations have been archived.
@@ -75,21 +75,21 @@ pub struct LeaderRecord {
     /// The total number of times that a leader has started.
     pub starts: u64,
     /// When the current leader started.
-    pub started_at: CellTime,
+    pub started_at: CellTimeChecker,
     /// The number of leader changes in the current series.
     pub series: u32,
     /// The time of the last leader change that restarted every lease and offer with its full
     /// period.
-    pub full_since: CellTime,
+    pub full_since: CellTimeChecker,
     /// The later leader changes, which extended timers only by the time without a leader.
-    pub extensions: Vec<Extension>,
+    pub extensions: Vec<TimerExtension>,
 }
 
 /// A timer extension from one leader change in an unstable series.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Extension {
+pub struct TimerExtension {
     /// When the leader started.
-    pub at: CellTime,
+    pub at: CellTimeChecker,
     /// The time without a leader, in milliseconds.
     pub ms: u64,
 }
@@ -97,7 +97,7 @@ pub struct Extension {
 impl LeaderRecord {
     /// Returns when a timer that started at `since` and runs for `period_ms` is due, including
     /// extensions from leader changes.
-    pub fn renewed(&self, since: CellTime, period_ms: u64) -> CellTime {
+    pub fn extended_deadline(&self, since: CellTimeChecker, period_ms: u64) -> CellTimeChecker {
         let base = since.max(self.full_since);
         let mut due = base.plus_ms(period_ms);
         for extension in &self.extensions {
@@ -110,16 +110,16 @@ impl LeaderRecord {
 
     /// Returns the elapsed milliseconds of a timer that started at `since`, excluding extensions
     /// from leader changes. The timer is due when this reaches its period.
-    pub fn elapsed_ms(&self, since: CellTime, now: CellTime) -> u64 {
+    pub fn elapsed_ms(&self, since: CellTimeChecker, now: CellTimeChecker) -> u64 {
         let base = since.max(self.full_since);
-        let given = self.extensions.iter().filter(|given| given.at > base);
-        given.fold(now.since_ms(base), |left, given| {
-            left.saturating_sub(given.ms)
+        let granted = self.extensions.iter().filter(|granted| granted.at > base);
+        granted.fold(now.since_ms(base), |left, granted| {
+            left.saturating_sub(granted.ms)
         })
     }
 
     /// Returns true if a leader has started at or after `then`.
-    pub fn started_since(&self, then: CellTime) -> bool {
+    pub fn started_since(&self, then: CellTimeChecker) -> bool {
         self.starts > 0 && self.started_at >= then
     }
 }
@@ -132,15 +132,15 @@ impl Meta {
             applied: LogIndex(0),
             version: FIRST_VERSION,
             buckets: None,
-            now: CellTime(0),
+            now: CellTimeChecker(0),
             wall_ms: 0,
             more_due: false,
             offers: 0,
             conversations: 0,
             open: 0,
-            plan: PlanVersion(0),
+            config_version: RoutingConfigVersion(0),
             aliases: BTreeMap::new(),
-            bounds: BTreeMap::new(),
+            retained_residency: BTreeMap::new(),
             leader: LeaderRecord::default(),
             archive: ArchiveRecord::default(),
             chain: Digest::default(),

@@ -7,7 +7,7 @@ use crate::ids::{
     AgentId, CellId, ConversationId, LogIndex, OfferId, OwnerEpoch, QueueId, RequestId, Sequence,
     Session, SiteId, StaffId,
 };
-use crate::plan::Residency;
+use crate::routing_config::Residency;
 
 /// The reason that a command was refused. A refusal is a normal reply, not a malfunction.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -64,7 +64,7 @@ pub enum Refusal {
         text: String,
         /// Whether only the routing configuration pauses the queue, in which case a supervisor
         /// cannot resume it.
-        by_plan: bool,
+        by_config: bool,
     },
     /// The queue accepts no new conversations outside its opening hours.
     #[error("queue {queue} is closed at this hour")]
@@ -78,13 +78,13 @@ pub enum Refusal {
     },
     /// A supervisor has already paused the queue.
     #[error("queue {queue} is already paused by {by}")]
-    QueuePausedAlready {
+    QueueAlreadyPaused {
         /// The ID of the queue.
         queue: QueueId,
         /// The supervisor who paused the queue.
         by: StaffId,
         /// That supervisor's reason.
-        why: String,
+        reason: String,
     },
     /// No supervisor has paused the queue.
     #[error("queue {queue} is not paused by a supervisor")]
@@ -92,7 +92,7 @@ pub enum Refusal {
         /// The ID of the queue.
         queue: QueueId,
         /// Whether the routing configuration pauses the queue.
-        by_plan: bool,
+        by_config: bool,
     },
     /// The queue has reached its maximum length.
     #[error("queue {queue} is full ({limit} conversations waiting)")]
@@ -113,14 +113,14 @@ pub enum Refusal {
         account: String,
     },
     /// A reassignment refers to a team or skill that is not in the routing configuration.
-    #[error("the routing configuration has no {kind} \"{name}\"{}", or_meant(.meant.as_deref()))]
-    GroupUnknown {
+    #[error("the routing configuration has no {kind} \"{name}\"{}", did_you_mean(.suggestion.as_deref()))]
+    TeamOrSkillNotFound {
         /// Either `team` or `skill`.
         kind: &'static str,
         /// The requested name.
         name: String,
         /// A similar name that exists, if any.
-        meant: Option<String>,
+        suggestion: Option<String>,
     },
     /// The agent is not in the routing configuration, or is retired.
     #[error("agent {agent} does not exist")]
@@ -166,7 +166,7 @@ pub enum Refusal {
     },
     /// Data residency rules do not allow the agent's site to serve the customer.
     #[error("agent {agent} works at {site}, but this customer may only be served at {residency}")]
-    AgentOutside {
+    AgentOutsideResidency {
         /// The ID of the agent.
         agent: AgentId,
         /// The agent's site.
@@ -265,7 +265,7 @@ pub enum Refusal {
     },
     /// The cell has not yet activated the routing configuration that the command depends on.
     #[error("the cell is still on routing configuration version {version}")]
-    PlanBehind {
+    RoutingConfigBehind {
         /// The active version, or 0 if there is none.
         version: u64,
         /// Retry with the same request ID after this many milliseconds.
@@ -273,7 +273,7 @@ pub enum Refusal {
     },
     /// The customer or agent belongs to another cell.
     #[error("this customer or agent belongs to another cell")]
-    BucketElsewhere {
+    WrongCell {
         /// Retry with the same request ID after this many milliseconds.
         retry_after_ms: u64,
     },
@@ -287,7 +287,7 @@ pub enum Refusal {
     },
     /// The maximum number of remote agent requests are open between two cells.
     #[error("too many remote agent requests are open between this cell and cell {cell}")]
-    TooManyClaims {
+    TooManyRemoteRequests {
         /// The other cell.
         cell: CellId,
         /// Retry after this many milliseconds.
@@ -306,7 +306,7 @@ pub enum Refusal {
     /// The conversation was, or may have been, archived while the command was in flight. A retry is
     /// answered from the archive.
     #[error("conversation {conversation} was just archived; retry the request")]
-    LookAgain {
+    JustArchived {
         /// The requested conversation ID.
         conversation: ConversationId,
         /// Retry with the same request ID after this many milliseconds.
@@ -314,14 +314,14 @@ pub enum Refusal {
     },
     /// The leader's archive report does not match the sealed conversations. Clients never see this
     /// refusal.
-    #[error("{count} conversations were sealed up to log index {upto}, but {said} were reported as archived")]
-    ArchiveDiffers {
+    #[error("{count} conversations were sealed up to log index {upto}, but {reported} were reported as archived")]
+    ArchiveMismatch {
         /// The log index in the report.
         upto: LogIndex,
         /// The number of conversations that were sealed.
         count: u64,
         /// The number of conversations that were reported as archived.
-        said: u64,
+        reported: u64,
     },
     /// The queue does not allow wrap-up to end early.
     #[error("wrap-up of conversation {conversation} cannot end early; {remaining_ms} ms remain")]
@@ -340,12 +340,12 @@ pub enum Refusal {
         owner: Option<AgentId>,
     },
     /// The caller's role is not allowed to perform this action.
-    #[error("a {actor} may not {act}")]
+    #[error("a {actor} may not {action}")]
     NotAllowed {
         /// The caller's role: `customer`, `bot` or `supervisor`.
         actor: &'static str,
         /// The action that was attempted.
-        act: &'static str,
+        action: &'static str,
     },
     /// A lease cannot expire this soon after a leader change.
     #[error("the leader started too recently to expire an agent's lease")]
@@ -363,6 +363,6 @@ pub enum Refusal {
     },
 }
 
-fn or_meant(meant: Option<&str>) -> String {
-    meant.map_or_else(String::new, |meant| format!("; did you mean \"{meant}\"?"))
+fn did_you_mean(suggestion: Option<&str>) -> String {
+    suggestion.map_or_else(String::new, |suggestion| format!("; did you mean \"{suggestion}\"?"))
 }

@@ -5,16 +5,16 @@
 
 use std::sync::Arc;
 
-use super::across::ClaimAnswer;
+use super::cross_cell::ReservationReply;
 use super::refusal::Refusal;
-use crate::ids::{CellTime, ConversationId, OwnerEpoch, QueueId, Sequence, Session};
+use crate::ids::{CellTimeChecker, ConversationId, OwnerEpoch, QueueId, Sequence, Session};
 
 /// The reply to one command.
-pub type Reply = Result<Done, Refusal>;
+pub type Reply = Result<CommandResult, Refusal>;
 
 /// The result of a successful command.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Done {
+pub enum CommandResult {
     /// The command succeeded and has no result.
     Nothing,
     /// The customer has an open conversation.
@@ -28,7 +28,7 @@ pub enum Done {
     /// Due deadlines were fired.
     Ticked(Ticked),
     /// The reply to another cell's remote agent request.
-    Claimed(ClaimAnswer),
+    Reservation(ReservationReply),
 }
 
 /// The result of opening a conversation.
@@ -55,7 +55,7 @@ pub struct Sent {
     /// The message's sequence number in the transcript.
     pub sequence: Sequence,
     /// When the message was stored, in cell time.
-    pub at: CellTime,
+    pub at: CellTimeChecker,
     /// When the message was stored, on the leader's wall clock in Unix milliseconds.
     pub wall_ms: u64,
 }

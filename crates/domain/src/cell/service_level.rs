@@ -3,12 +3,12 @@
 //! The calculation uses exact integer arithmetic. Each queue selects its definition, and the result
 //! can be recomputed from the log. `evolve` maintains the counters.
 
-use super::floor::Totals;
-use crate::plan::ServiceLevelDefinition;
+use super::queue_stats::Totals;
+use crate::routing_config::ServiceLevelDefinition;
 
 /// Returns the service level in basis points (hundredths of a percent), rounded to the nearest.
 /// Returns `None` if no conversations count toward it.
-pub fn share_bp(totals: &Totals, definition: ServiceLevelDefinition) -> Option<u32> {
+pub fn service_level_bp(totals: &Totals, definition: ServiceLevelDefinition) -> Option<u32> {
     let (part, whole) = fraction(totals, definition);
     if whole == 0 {
         return None;
@@ -61,12 +61,12 @@ mod tests {
             (Definition::ShortAbandonedOut, 8_190),
         ];
         for (definition, share) in golden {
-            assert_eq!(share_bp(&totals, definition), Some(share), "{definition:?}");
+            assert_eq!(service_level_bp(&totals, definition), Some(share), "{definition:?}");
         }
     }
 
     #[test]
     fn service_level_is_none_without_samples() {
-        assert_eq!(share_bp(&Totals::default(), Definition::AnsweredOnly), None);
+        assert_eq!(service_level_bp(&Totals::default(), Definition::AnsweredOnly), None);
     }
 }

@@ -14,12 +14,12 @@ pub trait ShardKey: Ord + Clone {
 
 /// A copy-on-write map in which both the shards and the values are behind an `Arc`.
 #[derive(Debug, Clone)]
-pub struct Shards<K, V> {
+pub struct ShardedMap<K, V> {
     shards: Vec<Arc<BTreeMap<K, Arc<V>>>>,
     len: usize,
 }
 
-impl<K: ShardKey, V: Clone> Shards<K, V> {
+impl<K: ShardKey, V: Clone> ShardedMap<K, V> {
     /// Creates an empty map with `count` shards. Panics unless `count` is a power of two.
     pub fn new(count: usize) -> Self {
         assert!(count.is_power_of_two(), "the shard count must be a power of two");
@@ -29,19 +29,19 @@ impl<K: ShardKey, V: Clone> Shards<K, V> {
         }
     }
 
-    fn at(&self, key: &K) -> usize {
+    fn shard_index(&self, key: &K) -> usize {
         (key.shard() as usize) & (self.shards.len() - 1)
     }
 
     /// Returns the value for `key`.
     pub fn get(&self, key: &K) -> Option<&Arc<V>> {
-        self.shards[self.at(key)].get(key)
+        self.shards[self.shard_index(key)].get(key)
     }
 
     /// Returns the value for `key` mutably, first cloning the shard and the value if they are
     /// shared.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
-        let at = self.at(key);
+        let at = self.shard_index(key);
         Arc::make_mut(&mut self.shards[at])
             .get_mut(key)
             .map(Arc::make_mut)
@@ -49,7 +49,7 @@ impl<K: ShardKey, V: Clone> Shards<K, V> {
 
     /// Inserts or replaces the value for `key`.
     pub fn insert(&mut self, key: K, value: Arc<V>) {
-        let at = self.at(&key);
+        let at = self.shard_index(&key);
         if Arc::make_mut(&mut self.shards[at])
             .insert(key, value)
             .is_none()
@@ -60,7 +60,7 @@ impl<K: ShardKey, V: Clone> Shards<K, V> {
 
     /// Removes and returns the value for `key`.
     pub fn remove(&mut self, key: &K) -> Option<Arc<V>> {
-        let at = self.at(key);
+        let at = self.shard_index(key);
         if !self.shards[at].contains_key(key) {
             return None;
         }
@@ -98,7 +98,7 @@ impl<K: ShardKey, V: Clone> Shards<K, V> {
     }
 }
 
-impl<K: ShardKey, V: PartialEq + Clone> PartialEq for Shards<K, V> {
+impl<K: ShardKey, V: PartialEq + Clone> PartialEq for ShardedMap<K, V> {
     fn eq(&self, other: &Self) -> bool {
         self.shards == other.shards
     }

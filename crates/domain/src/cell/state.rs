@@ -7,18 +7,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::across::Across;
+use super::cross_cell::CrossCellState;
 use super::agent::Agent;
 use super::conversation::Conversation;
-use super::derived::Derived;
-use super::floor::{CustomerRecord, EndedOffer, QueueRecord};
+use super::indexes::CellIndexes;
+use super::queue_stats::{CustomerRecord, EndedOffer, QueueRecord};
 use super::meta::Meta;
-use super::shards::{ShardKey, Shards};
+use super::shards::{ShardKey, ShardedMap};
 use crate::ids::{
-    AccountId, AgentId, CellId, CellTime, ChannelId, ConversationId, CustomerKey, LogIndex,
-    OfferId, PlanVersion, QueueId,
+    AccountId, AgentId, CellId, CellTimeChecker, ChannelId, ConversationId, CustomerKey, LogIndex,
+    OfferId, RoutingConfigVersion, QueueId,
 };
-use crate::plan::{ChannelPlan, FloorPlan, QueuePlan};
+use crate::routing_config::{ChannelConfig, RoutingConfig, QueueConfig};
 
 /// Number of shards for conversations and for customers. With a million entries, a shard holds
 /// about a thousand pointers, which the first write to it after a snapshot copies.
@@ -27,13 +27,13 @@ pub const SHARDS: usize = 1_024;
 pub const OFFER_SHARDS: usize = 64;
 /// Maximum number of routing configurations retained for conversations that refer to them. Above
 /// this, conversations are repinned from the oldest to its successor.
-pub const PLANS_MAX: usize = 16;
+pub const ROUTING_CONFIGS_MAX: usize = 16;
 /// Maximum number of conversations in a cell, including ended ones that are not archived yet. At 4
 /// KiB each, this is 8 GiB.
 pub const CONVERSATIONS_MAX: u64 = 2_000_000;
 
 /// The settings used for a channel that the routing configuration no longer defines.
-pub(crate) const UNKNOWN_CHANNEL: ChannelPlan = ChannelPlan::WEB;
+pub(crate) const UNKNOWN_CHANNEL: ChannelConfig = ChannelConfig::WEB;
 
 /// The key of one of this cell's offers: its number and the agent's cell. Each pair of cells
 /// numbers offers separately.
@@ -46,13 +46,13 @@ pub(crate) fn offer_key(offer: OfferId) -> OfferKey {
 
 /// The key of a customer record in the sharded map.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct CustomerAt {
+pub struct CustomerRecordKey {
     hash: u64,
     account: AccountId,
     customer: CustomerKey,
 }
 
-impl CustomerAt {
+impl CustomerRecordKey {
     /// Creates the key for a customer on a channel account.
     pub fn new(account: &AccountId, customer: &CustomerKey) -> Self {
         let seed = xxhash_rust::xxh3::xxh3_64(account.as_str().as_bytes());
@@ -65,7 +65,7 @@ impl CustomerAt {
     }
 }
 
-impl ShardKey for CustomerAt {
+impl ShardKey for CustomerRecordKey {
     fn shard(&self) -> u64 {
         self.hash
     }
@@ -81,25 +81,25 @@ impl ShardKey for LogIndex {
 #[derive(Debug, Clone)]
 pub struct State {
     pub(crate) meta: Meta,
-    pub(crate) plans: BTreeMap<PlanVersion, Arc<FloorPlan>>,
+    pub(crate) routing_configs: BTreeMap<RoutingConfigVersion, Arc<RoutingConfig>>,
     pub(crate) queues: Arc<BTreeMap<QueueId, Arc<QueueRecord>>>,
     pub(crate) agents: Arc<BTreeMap<AgentId, Arc<Agent>>>,
     pub(crate) ended_offers: Vec<Arc<BTreeMap<OfferKey, EndedOffer>>>,
-    pub(crate) across: Arc<Across>,
-    pub(crate) customers: Shards<CustomerAt, CustomerRecord>,
-    pub(crate) conversations: Shards<LogIndex, Conversation>,
-    pub(crate) derived: Derived,
+    pub(crate) cross_cell: Arc<CrossCellState>,
+    pub(crate) customers: ShardedMap<CustomerRecordKey, CustomerRecord>,
+    pub(crate) conversations: ShardedMap<LogIndex, Conversation>,
+    pub(crate) indexes: CellIndexes,
 }
 
 /// Compares only the stored state, which determines the indexes.
 impl PartialEq for State {
     fn eq(&self, other: &Self) -> bool {
         self.meta == other.meta
-            && self.plans == other.plans
+            && self.routing_configs == other.routing_configs
             && self.queues == other.queues
             && self.agents == other.agents
             && self.ended_offers == other.ended_offers
-            && self.across == other.across
+            && self.cross_cell == other.cross_cell
             && self.customers == other.customers
             && self.conversations == other.conversations
     }
@@ -110,14 +110,14 @@ impl State {
     pub fn new(cell: CellId) -> Self {
         Self {
             meta: Meta::new(cell),
-            plans: BTreeMap::new(),
+            routing_configs: BTreeMap::new(),
             queues: Arc::default(),
             agents: Arc::default(),
             ended_offers: vec![Arc::default(); OFFER_SHARDS],
-            across: Arc::default(),
-            customers: Shards::new(SHARDS),
-            conversations: Shards::new(SHARDS),
-            derived: Derived::default(),
+            cross_cell: Arc::default(),
+            customers: ShardedMap::new(SHARDS),
+            conversations: ShardedMap::new(SHARDS),
+            indexes: CellIndexes::default(),
         }
     }
 
@@ -127,20 +127,20 @@ impl State {
     }
 
     /// Returns the current cell time.
-    pub fn now(&self) -> CellTime {
+    pub fn now(&self) -> CellTimeChecker {
         self.meta.now
     }
 
     /// Returns the active routing configuration, if any.
-    pub fn plan(&self) -> Option<&Arc<FloorPlan>> {
-        self.plans.get(&self.meta.plan)
+    pub fn routing_config(&self) -> Option<&Arc<RoutingConfig>> {
+        self.routing_configs.get(&self.meta.config_version)
     }
 
     /// Returns the routing configuration with this version. A dropped version resolves to its
     /// successor.
-    pub fn plan_at(&self, version: PlanVersion) -> Option<&Arc<FloorPlan>> {
+    pub fn routing_config_at(&self, version: RoutingConfigVersion) -> Option<&Arc<RoutingConfig>> {
         let found = self.meta.aliases.get(&version).copied().unwrap_or(version);
-        self.plans.get(&found)
+        self.routing_configs.get(&found)
     }
 
     /// Returns the conversation with this ID, if it is in the state.
@@ -154,7 +154,7 @@ impl State {
 
     /// Follows a conversation's continuations and returns the last one, or the conversation itself
     /// if it has none.
-    pub fn last_of<'s>(&'s self, conversation: &'s Arc<Conversation>) -> &'s Arc<Conversation> {
+    pub fn last_continuation<'s>(&'s self, conversation: &'s Arc<Conversation>) -> &'s Arc<Conversation> {
         let mut found = conversation;
         // This terminates because a continuation is always opened later than its predecessor.
         while let Some(next) = found.continued_to.and_then(|next| self.conversation(next)) {
@@ -171,13 +171,13 @@ impl State {
     }
 
     /// Returns the number of conversation shards.
-    pub fn conversation_parts(&self) -> usize {
+    pub fn conversation_shard_count(&self) -> usize {
         self.conversations.shard_count()
     }
 
     /// Returns the conversations of one shard, so that callers can scan the state incrementally.
-    pub fn conversations_of_part(&self, part: usize) -> impl Iterator<Item = &Arc<Conversation>> {
-        self.conversations.shard_values(part)
+    pub fn conversations_in_shard(&self, shard: usize) -> impl Iterator<Item = &Arc<Conversation>> {
+        self.conversations.shard_values(shard)
     }
 
     /// Returns an agent's record.
@@ -206,7 +206,7 @@ impl State {
         account: &AccountId,
         customer: &CustomerKey,
     ) -> Option<&Arc<CustomerRecord>> {
-        self.customers.get(&CustomerAt::new(account, customer))
+        self.customers.get(&CustomerRecordKey::new(account, customer))
     }
 
     /// Returns an ended offer, if it is still retained.
@@ -226,29 +226,29 @@ impl State {
     /// Returns the conversation of an open offer. Returns `None` for another cell's offer, whose
     /// number has no meaning here.
     pub fn offered(&self, offer: OfferId) -> Option<&Arc<Conversation>> {
-        let offers = &self.derived.offers;
-        let is_ours = offer.cell == self.meta.cell;
-        let index = offers.get(&offer_key(offer)).filter(|_| is_ours)?;
+        let offers = &self.indexes.offers;
+        let is_in_test_trace = offer.cell == self.meta.cell;
+        let index = offers.get(&offer_key(offer)).filter(|_| is_in_test_trace)?;
         self.conversations.get(index)
     }
 
     /// Returns the rules of a conversation's queue, as pinned when it entered the queue.
-    pub(crate) fn rules(&self, conversation: &Conversation) -> Option<&QueuePlan> {
-        self.queue_plan(conversation.pinned, &conversation.queue)
+    pub(crate) fn rules(&self, conversation: &Conversation) -> Option<&QueueConfig> {
+        self.queue_config(conversation.pinned, &conversation.queue)
     }
 
     /// Returns a queue's rules in a routing configuration version, or its last known rules if that
     /// version lacks the queue.
-    pub(crate) fn queue_plan(&self, version: PlanVersion, queue: &QueueId) -> Option<&QueuePlan> {
+    pub(crate) fn queue_config(&self, version: RoutingConfigVersion, queue: &QueueId) -> Option<&QueueConfig> {
         let pinned = self
-            .plan_at(version)
+            .routing_config_at(version)
             .and_then(|plan| plan.queues.get(queue));
-        pinned.or_else(|| self.queues.get(queue).map(|record| &*record.plan))
+        pinned.or_else(|| self.queues.get(queue).map(|record| &*record.config))
     }
 
     /// Returns a channel's settings from the active routing configuration.
-    pub(crate) fn channel(&self, channel: &ChannelId) -> &ChannelPlan {
-        self.plan()
+    pub(crate) fn channel(&self, channel: &ChannelId) -> &ChannelConfig {
+        self.routing_config()
             .and_then(|plan| plan.channels.get(channel))
             .unwrap_or(&UNKNOWN_CHANNEL)
     }
@@ -256,18 +256,18 @@ impl State {
     /// Returns true if a queue is paused by the routing configuration or by a supervisor.
     pub fn is_paused(&self, queue: &QueueId) -> bool {
         let record = self.queues.get(queue);
-        self.is_paused_by_plan(queue) || record.is_some_and(|record| record.paused_by().is_some())
+        self.is_paused_by_config(queue) || record.is_some_and(|record| record.paused_by().is_some())
     }
 
     /// Returns true if a queue is paused by the routing configuration and not by a supervisor.
-    pub(crate) fn is_paused_by_plan_alone(&self, queue: &QueueId) -> bool {
+    pub(crate) fn is_paused_by_config_only(&self, queue: &QueueId) -> bool {
         let record = self.queues.get(queue);
-        self.is_paused_by_plan(queue) && record.is_none_or(|record| record.paused_by().is_none())
+        self.is_paused_by_config(queue) && record.is_none_or(|record| record.paused_by().is_none())
     }
 
     /// Returns true if the active routing configuration pauses a queue.
-    pub(crate) fn is_paused_by_plan(&self, queue: &QueueId) -> bool {
-        self.plan()
+    pub(crate) fn is_paused_by_config(&self, queue: &QueueId) -> bool {
+        self.routing_config()
             .and_then(|plan| plan.queues.get(queue))
             .is_some_and(|plan| plan.paused)
     }

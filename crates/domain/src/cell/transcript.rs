@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use super::command::Instance;
-use crate::ids::{AgentId, Body, CellTime, ConversationId, QueueId, RequestId, Sequence, StaffId};
+use super::command::ClientInstance;
+use crate::ids::{AgentId, Body, CellTimeChecker, ConversationId, QueueId, RequestId, Sequence, StaffId};
 
 /// The party that wrote a message or performed an action. Unlike `Actor`, it carries no fencing
 /// tokens.
@@ -19,9 +19,9 @@ pub enum Author {
     /// A bot.
     Bot,
     /// A supervisor or operator.
-    Staff(StaffId),
+    Supervisor(StaffId),
     /// The system, acting on a deadline or a policy.
-    Machine,
+    System,
 }
 
 /// A message in a transcript.
@@ -36,7 +36,7 @@ pub struct Message {
     /// When the message was written according to the client, in Unix milliseconds, or 0 if unknown.
     pub sent_ms: u64,
     /// The client device that sent the message.
-    pub instance: Option<Box<Instance>>,
+    pub instance: Option<Box<ClientInstance>>,
 }
 
 /// The reason that a conversation returned to its queue.
@@ -73,7 +73,7 @@ pub enum NoticeKind {
     /// The queue's greeting.
     Greeting,
     /// The notice that no eligible agent is signed in.
-    NobodyStaffed,
+    NoAgents,
 }
 
 /// The content of a transcript item. The customer may see everything except the reason for closing.
@@ -137,7 +137,7 @@ pub struct Item {
     /// The item's sequence number, starting at 1 with no gaps.
     pub sequence: Sequence,
     /// When the item was stored, in cell time.
-    pub at: CellTime,
+    pub at: CellTimeChecker,
     /// When the item was stored, on the leader's wall clock in Unix milliseconds, for display.
     pub wall_ms: u64,
     /// The content of the item.
@@ -163,7 +163,7 @@ pub struct RemarkItem {
     /// none.
     pub after: Sequence,
     /// When the note was stored, in cell time.
-    pub at: CellTime,
+    pub at: CellTimeChecker,
     /// When the note was stored, on the leader's wall clock in Unix milliseconds.
     pub wall_ms: u64,
     /// The author of the note. Never the customer.

@@ -28,13 +28,13 @@ pub const BUCKETS_SINCE: MachineVersion = MachineVersion(2);
 /// recorded.
 pub const CHAIN_SINCE: MachineVersion = MachineVersion(3);
 /// The version that introduced cross-cell routing.
-pub const CLAIMS_SINCE: MachineVersion = MachineVersion(4);
+pub const CROSS_CELL_SINCE: MachineVersion = MachineVersion(4);
 /// The version from which customers and agents can migrate between cells.
-pub const MOVES_SINCE: MachineVersion = MachineVersion(5);
+pub const MIGRATION_SINCE: MachineVersion = MachineVersion(5);
 /// The version from which classifying a first message also applies last-agent routing. From this
 /// version, a conversation also never waits for or returns to an agent whose site may no longer
 /// serve the customer.
-pub const RETURNS_SINCE: MachineVersion = MachineVersion(6);
+pub const LAST_AGENT_SINCE: MachineVersion = MachineVersion(6);
 /// The version from which outsourced agents under one contract migrate between cells together.
 pub const CONTRACTS_SINCE: MachineVersion = MachineVersion(7);
 /// The newest version that this binary supports.
@@ -43,28 +43,28 @@ pub const NEWEST_VERSION: MachineVersion = CONTRACTS_SINCE;
 /// The error for a command that is newer than the active machine version. Such a command must not
 /// be proposed, and halts every replica if it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the command requires machine version {needs}, but version {in_force} is active")]
-pub struct TooNew {
+#[error("the command requires machine version {required}, but version {active} is active")]
+pub struct CommandTooNew {
     /// The version that introduced the command.
-    pub needs: MachineVersion,
+    pub required: MachineVersion,
     /// The active version.
-    pub in_force: MachineVersion,
+    pub active: MachineVersion,
 }
 
 impl Command {
     /// Returns the machine version that must be active before this command is proposed.
-    pub fn since(&self) -> MachineVersion {
+    pub fn required_version(&self) -> MachineVersion {
         match self {
-            Self::HoldBuckets(_) => BUCKETS_SINCE,
+            Self::AssignBuckets(_) => BUCKETS_SINCE,
             Self::Checkpoint(_) => CHAIN_SINCE,
-            Self::StartClaim(_)
-            | Self::ClaimAnswered(_)
-            | Self::AbandonClaim(_)
-            | Self::ClaimSettled(_)
+            Self::RequestRemoteAgent(_)
+            | Self::RemoteRequestAnswered(_)
+            | Self::CancelRemoteRequest(_)
+            | Self::RemoteRequestReleased(_)
             | Self::Reserve(_)
-            | Self::Settle(_)
-            | Self::AgentAway(_) => CLAIMS_SINCE,
-            Self::GiveRegion(_) | Self::TakeRegion(_) | Self::GiveAgents(_) => MOVES_SINCE,
+            | Self::ReleaseReservation(_)
+            | Self::RemoteAgentPresence(_) => CROSS_CELL_SINCE,
+            Self::GiveRegion(_) | Self::TakeRegion(_) | Self::GiveAgents(_) => MIGRATION_SINCE,
             _ => FIRST_VERSION,
         }
     }
@@ -74,15 +74,15 @@ impl Command {
     /// version.
     pub fn readable_since(&self) -> MachineVersion {
         match self {
-            Self::RaiseVersion(version) => self.since().max(*version),
-            _ => self.since(),
+            Self::RaiseVersion(version) => self.required_version().max(*version),
+            _ => self.required_version(),
         }
     }
 }
 
 impl State {
     /// Returns true if the active machine version is at least `version`.
-    pub(super) fn is_since(&self, version: MachineVersion) -> bool {
+    pub(super) fn is_version_at_least(&self, version: MachineVersion) -> bool {
         self.meta.version >= version
     }
 }
@@ -97,12 +97,12 @@ impl Cell {
     ///
     /// # Errors
     /// Returns `CommandTooNew` with the required version.
-    pub fn check_version(&self, command: &Command) -> Result<(), TooNew> {
-        let (needs, in_force) = (command.since(), self.version());
-        if needs <= in_force {
+    pub fn check_version(&self, command: &Command) -> Result<(), CommandTooNew> {
+        let (required, active) = (command.required_version(), self.version());
+        if required <= active {
             Ok(())
         } else {
-            Err(TooNew { needs, in_force })
+            Err(CommandTooNew { required, active })
         }
     }
 }

@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 use super::Cell;
 use super::agent::Agent;
 use super::capacity::{Load, is_eligible};
-use super::command::{Intent, LeaseState};
+use super::command::{AgentStatus, LeaseState};
 use super::conversation::Conversation;
-use super::crew::{Crew, Hand, staff};
-use super::derived::{AgentIndex, Gauges, LineKey};
-use super::floor::{QueueRecord, Steered, Totals};
-use super::service_level::share_bp;
+use super::staffing::{QueueStaffing, StaffedAgent, staffed_and_free};
+use super::indexes::{AgentIndex, Gauges, QueueSortKey};
+use super::queue_stats::{QueueRecord, QueueOverride, Totals};
+use super::service_level::service_level_bp;
 use super::state::State;
-use crate::ids::{AgentId, CellTime, ConversationId, LogIndex, QueueId, SiteId};
+use crate::ids::{AgentId, CellTimeChecker, ConversationId, LogIndex, QueueId, SiteId};
 
 /// Minimum number of handled conversations before the average handle time is meaningful.
 const HANDLED_MIN: u64 = 10;
@@ -30,9 +30,9 @@ pub struct QueueView {
     /// Whether the queue is paused, by a supervisor or by the routing configuration.
     pub paused: bool,
     /// Whether the routing configuration pauses the queue.
-    pub paused_by_plan: bool,
+    pub paused_by_config: bool,
     /// The last supervisor action that paused or resumed the queue.
-    pub steered: Option<Steered>,
+    pub supervisor_override: Option<QueueOverride>,
     /// The current conversation counts for each customer site.
     pub gauges: BTreeMap<SiteId, Gauges>,
     /// The lifetime counters for each customer site.
@@ -51,10 +51,10 @@ pub struct QueueView {
     /// The number of staffed agents who are available on at least one channel.
     pub free: u32,
     /// The signed-in agents who are eligible at any overflow step, by availability.
-    pub crew: Crew,
+    pub staffing: QueueStaffing,
     /// When the current spike of expired offers started. Missed offers do not penalize agents
     /// during a spike.
-    pub spike_since: Option<CellTime>,
+    pub spike_since: Option<CellTimeChecker>,
 }
 
 /// A point-in-time view of an agent.
@@ -67,14 +67,14 @@ pub struct AgentView<'a> {
     /// The conversations that are offered to or owned by the agent.
     pub conversations: Vec<ConversationId>,
     /// The number of conversations of other cells that use the agent's capacity.
-    pub elsewhere: usize,
+    pub remote_conversations: usize,
     /// The conversations in the agent's personal queue.
-    pub own_line: Vec<ConversationId>,
+    pub personal_queue: Vec<ConversationId>,
 }
 
 impl Cell {
     /// Returns the earliest time at which a `Tick` has a deadline to fire.
-    pub fn next_deadline(&self) -> Option<CellTime> {
+    pub fn next_deadline(&self) -> Option<CellTimeChecker> {
         self.state().first_deadline().map(|(at, _)| at)
     }
 
@@ -84,7 +84,7 @@ impl Cell {
     }
 
     /// Returns the current cell time.
-    pub fn now(&self) -> CellTime {
+    pub fn now(&self) -> CellTimeChecker {
         self.state().meta.now
     }
 
@@ -101,14 +101,14 @@ impl Cell {
 
 impl State {
     /// Returns the conversations waiting in a queue, in service order.
-    pub fn line(&self, queue: &QueueId) -> impl Iterator<Item = ConversationId> {
+    pub fn queued_conversations(&self, queue: &QueueId) -> impl Iterator<Item = ConversationId> {
         let cell = self.meta.cell;
         let line = self
-            .derived
+            .indexes
             .queues
             .get(queue)
             .into_iter()
-            .flat_map(|index| index.line.iter());
+            .flat_map(|index| index.waiting.iter());
         line.map(move |key| ConversationId {
             cell,
             index: key.index,
@@ -117,15 +117,15 @@ impl State {
 
     /// Returns the number of conversations waiting in a queue.
     pub fn waiting(&self, queue: &QueueId) -> u64 {
-        self.derived
+        self.indexes
             .queues
             .get(queue)
-            .map_or(0, |index| index.line.len() as u64)
+            .map_or(0, |index| index.waiting.len() as u64)
     }
 
     /// Returns the sum of the current waits of all conversations in a queue, in milliseconds.
-    pub fn waited_by_all_ms(&self, queue: &QueueId, now: CellTime) -> u64 {
-        let index = self.derived.queues.get(queue);
+    pub fn total_wait_ms(&self, queue: &QueueId, now: CellTimeChecker) -> u64 {
+        let index = self.indexes.queues.get(queue);
         index.map_or(0, |index| {
             let waiting = index.entered.len() as u64;
             waiting
@@ -137,75 +137,75 @@ impl State {
     /// Returns a waiting conversation's queue position, starting at 1.
     pub fn position(&self, id: ConversationId) -> Option<u64> {
         let conversation = self.conversation(id)?;
-        let line = &self.derived.queues.get(&conversation.queue)?.line;
-        let key = LineKey::of(conversation);
+        let line = &self.indexes.queues.get(&conversation.queue)?.waiting;
+        let key = QueueSortKey::from_conversation(conversation);
         line.contains(&key)
             .then(|| line.range(..key).count() as u64 + 1)
     }
 
     /// Returns the view of a queue at time `now`, which may be later than the last log entry.
-    pub fn queue_view(&self, name: &QueueId, now: CellTime) -> Option<QueueView> {
+    pub fn queue_view(&self, name: &QueueId, now: CellTimeChecker) -> Option<QueueView> {
         let record = self.queues.get(name)?;
-        Some(self.view_of(record, &self.hands(), now))
+        Some(self.view_of(record, &self.staffed_agents(), now))
     }
 
     /// Returns the views of all queues, ordered by ID.
-    pub fn queue_views(&self, now: CellTime) -> impl Iterator<Item = QueueView> {
-        let hands = self.hands();
+    pub fn queue_views(&self, now: CellTimeChecker) -> impl Iterator<Item = QueueView> {
+        let staffed_agents = self.staffed_agents();
         let queues = self.queues.values();
-        queues.map(move |record| self.view_of(record, &hands, now))
+        queues.map(move |record| self.view_of(record, &staffed_agents, now))
     }
 
-    fn view_of(&self, record: &QueueRecord, hands: &[Hand<'_>], now: CellTime) -> QueueView {
+    fn view_of(&self, record: &QueueRecord, staffed_agents: &[StaffedAgent<'_>], now: CellTimeChecker) -> QueueView {
         let name = &record.name;
-        let index = self.derived.queues.get(name);
+        let index = self.indexes.queues.get(name);
         let longest = index.and_then(|index| index.entered.first());
-        let (staffed, free) = staff(record, hands);
+        let (staffed, free) = staffed_and_free(record, staffed_agents);
         QueueView {
             queue: name.clone(),
             retired: record.retired,
             paused: self.is_paused(name),
-            paused_by_plan: self.is_paused_by_plan(name),
-            steered: record.steered.as_deref().cloned(),
+            paused_by_config: self.is_paused_by_config(name),
+            supervisor_override: record.supervisor_override.as_deref().cloned(),
             gauges: index.map(|index| index.gauges.clone()).unwrap_or_default(),
             totals: record.totals.clone(),
             recent: record.recent(now),
             longest_wait_ms: longest.map_or(0, |(since, _)| now.since_ms(*since)),
-            service_level_bp: share_bp(&self.totals(name), record.plan.service_level.definition),
+            service_level_bp: service_level_bp(&self.totals(name), record.config.service_level.definition),
             staffed,
             free,
-            crew: Crew::of(record, hands),
+            staffing: QueueStaffing::for_queue(record, staffed_agents),
             spike_since: record.spike_since.filter(|_| self.is_spiking(record)),
         }
     }
 
     /// Returns a queue's current conversation counts for each customer site.
     pub fn gauges(&self, queue: &QueueId) -> impl Iterator<Item = (&SiteId, &Gauges)> {
-        let index = self.derived.queues.get(queue);
+        let index = self.indexes.queues.get(queue);
         index.into_iter().flat_map(|index| &index.gauges)
     }
 
     /// Returns when the longest-waiting conversation entered a queue, or `None` if the queue is
     /// empty.
-    pub fn waiting_since(&self, queue: &QueueId) -> Option<CellTime> {
-        let index = self.derived.queues.get(queue)?;
+    pub fn waiting_since(&self, queue: &QueueId) -> Option<CellTimeChecker> {
+        let index = self.indexes.queues.get(queue)?;
         index.entered.first().map(|(since, _)| *since)
     }
 
     /// Returns true if too many of a queue's offers expired in the last minute.
     pub(crate) fn is_spiking(&self, record: &QueueRecord) -> bool {
-        let (ended, lapsed) = record.last_minute(self.meta.now);
-        self.is_spike(ended, lapsed)
+        let (ended, expired) = record.last_minute(self.meta.now);
+        self.is_spike(ended, expired)
     }
 
     /// Returns true if `expired` out of `ended` offers exceeds the spike threshold of the active
     /// routing configuration.
-    pub(crate) fn is_spike(&self, ended: u32, lapsed: u32) -> bool {
-        let Some(policy) = self.plan().map(|plan| &plan.policy) else {
+    pub(crate) fn is_spike(&self, ended: u32, expired: u32) -> bool {
+        let Some(policy) = self.routing_config().map(|plan| &plan.policy) else {
             return false;
         };
         let most = u64::from(ended) * u64::from(policy.expiry_spike_permille);
-        lapsed >= policy.expiry_spike_min && u64::from(lapsed) * 1_000 > most
+        expired >= policy.expiry_spike_min && u64::from(expired) * 1_000 > most
     }
 
     /// Returns a queue's lifetime counters, summed over all sites.
@@ -220,7 +220,7 @@ impl State {
 
     /// Returns the average handle time (AHT) over the given queues, in milliseconds, or `None` if
     /// there are too few samples.
-    pub fn mean_work_ms<'q>(&self, queues: impl IntoIterator<Item = &'q QueueId>) -> Option<u64> {
+    pub fn average_handle_time_ms<'q>(&self, queues: impl IntoIterator<Item = &'q QueueId>) -> Option<u64> {
         let (mut worked_on, mut handle_ms) = (0_u64, 0_u64);
         for queue in queues {
             let totals = self.totals(queue);
@@ -231,21 +231,21 @@ impl State {
     }
 
     /// Returns true if an eligible agent for a queue is on duty, connected and ready, even if busy.
-    pub fn is_attended(&self, queue: &QueueId) -> bool {
+    pub fn has_ready_agent(&self, queue: &QueueId) -> bool {
         let Some(record) = self.queues.get(queue) else {
             return false;
         };
         self.agents.values().any(|agent| {
-            agent.is_at_work()
-                && agent.intent == Intent::Ready
+            agent.is_on_duty()
+                && agent.status == AgentStatus::Ready
                 && agent.lease == LeaseState::Alive
-                && is_eligible(agent, &record.plan.requires)
+                && is_eligible(agent, &record.config.requires)
         })
     }
 
     /// Returns the number of capacity units that an agent has in use.
     pub fn units_used(&self, name: &AgentId) -> u32 {
-        let index = self.derived.agents.get(name);
+        let index = self.indexes.agents.get(name);
         index.map_or(0, |index| index.load.used)
     }
 
@@ -253,12 +253,12 @@ impl State {
     pub fn agent_view(&self, name: &AgentId) -> Option<AgentView<'_>> {
         let agent = self.agents.get(name)?;
         let nothing = AgentIndex::default();
-        let index = self.derived.agents.get(name).unwrap_or(&nothing);
+        let index = self.indexes.agents.get(name).unwrap_or(&nothing);
         let cell = self.meta.cell;
         Some(AgentView {
             agent,
             load: index.load.clone(),
-            elsewhere: index.slots.len(),
+            remote_conversations: index.reservations.len(),
             conversations: index
                 .conversations
                 .iter()
@@ -267,10 +267,10 @@ impl State {
                     index: *index,
                 })
                 .collect(),
-            own_line: index
-                .own_line
+            personal_queue: index
+                .personal_queue
                 .iter()
-                .filter(|key| !self.derived.in_line.contains_key(&key.index))
+                .filter(|key| !self.indexes.queued_requests.contains_key(&key.index))
                 .map(|key| ConversationId {
                     cell,
                     index: key.index,
@@ -284,17 +284,17 @@ impl State {
     /// This is the shortest timeout among the queues of the agent's conversations in any cell, or
     /// the default timeout if they have none.
     pub fn lost_after_ms(&self, name: &AgentId) -> u64 {
-        let floor = self.plan().map_or(60_000, |plan| plan.policy.lost_ms);
-        let index = self.derived.agents.get(name).into_iter();
+        let default_ms = self.routing_config().map_or(60_000, |plan| plan.policy.agent_lost_timeout_ms);
+        let index = self.indexes.agents.get(name).into_iter();
         let owned = index.clone().flat_map(|index| &index.conversations);
         let owned = owned.filter_map(|index| self.rules(self.conversations.get(index)?));
-        let slots = index.flat_map(|index| &index.slots);
-        let slots = slots.filter_map(|offer| self.across.slot(*offer));
-        let elsewhere = slots.filter_map(|slot| self.queue_plan(self.meta.plan, &slot.queue));
+        let slots = index.flat_map(|index| &index.reservations);
+        let slots = slots.filter_map(|offer| self.cross_cell.reservation(*offer));
+        let elsewhere = slots.filter_map(|slot| self.queue_config(self.meta.config_version, &slot.queue));
         let timers = owned
             .chain(elsewhere)
             .map(|rules| rules.timers.agent_lost_ms);
-        timers.min().unwrap_or(floor)
+        timers.min().unwrap_or(default_ms)
     }
 }
 
@@ -322,7 +322,7 @@ impl Totals {
                 .first_response_ms
                 .saturating_add(other.first_response_ms),
             offers: self.offers + other.offers,
-            offers_lapsed: self.offers_lapsed + other.offers_lapsed,
+            offers_expired: self.offers_expired + other.offers_expired,
             offers_declined: self.offers_declined + other.offers_declined,
             offers_rescinded: self.offers_rescinded + other.offers_rescinded,
             offers_cancelled: self.offers_cancelled + other.offers_cancelled,

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use super::requests::Fingerprint;
-use crate::cell::homes::{BucketSet, HeldBuckets};
+use super::idempotency::Fingerprint;
+use crate::cell::bucket_ownership::{BucketSet, OwnedBuckets};
 use crate::ids::{AccountId, CellId, CustomerKey, SiteId, TenantId};
 
 /// The number of buckets per region. It must never change, because that would remap every customer.
@@ -19,7 +19,7 @@ pub struct Bucket(u16);
 
 impl Bucket {
     /// Returns the bucket of a customer on a channel account.
-    pub fn of(tenant: &TenantId, account: &AccountId, customer: &CustomerKey) -> Self {
+    pub fn for_customer(tenant: &TenantId, account: &AccountId, customer: &CustomerKey) -> Self {
         let hash = Fingerprint::default()
             .text(tenant.as_str())
             .text(account.as_str())
@@ -29,7 +29,7 @@ impl Bucket {
     }
 
     /// Returns the bucket with this number, or `None` if the number is out of range.
-    pub fn numbered(number: u16) -> Option<Self> {
+    pub fn from_number(number: u16) -> Option<Self> {
         (number < BUCKETS).then_some(Self(number))
     }
 
@@ -44,7 +44,7 @@ impl Bucket {
 pub struct BucketMap {
     /// The default cell, which owns every region that `regions` does not list. Initially the first
     /// cell that was created.
-    pub first: Option<CellId>,
+    pub default_cell: Option<CellId>,
     /// For each region, the owning cell of each of its `BUCKETS` buckets, indexed by bucket number.
     pub regions: BTreeMap<SiteId, Vec<CellId>>,
 }
@@ -56,7 +56,7 @@ impl BucketMap {
             .regions
             .get(region)
             .and_then(|cells| cells.get(usize::from(bucket.0)));
-        named.copied().or(self.first)
+        named.copied().or(self.default_cell)
     }
 
     /// Returns the cell that owns a region: its customers' conversations start there and its agents
@@ -67,10 +67,10 @@ impl BucketMap {
 
     /// Returns the buckets that `cell` owns in each region, and whether it is the default cell for
     /// unlisted regions.
-    pub fn held_by(&self, cell: CellId) -> HeldBuckets {
-        let mut held = HeldBuckets {
+    pub fn held_by(&self, cell: CellId) -> OwnedBuckets {
+        let mut held = OwnedBuckets {
             regions: BTreeMap::new(),
-            others: self.first == Some(cell),
+            owns_unlisted_regions: self.default_cell == Some(cell),
         };
         for (region, cells) in &self.regions {
             let mut set = BucketSet::default();
@@ -86,7 +86,7 @@ impl BucketMap {
     /// Assigns all buckets of a new region to the default cell. Does nothing if the region is
     /// already listed or no cell exists.
     pub(super) fn add_region(&mut self, region: &SiteId) {
-        if let Some(first) = self.first
+        if let Some(first) = self.default_cell
             && !self.regions.contains_key(region)
         {
             self.regions
@@ -96,14 +96,14 @@ impl BucketMap {
 
     /// Assigns all buckets of a region to `cell`. Call this only after the cell has taken over the
     /// region, or before any customer was served.
-    pub(super) fn give_region(&mut self, region: &SiteId, cell: CellId) {
+    pub(super) fn assign_region(&mut self, region: &SiteId, cell: CellId) {
         self.regions
             .insert(region.clone(), vec![cell; usize::from(BUCKETS)]);
     }
 
     /// Makes `cell` the default cell and assigns it all buckets of `regions`.
-    pub(super) fn begin<'a>(&mut self, cell: CellId, regions: impl Iterator<Item = &'a SiteId>) {
-        self.first = Some(cell);
+    pub(super) fn initialize<'a>(&mut self, cell: CellId, regions: impl Iterator<Item = &'a SiteId>) {
+        self.default_cell = Some(cell);
         for region in regions {
             self.add_region(region);
         }
@@ -119,7 +119,7 @@ mod tests {
         let bucket = |account, customer| {
             let tenant = TenantId::new("default").expect("well formed");
             let account = AccountId::new(account).expect("well formed");
-            Bucket::of(
+            Bucket::for_customer(
                 &tenant,
                 &account,
                 &CustomerKey::new(customer).expect("well formed"),

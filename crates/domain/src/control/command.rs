@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use super::distance::Away;
+use super::rtt::SiteRtts;
 use super::sites::SiteState;
 use crate::ids::{
-    AgentId, CellId, CellTime, IdError, LogIndex, MachineVersion, NodeId, NodeName, PlanVersion,
+    AgentId, CellId, CellTimeChecker, IdError, LogIndex, MachineVersion, NodeId, NodeName, RoutingConfigVersion,
     RequestId, SiteId, StaffId,
 };
-use crate::plan::FloorPlan;
+use crate::routing_config::RoutingConfig;
 
 /// The ID of the node that bootstraps the cluster. Node IDs count up from here.
 pub const FIRST_NODE: NodeId = NodeId(1);
@@ -25,7 +25,7 @@ pub const FIRST_CELL: CellId = CellId(1);
 pub struct ControlEntry {
     /// The leader's control time when it proposed the entry. `apply` advances the state's time to
     /// `max(now, at)`.
-    pub at: CellTime,
+    pub at: CellTimeChecker,
     /// The leader's wall clock in Unix milliseconds, for display only.
     pub wall_ms: u64,
     /// The command to apply.
@@ -37,14 +37,14 @@ pub struct ControlEntry {
 pub enum ControlCommand {
     /// Bootstraps the cluster. This is the group's first entry, proposed by the node on which
     /// `init` ran.
-    Found(Found),
+    Found(BootstrapCluster),
     /// Adds a node to the cluster and assigns its ID.
     Join(Join),
     /// Updates a node's addresses and software version. The node proposes this every time it
     /// starts.
-    NodeAddress(NodeAddress),
+    NodeAddress(AnnounceNode),
     /// Decommissions a node: its votes move to other nodes, and then it is removed.
-    RetireNode(RetireNode),
+    RetireNode(DecommissionNode),
     /// Permanently moves a site's votes and cells to replacement nodes or to another site.
     ReplaceSite(ReplaceSite),
     /// Removes a node that is no longer a voter in any cell. Its ID is never reused. The control
@@ -62,20 +62,20 @@ pub enum ControlCommand {
     },
     /// Activates a new version of the routing configuration if the expected version is still
     /// active.
-    ApplyPlan(ApplyPlan),
+    ApplyPlan(ApplyRoutingConfig),
     /// Drains a node or a site.
     Drain(Drain),
     /// Returns a node or a site to service.
     Resume(Resume),
     /// Removes all other nodes and continues with a single node under a new cluster ID. This
     /// command is never proposed: recovery writes it into the log of a stopped node.
-    Refound(Refound),
+    Refound(ForceNewCluster),
     /// Stages a change to the layout, which specifies the sites where each cell has voters.
     StageLayout(StageLayout),
     /// Activates the staged layout.
     ApplyLayout(ApplyLayout),
     /// Abandons a cell that has permanently lost its quorum. Requested by an operator.
-    GiveUpCell(GiveUpCell),
+    GiveUpCell(AbandonCell),
     /// Records that a cell has taken over a region's customers from the previous owner. Proposed by
     /// the control group's leader. Idempotent.
     MoveRegion {
@@ -89,7 +89,7 @@ pub enum ControlCommand {
     /// placement that ended, so that a delayed duplicate has no effect.
     MoveAgents(Vec<(AgentId, LogIndex)>),
     /// Records a site's health. Proposed by the control group's leader. Idempotent.
-    DeclareSite {
+    SetSiteState {
         /// The site whose health changed.
         site: SiteId,
         /// The site's new state.
@@ -97,7 +97,7 @@ pub enum ControlCommand {
     },
     /// Records whether a node has been unavailable for so long that other nodes vote instead.
     /// Proposed by the control group's leader. Idempotent.
-    DeclareNode {
+    SetNodeAbsent {
         /// The node whose availability changed.
         node: NodeId,
         /// Whether the node is now absent.
@@ -105,11 +105,11 @@ pub enum ControlCommand {
     },
     /// Records the round-trip times from a site to the other sites. Proposed by the control group's
     /// leader. Idempotent.
-    MeasureSite {
+    RecordSiteRtts {
         /// The site that took the measurements.
         site: SiteId,
         /// The round-trip time to each other site, in milliseconds.
-        away_ms: Away,
+        rtt_ms: SiteRtts,
     },
 }
 
@@ -142,7 +142,7 @@ impl fmt::Debug for ClusterId {
 
 /// The cluster's timing profile. It is chosen at `init` and must be the same on every node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Profile {
+pub enum TimingProfile {
     /// For sites in one building or city. The heartbeat interval is 100 ms.
     Lan,
     /// For round-trip times up to 60 ms. The heartbeat interval is 150 ms.
@@ -151,7 +151,7 @@ pub enum Profile {
     Global,
 }
 
-impl Profile {
+impl TimingProfile {
     /// Returns the profile's name as used in configuration and on the command line.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -162,14 +162,14 @@ impl Profile {
     }
 
     /// Parses a profile name. Returns `None` if the name is unknown.
-    pub fn from_word(word: &str) -> Option<Self> {
+    pub fn from_name(name: &str) -> Option<Self> {
         [Self::Lan, Self::Regional, Self::Global]
             .into_iter()
-            .find(|profile| profile.as_str() == word)
+            .find(|profile| profile.as_str() == name)
     }
 }
 
-impl fmt::Display for Profile {
+impl fmt::Display for TimingProfile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
     }
@@ -177,7 +177,7 @@ impl fmt::Display for Profile {
 
 /// A site as described by one of its nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SiteProfile {
+pub struct SiteDescriptor {
     /// The ID of the site, which also identifies its region in the bucket map.
     pub site: SiteId,
     /// The IANA time zone, at most 64 bytes. The first node of a site sets it.
@@ -186,7 +186,7 @@ pub struct SiteProfile {
 
 /// A node's listen addresses as `host:port`, at most 256 bytes each.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Addresses {
+pub struct NodeAddresses {
     /// The address that other nodes connect to.
     pub peer: String,
     /// The address that clients connect to.
@@ -195,25 +195,25 @@ pub struct Addresses {
 
 /// Bootstraps a cluster with its first node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Found {
+pub struct BootstrapCluster {
     /// The ID of the new cluster.
     pub cluster: ClusterId,
     /// The cluster's display name, at most 128 bytes.
     pub cluster_name: String,
     /// The cluster's timing profile.
-    pub profile: Profile,
+    pub profile: TimingProfile,
     /// If true, all sites share one cell. Otherwise each site gets its own.
     pub one_cell: bool,
     /// The name of the first node, whose ID is `FIRST_NODE`.
     pub node: NodeName,
     /// The node's site.
-    pub site: SiteProfile,
+    pub site: SiteDescriptor,
     /// The node's listen addresses.
-    pub addresses: Addresses,
+    pub addresses: NodeAddresses,
     /// The node's software version, at most 64 bytes.
-    pub program: String,
+    pub software_version: String,
     /// The newest state machine version that the node supports.
-    pub machine: MachineVersion,
+    pub machine_version: MachineVersion,
 }
 
 /// A node's request to join the cluster and receive an ID.
@@ -225,35 +225,35 @@ pub struct Join {
     /// The node's name, which must be unique among current members.
     pub node: NodeName,
     /// The node's site.
-    pub site: SiteProfile,
+    pub site: SiteDescriptor,
     /// The node's listen addresses.
-    pub addresses: Addresses,
+    pub addresses: NodeAddresses,
     /// The timing profile that the node is configured with.
-    pub profile: Profile,
+    pub profile: TimingProfile,
     /// The node's software version, at most 64 bytes.
-    pub program: String,
+    pub software_version: String,
     /// The newest state machine version that the node supports.
-    pub machine: MachineVersion,
+    pub machine_version: MachineVersion,
 }
 
 /// The addresses and software version that a node announces at startup.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NodeAddress {
+pub struct AnnounceNode {
     /// The ID of the node.
     pub node: NodeId,
     /// The node's listen addresses.
-    pub addresses: Addresses,
+    pub addresses: NodeAddresses,
     /// The timing profile that the node is configured with.
-    pub profile: Profile,
+    pub profile: TimingProfile,
     /// The node's software version, at most 64 bytes.
-    pub program: String,
+    pub software_version: String,
     /// The newest state machine version that the node supports.
-    pub machine: MachineVersion,
+    pub machine_version: MachineVersion,
 }
 
 /// A request to permanently take a node out of service.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RetireNode {
+pub struct DecommissionNode {
     /// The idempotency key of the request.
     pub request_id: RequestId,
     /// The operator who made the request.
@@ -293,7 +293,7 @@ pub struct RemoveNode {
 
 /// The target of a drain or resume: one node, or a site with all of its nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Place {
+pub enum DrainTarget {
     /// A single node.
     Node(NodeId),
     /// A site with all of its nodes.
@@ -309,7 +309,7 @@ pub struct Drain {
     /// The operator who made the request.
     pub by: StaffId,
     /// The node or site to drain.
-    pub place: Place,
+    pub target: DrainTarget,
     /// The reason, for display. At most 256 bytes.
     pub reason: String,
     /// The period over which a node's clients are gradually moved to other nodes, in milliseconds.
@@ -326,19 +326,19 @@ pub struct Resume {
     /// The operator who made the request.
     pub by: StaffId,
     /// The node or site to resume.
-    pub place: Place,
+    pub target: DrainTarget,
 }
 
 /// Disaster recovery: continues the cluster with a single surviving node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refound {
+pub struct ForceNewCluster {
     /// The new cluster ID. Nodes that return with the old ID are refused.
     pub cluster: ClusterId,
     /// The surviving node.
     pub node: NodeId,
     /// The cells of which the node has a replica. All other cells are abandoned, including any that
     /// the tail of the node's log creates.
-    pub kept: BTreeSet<CellId>,
+    pub surviving_cells: BTreeSet<CellId>,
 }
 
 /// A request to stage a change to the sites where cells have voters.
@@ -402,7 +402,7 @@ pub struct CreateCell {
 
 /// A request to permanently abandon a cell.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GiveUpCell {
+pub struct AbandonCell {
     /// The idempotency key of the request.
     pub request_id: RequestId,
     /// The operator who made the request.
@@ -419,25 +419,25 @@ pub struct PlaceCell {
     /// The primary voter at each site.
     pub members: BTreeMap<SiteId, NodeId>,
     /// The secondary voter at each site that has two voters.
-    pub deputies: BTreeMap<SiteId, NodeId>,
+    pub secondary_voters: BTreeMap<SiteId, NodeId>,
 }
 
 impl PlaceCell {
     /// Returns all voters, primary and secondary.
     pub fn voters(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.members.values().chain(self.deputies.values()).copied()
+        self.members.values().chain(self.secondary_voters.values()).copied()
     }
 }
 
 /// A request to activate a new version of the routing configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ApplyPlan {
+pub struct ApplyRoutingConfig {
     /// The idempotency key of the request.
     pub request_id: RequestId,
     /// The operator who made the request.
     pub by: StaffId,
     /// The version that the change is based on, or 0 if there is no configuration yet.
-    pub expected: PlanVersion,
+    pub expected: RoutingConfigVersion,
     /// The new routing configuration. The proposer must have run `validate` on it.
-    pub plan: Arc<FloorPlan>,
+    pub plan: Arc<RoutingConfig>,
 }

@@ -6,62 +6,62 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use mutants::{Mutant, planted};
+use mutants::{Mutant, mutant_enabled};
 
 use super::command::{
-    Addresses, ApplyPlan, ControlCommand, CreateCell, FIRST_NODE, Found, Join, NodeAddress,
-    PlaceCell, Profile, RemoveNode, SiteProfile,
+    NodeAddresses, ApplyRoutingConfig, ControlCommand, CreateCell, FIRST_NODE, BootstrapCluster, Join, AnnounceNode,
+    PlaceCell, TimingProfile, RemoveNode, SiteDescriptor,
 };
 use super::placement::cells_of_node;
-use super::reply::{ADDRESS_BYTES_MAX, ControlDone, ControlEvent, ControlRefusal, RequestPlace};
-use super::requests::{Fingerprint, RequestRow};
+use super::reply::{ADDRESS_BYTES_MAX, ControlOutcome, ControlEvent, ControlRefusal, RequestScope};
+use super::idempotency::{Fingerprint, ControlRequestRecord};
 use super::residency::{check_sites, check_within};
 use super::sites::SiteState;
-use super::state::{CELLS_MAX, Cell, Cluster, ControlParts, NODES_MAX, Node, StoredPlan};
+use super::state::{CELLS_MAX, CellRecord, ClusterRecord, ControlState, NODES_MAX, NodeRecord, StoredRoutingConfig};
 use crate::ids::{
-    AgentId, CellId, LogIndex, NAME_BYTES_MAX, NodeId, NodeName, PlanVersion, RequestId, SiteId,
+    AgentId, CellId, LogIndex, NAME_BYTES_MAX, NodeId, NodeName, RoutingConfigVersion, RequestId, SiteId,
     StaffId,
 };
 
 /// Maximum length of a time zone name or software version, in bytes.
-const WORD_BYTES_MAX: usize = 64;
+const SHORT_TEXT_BYTES_MAX: usize = 64;
 
-pub(super) type Decided = Result<(ControlDone, Vec<ControlEvent>), ControlRefusal>;
+pub(super) type ControlDecision = Result<(ControlOutcome, Vec<ControlEvent>), ControlRefusal>;
 
-pub(super) fn decide(parts: &ControlParts, command: &ControlCommand) -> Decided {
-    if let ControlCommand::Found(found) = command {
-        return decide_found(parts, found);
+pub(super) fn decide(topology: &ControlState, command: &ControlCommand) -> ControlDecision {
+    if let ControlCommand::Found(bootstrap) = command {
+        return decide_bootstrap(topology, bootstrap);
     }
-    let cluster = parts.cluster.as_ref().ok_or(ControlRefusal::NotFounded)?;
+    let cluster = topology.cluster.as_ref().ok_or(ControlRefusal::NotBootstrapped)?;
     match command {
-        ControlCommand::Found(found) => decide_found(parts, found),
-        ControlCommand::Join(join) => decide_join(parts, cluster, join),
-        ControlCommand::NodeAddress(moved) => decide_address(parts, cluster, moved),
-        ControlCommand::RetireNode(retire) => super::retire::decide(parts, retire),
-        ControlCommand::ReplaceSite(replace) => super::replace::decide(parts, replace),
-        ControlCommand::RemoveNode(remove) => decide_remove(parts, remove),
-        ControlCommand::CreateCell(create) => decide_create_cell(parts, create),
-        ControlCommand::PlaceCell(place) => decide_place_cell(parts, place),
-        ControlCommand::CellRunning { cell } => decide_running(parts, *cell),
-        ControlCommand::ApplyPlan(apply) => decide_apply_plan(parts, apply),
-        ControlCommand::Drain(drain) => super::drain::drain(parts, drain),
-        ControlCommand::Resume(resume) => super::drain::resume(parts, resume),
-        ControlCommand::Refound(refound) => {
-            living_node(parts, refound.node)?;
-            let refounded = ControlEvent::Refounded(refound.clone());
-            Ok((ControlDone::Nothing, vec![refounded]))
+        ControlCommand::Found(bootstrap) => decide_bootstrap(topology, bootstrap),
+        ControlCommand::Join(join) => decide_join(topology, cluster, join),
+        ControlCommand::NodeAddress(moved) => decide_address(topology, cluster, moved),
+        ControlCommand::RetireNode(decommission) => super::decommission::decide(topology, decommission),
+        ControlCommand::ReplaceSite(replace) => super::replace::decide(topology, replace),
+        ControlCommand::RemoveNode(remove) => decide_remove(topology, remove),
+        ControlCommand::CreateCell(create) => decide_create_cell(topology, create),
+        ControlCommand::PlaceCell(place) => decide_place_cell(topology, place),
+        ControlCommand::CellRunning { cell } => decide_running(topology, *cell),
+        ControlCommand::ApplyPlan(apply) => decide_apply_routing_config(topology, apply),
+        ControlCommand::Drain(drain) => super::drain::drain(topology, drain),
+        ControlCommand::Resume(resume) => super::drain::resume(topology, resume),
+        ControlCommand::Refound(force) => {
+            member_node(topology, force.node)?;
+            let forced = ControlEvent::NewClusterForced(force.clone());
+            Ok((ControlOutcome::Nothing, vec![forced]))
         }
-        ControlCommand::StageLayout(stage) => super::layout::stage(parts, stage),
-        ControlCommand::ApplyLayout(apply) => super::layout::apply(parts, apply),
-        ControlCommand::GiveUpCell(asked) => super::given_up::decide(parts, asked),
-        ControlCommand::MoveRegion { region, cell } => Ok(decide_move_region(parts, region, *cell)),
-        ControlCommand::MoveAgents(agents) => Ok(decide_move_agents(parts, agents)),
-        ControlCommand::DeclareSite { site, state } => decide_declare(parts, site, *state),
-        ControlCommand::DeclareNode { node, absent } => {
-            super::absent::declare(parts, *node, *absent)
+        ControlCommand::StageLayout(stage) => super::layout::stage(topology, stage),
+        ControlCommand::ApplyLayout(apply) => super::layout::apply(topology, apply),
+        ControlCommand::GiveUpCell(abandon) => super::abandon::decide(topology, abandon),
+        ControlCommand::MoveRegion { region, cell } => Ok(decide_move_region(topology, region, *cell)),
+        ControlCommand::MoveAgents(agents) => Ok(decide_move_agents(topology, agents)),
+        ControlCommand::SetSiteState { site, state } => decide_site_state(topology, site, *state),
+        ControlCommand::SetNodeAbsent { node, absent } => {
+            super::absence::declare(topology, *node, *absent)
         }
-        ControlCommand::MeasureSite { site, away_ms } => {
-            super::distance::decide_measured(parts, site, away_ms)
+        ControlCommand::RecordSiteRtts { site, rtt_ms } => {
+            super::rtt::decide_record_rtts(topology, site, rtt_ms)
         }
     }
 }
@@ -69,62 +69,62 @@ pub(super) fn decide(parts: &ControlParts, command: &ControlCommand) -> Decided 
 /// Records a region move only if it is pending and `cell` is its destination. Any other move, such
 /// as a delayed duplicate, is ignored without an error.
 fn decide_move_region(
-    parts: &ControlParts,
+    topology: &ControlState,
     region: &SiteId,
     cell: CellId,
-) -> (ControlDone, Vec<ControlEvent>) {
-    let mut due = parts.regions_to_move();
+) -> (ControlOutcome, Vec<ControlEvent>) {
+    let mut due = topology.regions_to_move();
     let is_due = due.any(|(of, _, to)| of == *region && to == cell);
     let moved = is_due.then(|| ControlEvent::RegionMoved {
         region: region.clone(),
         cell,
     });
-    (ControlDone::Nothing, moved.into_iter().collect())
+    (ControlOutcome::Nothing, moved.into_iter().collect())
 }
 
 fn decide_move_agents(
-    parts: &ControlParts,
+    topology: &ControlState,
     agents: &[(AgentId, LogIndex)],
-) -> (ControlDone, Vec<ControlEvent>) {
-    let sat = |(agent, since): &&(AgentId, LogIndex)| {
-        parts
-            .seats
+) -> (ControlOutcome, Vec<ControlEvent>) {
+    let is_current = |(agent, since): &&(AgentId, LogIndex)| {
+        topology
+            .agent_placements
             .get(agent)
             .is_some_and(|seat| seat.since == *since)
     };
-    let moved = agents.iter().filter(sat).map(|(agent, _)| agent.clone());
+    let moved = agents.iter().filter(is_current).map(|(agent, _)| agent.clone());
     let moved: Vec<AgentId> = moved.collect();
     let moved = (!moved.is_empty()).then_some(ControlEvent::AgentsMoved(moved));
-    (ControlDone::Nothing, moved.into_iter().collect())
+    (ControlOutcome::Nothing, moved.into_iter().collect())
 }
 
-fn decide_found(parts: &ControlParts, found: &Found) -> Decided {
-    if let Some(cluster) = &parts.cluster {
-        if cluster.id == found.cluster {
-            return Ok((ControlDone::Joined { node: FIRST_NODE }, Vec::new()));
+fn decide_bootstrap(topology: &ControlState, bootstrap: &BootstrapCluster) -> ControlDecision {
+    if let Some(cluster) = &topology.cluster {
+        if cluster.id == bootstrap.cluster {
+            return Ok((ControlOutcome::Joined { node: FIRST_NODE }, Vec::new()));
         }
-        return Err(ControlRefusal::AlreadyFounded {
+        return Err(ControlRefusal::AlreadyBootstrapped {
             cluster: cluster.id.clone(),
         });
     }
-    check_text("cluster name", &found.cluster_name, NAME_BYTES_MAX)?;
-    check_node(&found.site, &found.addresses, &found.program)?;
-    let founded = ControlEvent::Founded {
-        cluster: found.cluster.clone(),
-        name: found.cluster_name.clone(),
-        profile: found.profile,
-        one_cell: found.one_cell,
+    check_text("cluster name", &bootstrap.cluster_name, NAME_BYTES_MAX)?;
+    check_node(&bootstrap.site, &bootstrap.addresses, &bootstrap.software_version)?;
+    let bootstrapped = ControlEvent::Bootstrapped {
+        cluster: bootstrap.cluster.clone(),
+        name: bootstrap.cluster_name.clone(),
+        profile: bootstrap.profile,
+        one_cell: bootstrap.one_cell,
     };
-    let node = Node {
-        name: found.node.clone(),
-        site: found.site.site.clone(),
-        addresses: found.addresses.clone(),
-        program: found.program.clone(),
-        machine: found.machine,
+    let node = NodeRecord {
+        name: bootstrap.node.clone(),
+        site: bootstrap.site.site.clone(),
+        addresses: bootstrap.addresses.clone(),
+        software_version: bootstrap.software_version.clone(),
+        machine_version: bootstrap.machine_version,
         request_id: None,
         fingerprint: 0,
-        joined_wall_ms: parts.wall_ms,
-        leaving: None,
+        joined_wall_ms: topology.wall_ms,
+        decommissioning: None,
         drained: None,
         absent: false,
         removed_wall_ms: None,
@@ -132,66 +132,66 @@ fn decide_found(parts: &ControlParts, found: &Found) -> Decided {
     let joined = ControlEvent::NodeJoined {
         id: FIRST_NODE,
         node: Box::new(node),
-        site: found.site.clone(),
+        site: bootstrap.site.clone(),
     };
     Ok((
-        ControlDone::Joined { node: FIRST_NODE },
-        vec![founded, joined],
+        ControlOutcome::Joined { node: FIRST_NODE },
+        vec![bootstrapped, joined],
     ))
 }
 
-fn decide_join(parts: &ControlParts, cluster: &Cluster, join: &Join) -> Decided {
+fn decide_join(topology: &ControlState, cluster: &ClusterRecord, join: &Join) -> ControlDecision {
     let fingerprint = Fingerprint::default()
         .text(join.node.as_str())
         .text(join.site.site.as_str())
         .finish();
-    let earlier = parts
+    let earlier = topology
         .nodes
         .iter()
         .find(|(_, node)| node.request_id.as_ref() == Some(&join.request_id));
     if let Some((id, node)) = earlier {
-        return repeat_join(*id, node, (join, fingerprint));
+        return retried_join(*id, node, (join, fingerprint));
     }
     check_profile(cluster, join.profile)?;
-    check_node(&join.site, &join.addresses, &join.program)?;
-    if let Some((node, _)) = living_by_name(parts, &join.node) {
-        if planted(Mutant::ReuseIdWithEmptyDisk) {
-            return Ok((ControlDone::Joined { node }, Vec::new()));
+    check_node(&join.site, &join.addresses, &join.software_version)?;
+    if let Some((node, _)) = member_by_name(topology, &join.node) {
+        if mutant_enabled(Mutant::ReuseIdWithEmptyDisk) {
+            return Ok((ControlOutcome::Joined { node }, Vec::new()));
         }
         return Err(ControlRefusal::NodeNameInUse {
             name: join.node.clone(),
             node,
         });
     }
-    if parts.living_nodes().count() >= NODES_MAX {
+    if topology.member_nodes().count() >= NODES_MAX {
         return Err(ControlRefusal::TooManyNodes { limit: NODES_MAX });
     }
-    let node = Node {
+    let node = NodeRecord {
         name: join.node.clone(),
         site: join.site.site.clone(),
         addresses: join.addresses.clone(),
-        program: join.program.clone(),
-        machine: join.machine,
+        software_version: join.software_version.clone(),
+        machine_version: join.machine_version,
         request_id: Some(join.request_id.clone()),
         fingerprint,
-        joined_wall_ms: parts.wall_ms,
-        leaving: None,
+        joined_wall_ms: topology.wall_ms,
+        decommissioning: None,
         drained: None,
         absent: false,
         removed_wall_ms: None,
     };
-    let id = parts.next_node;
+    let id = topology.next_node;
     let joined = ControlEvent::NodeJoined {
         id,
         node: Box::new(node),
         site: join.site.clone(),
     };
-    Ok((ControlDone::Joined { node: id }, vec![joined]))
+    Ok((ControlOutcome::Joined { node: id }, vec![joined]))
 }
 
 /// Handles a retried join whose first reply was lost. The node's addresses may have changed since
 /// then.
-fn repeat_join(id: NodeId, node: &Node, (join, fingerprint): (&Join, u64)) -> Decided {
+fn retried_join(id: NodeId, node: &NodeRecord, (join, fingerprint): (&Join, u64)) -> ControlDecision {
     if node.fingerprint != fingerprint {
         return Err(ControlRefusal::RequestIdReused {
             request_id: join.request_id.clone(),
@@ -200,50 +200,50 @@ fn repeat_join(id: NodeId, node: &Node, (join, fingerprint): (&Join, u64)) -> De
     if node.removed_wall_ms.is_some() {
         return Err(ControlRefusal::NodeRemoved { node: id });
     }
-    Ok((ControlDone::Joined { node: id }, Vec::new()))
+    Ok((ControlOutcome::Joined { node: id }, Vec::new()))
 }
 
-fn decide_address(parts: &ControlParts, cluster: &Cluster, moved: &NodeAddress) -> Decided {
-    let node = living_node(parts, moved.node)?;
+fn decide_address(topology: &ControlState, cluster: &ClusterRecord, moved: &AnnounceNode) -> ControlDecision {
+    let node = member_node(topology, moved.node)?;
     check_profile(cluster, moved.profile)?;
     check_addresses(&moved.addresses)?;
-    check_text("software version", &moved.program, WORD_BYTES_MAX)?;
-    let same_program = node.program == moved.program && node.machine == moved.machine;
+    check_text("software version", &moved.software_version, SHORT_TEXT_BYTES_MAX)?;
+    let same_program = node.software_version == moved.software_version && node.machine_version == moved.machine_version;
     if same_program && node.addresses == moved.addresses {
-        return Ok((ControlDone::Nothing, Vec::new()));
+        return Ok((ControlOutcome::Nothing, Vec::new()));
     }
     Ok((
-        ControlDone::Nothing,
-        vec![ControlEvent::NodeMoved(moved.clone())],
+        ControlOutcome::Nothing,
+        vec![ControlEvent::NodeUpdated(moved.clone())],
     ))
 }
 
-fn decide_remove(parts: &ControlParts, remove: &RemoveNode) -> Decided {
+fn decide_remove(topology: &ControlState, remove: &RemoveNode) -> ControlDecision {
     let fingerprint = Fingerprint::default().number(remove.node.0).finish();
-    let request = Request {
-        place: RequestPlace::Nodes,
+    let request = IdempotentRequest {
+        scope: RequestScope::Nodes,
         by: &remove.by,
         id: &remove.request_id,
         fingerprint,
     };
-    if let Some(done) = request.earlier(parts)? {
-        return Ok((done, Vec::new()));
+    if let Some(outcome) = request.previous_outcome(topology)? {
+        return Ok((outcome, Vec::new()));
     }
-    living_node(parts, remove.node)?;
-    if let Some(cell) = cells_of_node(parts, remove.node).next() {
+    member_node(topology, remove.node)?;
+    if let Some(cell) = cells_of_node(topology, remove.node).next() {
         return Err(ControlRefusal::NodeInCell {
             node: remove.node,
             cell,
         });
     }
-    if parts.living_nodes().count() == 1 {
+    if topology.member_nodes().count() == 1 {
         return Err(ControlRefusal::LastNode { node: remove.node });
     }
     let removed = ControlEvent::NodeRemoved { node: remove.node };
-    Ok(request.answered(parts, ControlDone::Nothing, Some(removed)))
+    Ok(request.record_outcome(topology, ControlOutcome::Nothing, Some(removed)))
 }
 
-fn decide_create_cell(parts: &ControlParts, create: &CreateCell) -> Decided {
+fn decide_create_cell(topology: &ControlState, create: &CreateCell) -> ControlDecision {
     let fingerprint = create
         .members
         .iter()
@@ -254,72 +254,72 @@ fn decide_create_cell(parts: &ControlParts, create: &CreateCell) -> Decided {
             |hash, (site, node)| hash.text(site.as_str()).number(node.0),
         )
         .finish();
-    let request = Request {
-        place: RequestPlace::Cells,
+    let request = IdempotentRequest {
+        scope: RequestScope::Cells,
         by: &create.by,
         id: &create.request_id,
         fingerprint,
     };
-    if let Some(done) = request.earlier(parts)? {
-        return Ok((done, Vec::new()));
+    if let Some(outcome) = request.previous_outcome(topology)? {
+        return Ok((outcome, Vec::new()));
     }
     check_text("cell name", &create.name, NAME_BYTES_MAX)?;
-    let mut cells = parts.cells.keys().chain(parts.given_up.keys());
-    if let Some(id) = cells.find(|id| parts.cell_name(**id) == create.name) {
+    let mut cells = topology.cells.keys().chain(topology.abandoned_cells.keys());
+    if let Some(id) = cells.find(|id| topology.cell_name(**id) == create.name) {
         return Err(ControlRefusal::CellNameInUse {
             name: create.name.clone(),
             cell: *id,
         });
     }
-    if parts.cells.len() + parts.given_up.len() >= CELLS_MAX {
+    if topology.cells.len() + topology.abandoned_cells.len() >= CELLS_MAX {
         return Err(ControlRefusal::TooManyCells { limit: CELLS_MAX });
     }
-    check_members(parts, &create.members)?;
+    check_members(topology, &create.members)?;
     if !create.members.contains_key(&create.home) {
         return Err(ControlRefusal::HomeWithoutMember {
             site: create.home.clone(),
         });
     }
     // A shared cell is exempt: it only accepts customers whose residency allows its sites.
-    let cluster = parts.cluster.as_ref();
+    let cluster = topology.cluster.as_ref();
     if cluster.is_none_or(|cluster| !cluster.one_cell) {
-        let residency = parts.residency_at(&create.home);
+        let residency = topology.residency_at(&create.home);
         check_within(&create.name, &residency, create.members.keys())?;
     }
-    let cell = Cell {
+    let cell = CellRecord {
         name: create.name.clone(),
         home: create.home.clone(),
         members: create.members.clone(),
-        deputies: BTreeMap::new(),
+        secondary_voters: BTreeMap::new(),
         running: false,
     };
-    let id = parts.next_cell;
+    let id = topology.next_cell;
     let created = ControlEvent::CellCreated {
         id,
         cell: Box::new(cell),
     };
-    Ok(request.answered(parts, ControlDone::CellCreated { cell: id }, Some(created)))
+    Ok(request.record_outcome(topology, ControlOutcome::CellCreated { cell: id }, Some(created)))
 }
 
-fn decide_place_cell(parts: &ControlParts, place: &PlaceCell) -> Decided {
-    let cell = parts
+fn decide_place_cell(topology: &ControlState, place: &PlaceCell) -> ControlDecision {
+    let cell = topology
         .cells
         .get(&place.cell)
         .ok_or(ControlRefusal::CellNotFound { cell: place.cell })?;
-    check_members(parts, &place.members)?;
-    check_deputies(parts, place)?;
-    check_sites(parts, place.cell, place.members.keys())?;
-    if cell.members == place.members && cell.deputies == place.deputies {
-        return Ok((ControlDone::Nothing, Vec::new()));
+    check_members(topology, &place.members)?;
+    check_secondary_voters(topology, place)?;
+    check_sites(topology, place.cell, place.members.keys())?;
+    if cell.members == place.members && cell.secondary_voters == place.secondary_voters {
+        return Ok((ControlOutcome::Nothing, Vec::new()));
     }
     Ok((
-        ControlDone::Nothing,
+        ControlOutcome::Nothing,
         vec![ControlEvent::CellPlaced(place.clone())],
     ))
 }
 
-fn decide_running(parts: &ControlParts, id: CellId) -> Decided {
-    let cell = parts
+fn decide_running(topology: &ControlState, id: CellId) -> ControlDecision {
+    let cell = topology
         .cells
         .get(&id)
         .ok_or(ControlRefusal::CellNotFound { cell: id })?;
@@ -328,64 +328,64 @@ fn decide_running(parts: &ControlParts, id: CellId) -> Decided {
     } else {
         vec![ControlEvent::CellStarted { cell: id }]
     };
-    Ok((ControlDone::Nothing, changed))
+    Ok((ControlOutcome::Nothing, changed))
 }
 
-fn decide_declare(parts: &ControlParts, id: &SiteId, state: SiteState) -> Decided {
-    let site = parts.sites.get(id);
+fn decide_site_state(topology: &ControlState, id: &SiteId, state: SiteState) -> ControlDecision {
+    let site = topology.sites.get(id);
     let site = site.ok_or_else(|| ControlRefusal::SiteNotFound { site: id.clone() })?;
-    let declared = ControlEvent::SiteDeclared {
+    let declared = ControlEvent::SiteStateChanged {
         site: id.clone(),
         state,
     };
     let changed = (site.state != state).then_some(declared);
-    Ok((ControlDone::Nothing, changed.into_iter().collect()))
+    Ok((ControlOutcome::Nothing, changed.into_iter().collect()))
 }
 
-fn decide_apply_plan(parts: &ControlParts, apply: &ApplyPlan) -> Decided {
+fn decide_apply_routing_config(topology: &ControlState, apply: &ApplyRoutingConfig) -> ControlDecision {
     let fingerprint = Fingerprint::default().number(apply.expected.0).finish();
-    let request = Request {
-        place: RequestPlace::Plan,
+    let request = IdempotentRequest {
+        scope: RequestScope::RoutingConfig,
         by: &apply.by,
         id: &apply.request_id,
         fingerprint,
     };
-    if let Some(done) = request.earlier(parts)? {
-        return repeat_apply(parts, apply, done);
+    if let Some(outcome) = request.previous_outcome(topology)? {
+        return retried_apply(topology, apply, outcome);
     }
-    let current = parts.plan_version();
+    let current = topology.routing_config_version();
     if apply.expected != current {
-        return Err(ControlRefusal::PlanVersionDiffers {
+        return Err(ControlRefusal::ConfigVersionMismatch {
             expected: apply.expected,
             current,
         });
     }
-    if parts
-        .plans
+    if topology
+        .routing_configs
         .last()
         .is_some_and(|stored| stored.plan == apply.plan)
     {
-        let done = ControlDone::PlanApplied {
+        let outcome = ControlOutcome::RoutingConfigApplied {
             version: current,
             unchanged: true,
         };
-        return Ok(request.answered(parts, done, None));
+        return Ok(request.record_outcome(topology, outcome, None));
     }
-    if let Some(fault) = parts.misplaced(&apply.plan).first() {
+    if let Some(fault) = topology.residency_violations(&apply.plan).first() {
         let fault = fault.to_string();
-        return Err(ControlRefusal::PlanMisplaced { fault });
+        return Err(ControlRefusal::ConfigViolatesResidency { fault });
     }
-    let version = PlanVersion(current.0.saturating_add(1));
-    let stored = StoredPlan {
+    let version = RoutingConfigVersion(current.0.saturating_add(1));
+    let stored = StoredRoutingConfig {
         version,
-        wall_ms: parts.wall_ms,
+        wall_ms: topology.wall_ms,
         by: apply.by.clone(),
         plan: apply.plan.clone(),
     };
-    let applied = ControlEvent::PlanApplied(Arc::new(stored));
-    Ok(request.answered(
-        parts,
-        ControlDone::PlanApplied {
+    let applied = ControlEvent::RoutingConfigApplied(Arc::new(stored));
+    Ok(request.record_outcome(
+        topology,
+        ControlOutcome::RoutingConfigApplied {
             version,
             unchanged: false,
         },
@@ -395,12 +395,12 @@ fn decide_apply_plan(parts: &ControlParts, apply: &ApplyPlan) -> Decided {
 
 /// Handles a retried apply. The configuration is compared with the version that the first request
 /// stored, so that the state never has to contain a hash of a configuration.
-fn repeat_apply(parts: &ControlParts, apply: &ApplyPlan, done: ControlDone) -> Decided {
-    let ControlDone::PlanApplied { version, .. } = done else {
-        return Ok((done, Vec::new()));
+fn retried_apply(topology: &ControlState, apply: &ApplyRoutingConfig, outcome: ControlOutcome) -> ControlDecision {
+    let ControlOutcome::RoutingConfigApplied { version, .. } = outcome else {
+        return Ok((outcome, Vec::new()));
     };
-    let differs = parts
-        .plans
+    let differs = topology
+        .routing_configs
         .iter()
         .any(|stored| stored.version == version && stored.plan != apply.plan);
     if differs {
@@ -408,60 +408,60 @@ fn repeat_apply(parts: &ControlParts, apply: &ApplyPlan, done: ControlDone) -> D
             request_id: apply.request_id.clone(),
         });
     }
-    Ok((done, Vec::new()))
+    Ok((outcome, Vec::new()))
 }
 
 /// An idempotent request, whose outcome is recorded in the table of its scope.
-pub(super) struct Request<'a> {
-    pub(super) place: RequestPlace,
+pub(super) struct IdempotentRequest<'a> {
+    pub(super) scope: RequestScope,
     pub(super) by: &'a StaffId,
     pub(super) id: &'a RequestId,
     pub(super) fingerprint: u64,
 }
 
-impl Request<'_> {
-    pub(super) fn earlier(
+impl IdempotentRequest<'_> {
+    pub(super) fn previous_outcome(
         &self,
-        parts: &ControlParts,
-    ) -> Result<Option<ControlDone>, ControlRefusal> {
-        let Some(requests) = parts.requests.get(&self.place) else {
+        topology: &ControlState,
+    ) -> Result<Option<ControlOutcome>, ControlRefusal> {
+        let Some(requests) = topology.requests.get(&self.scope) else {
             return Ok(None);
         };
-        requests.find(parts.now, (self.by.as_str(), self.id), self.fingerprint)
+        requests.find(topology.now, (self.by.as_str(), self.id), self.fingerprint)
     }
 
-    pub(super) fn answered(
+    pub(super) fn record_outcome(
         &self,
-        parts: &ControlParts,
-        done: ControlDone,
+        topology: &ControlState,
+        outcome: ControlOutcome,
         event: Option<ControlEvent>,
-    ) -> (ControlDone, Vec<ControlEvent>) {
-        let row = RequestRow {
+    ) -> (ControlOutcome, Vec<ControlEvent>) {
+        let row = ControlRequestRecord {
             principal: self.by.as_str().to_owned(),
             request_id: self.id.clone(),
             fingerprint: self.fingerprint,
-            at: parts.now,
-            done: done.clone(),
+            at: topology.now,
+            outcome: outcome.clone(),
         };
-        let remembered = ControlEvent::RequestRemembered {
-            place: self.place,
+        let remembered = ControlEvent::RequestRecorded {
+            place: self.scope,
             row,
         };
-        (done, event.into_iter().chain([remembered]).collect())
+        (outcome, event.into_iter().chain([remembered]).collect())
     }
 }
 
-fn living_by_name<'a>(parts: &'a ControlParts, name: &NodeName) -> Option<(NodeId, &'a Node)> {
-    parts.living_nodes().find(|(_, node)| node.name == *name)
+fn member_by_name<'a>(topology: &'a ControlState, name: &NodeName) -> Option<(NodeId, &'a NodeRecord)> {
+    topology.member_nodes().find(|(_, node)| node.name == *name)
 }
 
-pub(super) fn living_node(parts: &ControlParts, id: NodeId) -> Result<&Node, ControlRefusal> {
-    match parts.nodes.get(&id) {
+pub(super) fn member_node(topology: &ControlState, id: NodeId) -> Result<&NodeRecord, ControlRefusal> {
+    match topology.nodes.get(&id) {
         Some(node) if node.removed_wall_ms.is_none() => Ok(node),
         Some(_) => Err(ControlRefusal::NodeRemoved { node: id }),
         // IDs below the counter were assigned once, so this is a removed node whose record was
         // pruned.
-        None if id < parts.next_node && id >= FIRST_NODE => {
+        None if id < topology.next_node && id >= FIRST_NODE => {
             Err(ControlRefusal::NodeRemoved { node: id })
         }
         None => Err(ControlRefusal::NodeNotFound { node: id }),
@@ -469,38 +469,38 @@ pub(super) fn living_node(parts: &ControlParts, id: NodeId) -> Result<&Node, Con
 }
 
 fn check_members(
-    parts: &ControlParts,
+    topology: &ControlState,
     members: &BTreeMap<SiteId, NodeId>,
 ) -> Result<(), ControlRefusal> {
     if members.is_empty() {
         return Err(ControlRefusal::NoMembers);
     }
-    check_standing(parts, members)
+    check_node_sites(topology, members)
 }
 
 /// Checks that each secondary voter shares a site with a different primary voter, and that the cell
 /// has a quorum without that site.
-fn check_deputies(parts: &ControlParts, place: &PlaceCell) -> Result<(), ControlRefusal> {
-    check_standing(parts, &place.deputies)?;
+fn check_secondary_voters(topology: &ControlState, place: &PlaceCell) -> Result<(), ControlRefusal> {
+    check_node_sites(topology, &place.secondary_voters)?;
     let votes = place.voters().count();
     let fits = |site: &SiteId, node: &NodeId| {
         let first = place.members.get(site);
         first.is_some_and(|first| first != node) && votes.saturating_sub(2) > votes / 2
     };
-    let mut deputies = place.deputies.iter();
-    match deputies.find(|(site, node)| !fits(site, node)) {
+    let mut secondary_voters = place.secondary_voters.iter();
+    match secondary_voters.find(|(site, node)| !fits(site, node)) {
         None => Ok(()),
-        Some((site, _)) => Err(ControlRefusal::NoDeputyAt { site: site.clone() }),
+        Some((site, _)) => Err(ControlRefusal::InvalidSecondaryVoter { site: site.clone() }),
     }
 }
 
 /// Checks that each node is a current member of the site that it is listed under.
-fn check_standing(
-    parts: &ControlParts,
+fn check_node_sites(
+    topology: &ControlState,
     nodes: &BTreeMap<SiteId, NodeId>,
 ) -> Result<(), ControlRefusal> {
     for (site, id) in nodes {
-        if living_node(parts, *id)?.site != *site {
+        if member_node(topology, *id)?.site != *site {
             return Err(ControlRefusal::MemberOfOtherSite {
                 node: *id,
                 site: site.clone(),
@@ -510,27 +510,27 @@ fn check_standing(
     Ok(())
 }
 
-fn check_profile(cluster: &Cluster, node: Profile) -> Result<(), ControlRefusal> {
+fn check_profile(cluster: &ClusterRecord, node: TimingProfile) -> Result<(), ControlRefusal> {
     if cluster.profile == node {
         return Ok(());
     }
-    Err(ControlRefusal::ProfileDiffers {
+    Err(ControlRefusal::ProfileMismatch {
         cluster: cluster.profile,
         node,
     })
 }
 
 fn check_node(
-    site: &SiteProfile,
-    addresses: &Addresses,
+    site: &SiteDescriptor,
+    addresses: &NodeAddresses,
     program: &str,
 ) -> Result<(), ControlRefusal> {
-    check_text("time zone", &site.time_zone, WORD_BYTES_MAX)?;
-    check_text("software version", program, WORD_BYTES_MAX)?;
+    check_text("time zone", &site.time_zone, SHORT_TEXT_BYTES_MAX)?;
+    check_text("software version", program, SHORT_TEXT_BYTES_MAX)?;
     check_addresses(addresses)
 }
 
-fn check_addresses(addresses: &Addresses) -> Result<(), ControlRefusal> {
+fn check_addresses(addresses: &NodeAddresses) -> Result<(), ControlRefusal> {
     check_text("peer address", &addresses.peer, ADDRESS_BYTES_MAX)?;
     check_text("API address", &addresses.api, ADDRESS_BYTES_MAX)
 }

@@ -5,13 +5,13 @@
 //! `leadership` chooses the new leaders, `placement` chooses the new voters, and the server
 //! redirects the clients.
 
-use super::command::{Drain, Place, Resume};
-use super::decide::{Decided, Request, check_text, living_node};
+use super::command::{Drain, DrainTarget, Resume};
+use super::decide::{ControlDecision, IdempotentRequest, check_text, member_node};
 use super::placement::control_voters;
-use super::reply::{ControlDone, ControlEvent, ControlRefusal, RequestPlace};
-use super::requests::Fingerprint;
-use super::sites::{Lost, SiteState};
-use super::state::{ControlParts, Drained, Node};
+use super::reply::{ControlOutcome, ControlEvent, ControlRefusal, RequestScope};
+use super::idempotency::Fingerprint;
+use super::sites::{SiteFailover, SiteState};
+use super::state::{ControlState, DrainRecord, NodeRecord};
 use crate::ids::{NodeId, SiteId};
 
 /// Maximum length of a drain reason, in bytes.
@@ -19,9 +19,9 @@ const REASON_BYTES_MAX: usize = 256;
 /// Maximum period over which clients are moved off a draining node, in milliseconds.
 const SPREAD_MS_MAX: u64 = 3_600_000;
 
-impl ControlParts {
+impl ControlState {
     /// Returns the drain that applies to a node, either its own or its site's.
-    pub fn drained(&self, id: NodeId) -> Option<&Drained> {
+    pub fn drained(&self, id: NodeId) -> Option<&DrainRecord> {
         let node = self.nodes.get(&id)?;
         let site = || self.site_drained(node);
         node.drained.as_ref().or_else(site)
@@ -30,7 +30,7 @@ impl ControlParts {
     /// Returns the period over which a node's clients are moved to other nodes, in milliseconds, or
     /// `None` if the node is not drained. If both the node and its site are drained, the shorter
     /// period applies.
-    pub fn emptied_within_ms(&self, id: NodeId) -> Option<u64> {
+    pub fn drain_period_ms(&self, id: NodeId) -> Option<u64> {
         let node = self.nodes.get(&id)?;
         let wanted = node.drained.iter().chain(self.site_drained(node));
         wanted.map(|drained| drained.spread_ms).min()
@@ -38,27 +38,27 @@ impl ControlParts {
 
     /// Returns true if the node's whole site is drained and has other nodes, which serve clients of
     /// the same cells.
-    pub fn is_emptied_with_others(&self, id: NodeId) -> bool {
+    pub fn is_draining_with_site_peers(&self, id: NodeId) -> bool {
         let own = self.nodes.get(&id);
         own.is_some_and(|own| {
-            let mut nodes = self.living_nodes();
+            let mut nodes = self.member_nodes();
             self.site_drained(own).is_some()
                 && nodes.any(|(other, node)| other != id && node.site == own.site)
         })
     }
 
-    fn site_drained(&self, node: &Node) -> Option<&Drained> {
+    fn site_drained(&self, node: &NodeRecord) -> Option<&DrainRecord> {
         self.sites.get(&node.site)?.drained.as_ref()
     }
 
     /// Returns true if the node may lead groups and accept clients.
-    pub fn serves(&self, id: NodeId) -> bool {
+    pub fn is_in_service(&self, id: NodeId) -> bool {
         let known = self.nodes.get(&id);
-        known.is_some_and(|node| node.stays()) && self.drained(id).is_none()
+        known.is_some_and(|node| node.is_active()) && self.drained(id).is_none()
     }
 
     /// Returns true if the node's site has been declared down.
-    pub fn is_down_at(&self, id: NodeId) -> bool {
+    pub fn is_site_down(&self, id: NodeId) -> bool {
         let site = self
             .nodes
             .get(&id)
@@ -68,109 +68,109 @@ impl ControlParts {
 
     /// Returns true if the site may have voters: it is not drained, not in an extended outage, and
     /// not awaiting failback after one.
-    pub fn is_to_vote(&self, site: &SiteId) -> bool {
+    pub fn is_voting_site(&self, site: &SiteId) -> bool {
         let known = self.sites.get(site);
         known.is_some_and(|site| {
-            let is_there = site.state != SiteState::GivenUp && site.lost != Lost::Votes;
-            is_there && site.drained.is_none()
+            let is_available = site.state != SiteState::ExtendedOutage && site.failover != SiteFailover::Votes;
+            is_available && site.drained.is_none()
         })
     }
 
     /// Returns true if no node of the site may lead groups or accept clients.
-    pub(super) fn is_empty_at(&self, site: &SiteId) -> bool {
-        let mut nodes = self.living_nodes().filter(|(_, node)| node.site == *site);
-        nodes.all(|(id, _)| !self.serves(id))
+    pub(super) fn is_site_out_of_service(&self, site: &SiteId) -> bool {
+        let mut nodes = self.member_nodes().filter(|(_, node)| node.site == *site);
+        nodes.all(|(id, _)| !self.is_in_service(id))
     }
 }
 
-pub(super) fn drain(parts: &ControlParts, drain: &Drain) -> Decided {
-    let request = Request {
-        place: RequestPlace::Nodes,
+pub(super) fn drain(topology: &ControlState, drain: &Drain) -> ControlDecision {
+    let request = IdempotentRequest {
+        scope: RequestScope::Nodes,
         by: &drain.by,
         id: &drain.request_id,
-        fingerprint: fingerprint(&drain.place).text("drain").finish(),
+        fingerprint: fingerprint(&drain.target).text("drain").finish(),
     };
-    if let Some(done) = request.earlier(parts)? {
-        return Ok((done, Vec::new()));
+    if let Some(outcome) = request.previous_outcome(topology)? {
+        return Ok((outcome, Vec::new()));
     }
     check_text("reason", &drain.reason, REASON_BYTES_MAX)?;
-    check_place(parts, &drain.place)?;
-    let drained = Drained {
-        wall_ms: parts.wall_ms,
+    check_target(topology, &drain.target)?;
+    let drained = DrainRecord {
+        wall_ms: topology.wall_ms,
         by: drain.by.clone(),
         reason: drain.reason.clone(),
         spread_ms: drain.spread_ms.min(SPREAD_MS_MAX),
     };
-    check_led_without(parts, &drain.place, &drained)?;
+    check_leaders_remain(topology, &drain.target, &drained)?;
     let event = ControlEvent::Drained {
-        place: drain.place.clone(),
+        place: drain.target.clone(),
         drained: Some(drained),
     };
-    Ok(request.answered(parts, ControlDone::Nothing, Some(event)))
+    Ok(request.record_outcome(topology, ControlOutcome::Nothing, Some(event)))
 }
 
-pub(super) fn resume(parts: &ControlParts, resume: &Resume) -> Decided {
-    let request = Request {
-        place: RequestPlace::Nodes,
+pub(super) fn resume(topology: &ControlState, resume: &Resume) -> ControlDecision {
+    let request = IdempotentRequest {
+        scope: RequestScope::Nodes,
         by: &resume.by,
         id: &resume.request_id,
-        fingerprint: fingerprint(&resume.place).text("resume").finish(),
+        fingerprint: fingerprint(&resume.target).text("resume").finish(),
     };
-    if let Some(done) = request.earlier(parts)? {
-        return Ok((done, Vec::new()));
+    if let Some(outcome) = request.previous_outcome(topology)? {
+        return Ok((outcome, Vec::new()));
     }
-    check_place(parts, &resume.place)?;
+    check_target(topology, &resume.target)?;
     let event = ControlEvent::Drained {
-        place: resume.place.clone(),
+        place: resume.target.clone(),
         drained: None,
     };
-    Ok(request.answered(parts, ControlDone::Nothing, Some(event)))
+    Ok(request.record_outcome(topology, ControlOutcome::Nothing, Some(event)))
 }
 
-fn fingerprint(place: &Place) -> Fingerprint {
-    match place {
-        Place::Node(node) => Fingerprint::default().number(node.0),
-        Place::Site(site) => Fingerprint::default().text(site.as_str()),
+fn fingerprint(target: &DrainTarget) -> Fingerprint {
+    match target {
+        DrainTarget::Node(node) => Fingerprint::default().number(node.0),
+        DrainTarget::Site(site) => Fingerprint::default().text(site.as_str()),
     }
 }
 
-fn check_place(parts: &ControlParts, place: &Place) -> Result<(), ControlRefusal> {
-    match place {
-        Place::Node(node) => living_node(parts, *node).map(drop),
-        Place::Site(site) if parts.sites.contains_key(site) => Ok(()),
-        Place::Site(site) => Err(ControlRefusal::SiteNotFound { site: site.clone() }),
+fn check_target(topology: &ControlState, target: &DrainTarget) -> Result<(), ControlRefusal> {
+    match target {
+        DrainTarget::Node(node) => member_node(topology, *node).map(drop),
+        DrainTarget::Site(site) if topology.sites.contains_key(site) => Ok(()),
+        DrainTarget::Site(site) => Err(ControlRefusal::SiteNotFound { site: site.clone() }),
     }
 }
 
 /// Checks that after the drain every group still has a voter that may lead and whose site is not
 /// down.
-fn check_led_without(
-    parts: &ControlParts,
-    place: &Place,
-    drained: &Drained,
+fn check_leaders_remain(
+    topology: &ControlState,
+    target: &DrainTarget,
+    drained: &DrainRecord,
 ) -> Result<(), ControlRefusal> {
-    let mut after = parts.clone();
-    match place {
-        Place::Node(id) => {
+    let mut after = topology.clone();
+    match target {
+        DrainTarget::Node(id) => {
             if let Some(node) = after.nodes.get_mut(id) {
                 node.drained = Some(drained.clone());
             }
         }
-        Place::Site(id) => {
+        DrainTarget::Site(id) => {
             if let Some(site) = after.sites.get_mut(id) {
                 site.drained = Some(drained.clone());
             }
         }
     }
-    let leads = |id: &NodeId| after.serves(*id) && !after.is_down_at(*id);
-    let control: Vec<NodeId> = control_voters(parts).into_values().collect();
-    let cells = parts.cells.values();
+    let leads = |id: &NodeId| after.is_in_service(*id) && !after.is_site_down(*id);
+    let control: Vec<NodeId> = control_voters(topology).into_values().collect();
+    let cells = topology.cells.values();
     let cells = cells.map(|cell| (&*cell.name, cell.voters().collect::<Vec<NodeId>>()));
     let mut groups = std::iter::once(("control", control)).chain(cells);
-    let unled = groups.find(|(_, voters)| !voters.iter().any(leads));
-    match unled {
+    let leaderless = groups.find(|(_, voters)| !voters.iter().any(leads));
+    match leaderless {
         None => Ok(()),
-        Some((group, _)) => Err(ControlRefusal::NobodyToLead {
+        Some((group, _)) => Err(ControlRefusal::NoEligibleLeader {
             group: group.to_owned(),
         }),
     }

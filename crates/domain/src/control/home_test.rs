@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::buckets::{BUCKETS, Bucket, BucketMap};
-use super::check_test::small_plan;
-use super::command::{ApplyPlan, ClusterId, ControlCommand, ControlEntry, GiveUpCell, Profile};
-use super::home::{NoHome, Seat};
+use super::validate_test::small_config;
+use super::command::{ApplyRoutingConfig, ClusterId, ControlCommand, ControlEntry, AbandonCell, TimingProfile};
+use super::home::{HomeCellError, AgentPlacement};
 use super::reply::ControlRefusal;
-use super::state::{Cell, Cluster, Control, ControlParts, StoredPlan};
+use super::state::{CellRecord, ClusterRecord, ControlStateMachine, ControlState, StoredRoutingConfig};
 use crate::ids::{
-    AccountId, AgentId, CellId, CellTime, CustomerKey, LogIndex, PlanVersion, RequestId, SiteId,
+    AccountId, AgentId, CellId, CellTimeChecker, CustomerKey, LogIndex, RoutingConfigVersion, RequestId, SiteId,
     StaffId,
 };
 
@@ -29,40 +29,40 @@ fn customer(name: &str) -> CustomerKey {
     CustomerKey::new(name).expect("well formed")
 }
 
-fn cell(name: &str) -> Cell {
-    Cell {
+fn cell(name: &str) -> CellRecord {
+    CellRecord {
         name: name.to_owned(),
         home: fra(),
         members: BTreeMap::new(),
-        deputies: BTreeMap::new(),
+        secondary_voters: BTreeMap::new(),
         running: true,
     }
 }
 
 /// Returns a state with two cells. The first owns the lower half of the buckets of `fra`, and the
 /// second owns the upper half.
-fn two_cells() -> ControlParts {
+fn two_cells() -> ControlState {
     let half = usize::from(BUCKETS / 2);
-    let stored = StoredPlan {
-        version: PlanVersion(1),
+    let stored = StoredRoutingConfig {
+        version: RoutingConfigVersion(1),
         wall_ms: 0,
         by: StaffId::new("op").expect("well formed"),
-        plan: Arc::new(small_plan()),
+        plan: Arc::new(small_config()),
     };
-    ControlParts {
+    ControlState {
         cells: BTreeMap::from([(ONE, cell("main")), (TWO, cell("fra-c1"))]),
         buckets: BucketMap {
-            first: Some(ONE),
+            default_cell: Some(ONE),
             regions: BTreeMap::from([(fra(), [vec![ONE; half], vec![TWO; half]].concat())]),
         },
-        plans: vec![Arc::new(stored)],
-        ..ControlParts::default()
+        routing_configs: vec![Arc::new(stored)],
+        ..ControlState::default()
     }
 }
 
 /// Returns one customer from each half of the buckets.
 fn one_of_each() -> (CustomerKey, CustomerKey) {
-    let bucket = |name: &CustomerKey| Bucket::of(&small_plan().tenant, &web(), name).number();
+    let bucket = |name: &CustomerKey| Bucket::for_customer(&small_config().tenant, &web(), name).number();
     let find = |upper: bool| {
         let mut names = (0..100).map(|n| customer(&format!("c{n}")));
         names
@@ -74,88 +74,88 @@ fn one_of_each() -> (CustomerKey, CustomerKey) {
 
 #[test]
 fn customers_resolve_to_the_cells_of_their_buckets() {
-    let parts = two_cells();
+    let topology = two_cells();
     let (lower, upper) = one_of_each();
-    assert_eq!(parts.home_of(&web(), &lower), Ok(ONE));
-    assert_eq!(parts.home_of(&web(), &upper), Ok(TWO));
+    assert_eq!(topology.home_cell(&web(), &lower), Ok(ONE));
+    assert_eq!(topology.home_cell(&web(), &upper), Ok(TWO));
 }
 
 #[test]
 fn region_that_may_be_reassigned_is_not_served_until_a_cell_runs() {
-    let mut parts = two_cells();
-    for cell in parts.cells.values_mut() {
+    let mut topology = two_cells();
+    for cell in topology.cells.values_mut() {
         cell.running = false;
     }
-    parts.cells.get_mut(&TWO).expect("the cell exists").home = sha();
+    topology.cells.get_mut(&TWO).expect("the cell exists").home = sha();
     let (lower, upper) = one_of_each();
-    assert_eq!(parts.home_of(&web(), &lower), Ok(ONE), "the cell's home is the customer's region");
-    assert_eq!(parts.home_of(&web(), &upper), Err(NoHome::Forming));
-    parts.cells.get_mut(&ONE).expect("the cell exists").running = true;
-    assert_eq!(parts.home_of(&web(), &upper), Ok(TWO));
+    assert_eq!(topology.home_cell(&web(), &lower), Ok(ONE), "the cell's home is the customer's region");
+    assert_eq!(topology.home_cell(&web(), &upper), Err(HomeCellError::Forming));
+    topology.cells.get_mut(&ONE).expect("the cell exists").running = true;
+    assert_eq!(topology.home_cell(&web(), &upper), Ok(TWO));
 }
 
 #[test]
 fn shared_cell_serves_every_region_before_it_is_running() {
-    let mut parts = two_cells();
-    parts.cells.remove(&TWO);
-    let main = parts.cells.get_mut(&ONE).expect("the cell exists");
+    let mut topology = two_cells();
+    topology.cells.remove(&TWO);
+    let main = topology.cells.get_mut(&ONE).expect("the cell exists");
     (main.running, main.home) = (false, sha());
     let (lower, _) = one_of_each();
-    for (one_cell, home) in [(false, Err(NoHome::Forming)), (true, Ok(ONE))] {
-        parts.cluster = Some(Cluster {
+    for (one_cell, home) in [(false, Err(HomeCellError::Forming)), (true, Ok(ONE))] {
+        topology.cluster = Some(ClusterRecord {
             id: ClusterId::new("c").expect("well formed"),
             name: "c".to_owned(),
-            profile: Profile::Lan,
+            profile: TimingProfile::Lan,
             one_cell,
         });
-        assert_eq!(parts.home_of(&web(), &lower), home);
+        assert_eq!(topology.home_cell(&web(), &lower), home);
     }
 }
 
 #[test]
 fn held_buckets_match_bucket_map() {
-    let parts = two_cells();
-    let (one, two) = (parts.buckets.held_by(ONE), parts.buckets.held_by(TWO));
+    let topology = two_cells();
+    let (one, two) = (topology.buckets.held_by(ONE), topology.buckets.held_by(TWO));
     let holders = |number| {
-        let bucket = Bucket::numbered(number).expect("the number is in range");
-        (one.holds(&fra(), bucket), two.holds(&fra(), bucket))
+        let bucket = Bucket::from_number(number).expect("the number is in range");
+        (one.owns(&fra(), bucket), two.owns(&fra(), bucket))
     };
     let seen: BTreeSet<_> = (0..BUCKETS / 2).map(holders).collect();
     assert_eq!(seen, BTreeSet::from([(true, false)]));
     let seen: BTreeSet<_> = (BUCKETS / 2..BUCKETS).map(holders).collect();
     assert_eq!(seen, BTreeSet::from([(false, true)]));
     let elsewhere = SiteId::new("unheard-of").expect("well formed");
-    let any = Bucket::numbered(7).expect("the number is in range");
-    assert!(one.holds(&elsewhere, any), "the default cell owns unlisted regions");
-    assert!(!two.holds(&elsewhere, any));
+    let any = Bucket::from_number(7).expect("the number is in range");
+    assert!(one.owns(&elsewhere, any), "the default cell owns unlisted regions");
+    assert!(!two.owns(&elsewhere, any));
 }
 
 #[test]
 fn unknown_cell_is_not_resolved_as_home() {
-    let mut parts = two_cells();
-    parts.cells.remove(&TWO);
+    let mut topology = two_cells();
+    topology.cells.remove(&TWO);
     let (lower, upper) = one_of_each();
-    assert_eq!(parts.home_of(&web(), &lower), Ok(ONE));
+    assert_eq!(topology.home_cell(&web(), &lower), Ok(ONE));
     assert_eq!(
-        parts.home_of(&web(), &upper),
-        Err(NoHome::UnknownCell { cell: TWO })
+        topology.home_cell(&web(), &upper),
+        Err(HomeCellError::UnknownCell { cell: TWO })
     );
 }
 
 #[test]
 fn no_home_cell_before_first_cell_and_config() {
-    let (anybody, _) = one_of_each();
-    let forming = Err(NoHome::Forming);
-    assert_eq!(ControlParts::default().home_of(&web(), &anybody), forming);
-    let mut parts = two_cells();
-    parts.buckets = BucketMap::default();
-    assert_eq!(parts.home_of(&web(), &anybody), forming);
+    let (any_customer, _) = one_of_each();
+    let forming = Err(HomeCellError::Forming);
+    assert_eq!(ControlState::default().home_cell(&web(), &any_customer), forming);
+    let mut topology = two_cells();
+    topology.buckets = BucketMap::default();
+    assert_eq!(topology.home_cell(&web(), &any_customer), forming);
 }
 
 #[test]
 fn unknown_account_resolves_to_default_cell() {
     let other = AccountId::new("web-xx").expect("well formed");
-    assert_eq!(two_cells().home_of(&other, &customer("ming")), Ok(ONE));
+    assert_eq!(two_cells().home_cell(&other, &customer("ming")), Ok(ONE));
 }
 
 fn sha() -> SiteId {
@@ -164,203 +164,203 @@ fn sha() -> SiteId {
 
 /// Returns a state in which region `fra` is still owned by a cell whose home is `sha`, along with
 /// an agent of `fra`.
-fn late() -> (ControlParts, AgentId) {
-    let mut parts = two_cells();
-    parts.cluster = Some(Cluster {
+fn with_pending_move() -> (ControlState, AgentId) {
+    let mut topology = two_cells();
+    topology.cluster = Some(ClusterRecord {
         id: ClusterId::new("c").expect("well formed"),
         name: String::new(),
-        profile: Profile::Lan,
+        profile: TimingProfile::Lan,
         one_cell: false,
     });
-    let everybody = usize::from(BUCKETS);
-    parts.buckets.regions = BTreeMap::from([(fra(), vec![ONE; everybody])]);
-    parts.cells.get_mut(&ONE).expect("the cell exists").home = sha();
-    let plan = &parts.plans[0].plan;
+    let bucket_count = usize::from(BUCKETS);
+    topology.buckets.regions = BTreeMap::from([(fra(), vec![ONE; bucket_count])]);
+    topology.cells.get_mut(&ONE).expect("the cell exists").home = sha();
+    let plan = &topology.routing_configs[0].plan;
     let mut agents = plan.agents.iter();
     let (agent, _) = agents.find(|(_, agent)| agent.site == fra()).expect("one");
     let agent = agent.clone();
-    (parts, agent)
+    (topology, agent)
 }
 
-fn asked(parts: ControlParts, commands: Vec<ControlCommand>) -> ControlParts {
-    let mut control = Control::from_parts(parts);
+fn apply_all(topology: ControlState, commands: Vec<ControlCommand>) -> ControlState {
+    let mut control = ControlStateMachine::from_state(topology);
     for command in commands {
         let entry = ControlEntry {
-            at: CellTime(0),
+            at: CellTimeChecker(0),
             wall_ms: 0,
             command,
         };
-        let index = LogIndex(control.parts().applied.0 + 1);
+        let index = LogIndex(control.state().applied.0 + 1);
         control.apply(index, &entry).reply.expect("the command succeeds");
     }
-    control.parts().clone()
+    control.state().clone()
 }
 
 #[test]
 fn region_moves_to_its_sites_cell_once_that_cell_runs() {
-    let (mut parts, _) = late();
-    assert_eq!(parts.region_to_move(), Some((fra(), ONE, TWO)));
-    parts.cells.get_mut(&TWO).expect("the cell exists").running = false;
-    assert_eq!(parts.region_to_move(), None);
-    let (parts, _) = late();
+    let (mut topology, _) = with_pending_move();
+    assert_eq!(topology.region_to_move(), Some((fra(), ONE, TWO)));
+    topology.cells.get_mut(&TWO).expect("the cell exists").running = false;
+    assert_eq!(topology.region_to_move(), None);
+    let (topology, _) = with_pending_move();
     let moved = ControlCommand::MoveRegion {
         region: fra(),
         cell: TWO,
     };
-    let parts = asked(parts, vec![moved.clone(), moved]);
-    assert_eq!(parts.region_to_move(), None);
-    assert_eq!(parts.home_of(&web(), &customer("ming")), Ok(TWO));
+    let topology = apply_all(topology, vec![moved.clone(), moved]);
+    assert_eq!(topology.region_to_move(), None);
+    assert_eq!(topology.home_cell(&web(), &customer("ming")), Ok(TWO));
 }
 
 #[test]
 fn agent_stays_in_previous_cell_until_released() {
-    let (parts, agent) = late();
-    let seat = |cell, since| {
-        Some(Seat {
+    let (topology, agent) = with_pending_move();
+    let placement = |cell, since| {
+        Some(AgentPlacement {
             cell,
             since: LogIndex(since),
         })
     };
-    assert_eq!(parts.seat_of(&agent), seat(ONE, 0));
+    assert_eq!(topology.agent_placement(&agent), placement(ONE, 0));
     let moved = ControlCommand::MoveRegion {
         region: fra(),
         cell: TWO,
     };
-    let parts = asked(parts, vec![moved]);
-    assert_eq!(parts.seat_of(&agent), seat(ONE, 0));
-    let due = parts.agents_to_move();
+    let topology = apply_all(topology, vec![moved]);
+    assert_eq!(topology.agent_placement(&agent), placement(ONE, 0));
+    let due = topology.agents_to_move();
     assert!(due[&ONE].contains(&(agent.clone(), LogIndex(0))));
     let gone = ControlCommand::MoveAgents(vec![(agent.clone(), LogIndex(0))]);
-    let parts = asked(parts, vec![gone.clone()]);
-    assert_eq!(parts.seat_of(&agent), seat(TWO, 2));
-    let parts = asked(parts, vec![gone]);
+    let topology = apply_all(topology, vec![gone.clone()]);
+    assert_eq!(topology.agent_placement(&agent), placement(TWO, 2));
+    let topology = apply_all(topology, vec![gone]);
     assert_eq!(
-        parts.seat_of(&agent),
-        seat(TWO, 2),
+        topology.agent_placement(&agent),
+        placement(TWO, 2),
         "a delayed duplicate has no effect"
     );
 }
 
 #[test]
 fn reverted_site_change_gives_agent_a_new_placement() {
-    let (parts, agent) = late();
+    let (topology, agent) = with_pending_move();
     let plan_with = |site: SiteId, version| {
-        let mut plan = small_plan();
+        let mut plan = small_config();
         plan.agents.get_mut(&agent).expect("one").site = site;
-        ControlCommand::ApplyPlan(ApplyPlan {
+        ControlCommand::ApplyPlan(ApplyRoutingConfig {
             request_id: RequestId::new(&format!("p{version}")).expect("well formed"),
             by: StaffId::new("op").expect("well formed"),
-            expected: PlanVersion(version),
+            expected: RoutingConfigVersion(version),
             plan: Arc::new(plan),
         })
     };
-    let mut parts = parts;
-    let everybody = usize::from(BUCKETS);
-    parts.buckets.regions.insert(sha(), vec![TWO; everybody]);
-    let away = asked(parts, vec![plan_with(sha(), 1)]);
-    assert_eq!(away.seat_of(&agent).expect("one").cell, ONE);
+    let mut topology = topology;
+    let bucket_count = usize::from(BUCKETS);
+    topology.buckets.regions.insert(sha(), vec![TWO; bucket_count]);
+    let away = apply_all(topology, vec![plan_with(sha(), 1)]);
+    assert_eq!(away.agent_placement(&agent).expect("one").cell, ONE);
     assert_eq!(away.agents_to_move().len(), 1);
-    let back = asked(away, vec![plan_with(fra(), 2)]);
-    let seat = back.seat_of(&agent).expect("one");
-    assert_eq!((seat.cell, seat.since), (ONE, back.applied));
+    let back = apply_all(away, vec![plan_with(fra(), 2)]);
+    let placement = back.agent_placement(&agent).expect("one");
+    assert_eq!((placement.cell, placement.since), (ONE, back.applied));
     assert!(back.agents_to_move().is_empty());
 }
 
 #[test]
 fn abandoned_cells_customers_and_agents_move_to_running_cell() {
-    let (mut parts, agent) = late();
-    let everybody = usize::from(BUCKETS);
-    parts.buckets = BucketMap {
-        first: Some(TWO),
-        regions: BTreeMap::from([(fra(), vec![TWO; everybody])]),
+    let (mut topology, agent) = with_pending_move();
+    let bucket_count = usize::from(BUCKETS);
+    topology.buckets = BucketMap {
+        default_cell: Some(TWO),
+        regions: BTreeMap::from([(fra(), vec![TWO; bucket_count])]),
     };
-    parts.give_up(&BTreeSet::from([TWO]), None);
-    assert_eq!(parts.region_to_move(), Some((fra(), TWO, ONE)));
-    assert_eq!(parts.buckets.first, Some(ONE));
-    let since = parts.applied;
-    let seat = Some(Seat { cell: ONE, since });
-    assert_eq!(parts.seat_of(&agent), seat, "agents move immediately");
+    topology.abandon_cells(&BTreeSet::from([TWO]), None);
+    assert_eq!(topology.region_to_move(), Some((fra(), TWO, ONE)));
+    assert_eq!(topology.buckets.default_cell, Some(ONE));
+    let since = topology.applied;
+    let placement = Some(AgentPlacement { cell: ONE, since });
+    assert_eq!(topology.agent_placement(&agent), placement, "agents move immediately");
     let moved = ControlCommand::MoveRegion {
         region: fra(),
         cell: ONE,
     };
-    let parts = asked(parts, vec![moved]);
-    assert_eq!(parts.home_of(&web(), &customer("ming")), Ok(ONE));
-    assert_eq!(parts.seat_of(&agent), seat);
-    assert_eq!(parts.region_to_move(), None);
+    let topology = apply_all(topology, vec![moved]);
+    assert_eq!(topology.home_cell(&web(), &customer("ming")), Ok(ONE));
+    assert_eq!(topology.agent_placement(&agent), placement);
+    assert_eq!(topology.region_to_move(), None);
     assert!(
-        parts.agents_to_move().is_empty(),
+        topology.agents_to_move().is_empty(),
         "an abandoned cell cannot release agents"
     );
-    assert_eq!(parts.cell_name(TWO), "fra-c1");
-    assert_eq!(parts.next_cell_name(&fra()), "fra-c2");
+    assert_eq!(topology.cell_name(TWO), "fra-c1");
+    assert_eq!(topology.next_cell_name(&fra()), "fra-c2");
 }
 
 #[test]
 fn region_moving_to_abandoned_cell_returns_to_previous_owner()
  {
-    let (mut parts, agent) = late();
-    let seat = parts.seat_of(&agent);
-    assert_eq!(parts.region_to_move(), Some((fra(), ONE, TWO)));
-    parts.give_up(&BTreeSet::from([TWO]), None);
+    let (mut topology, agent) = with_pending_move();
+    let placement = topology.agent_placement(&agent);
+    assert_eq!(topology.region_to_move(), Some((fra(), ONE, TWO)));
+    topology.abandon_cells(&BTreeSet::from([TWO]), None);
     assert_eq!(
-        parts.home_of(&web(), &customer("ming")),
+        topology.home_cell(&web(), &customer("ming")),
         Ok(ONE),
         "the previous owner serves the customer unless it released the region"
     );
-    assert_eq!(parts.region_to_move(), Some((fra(), TWO, ONE)));
+    assert_eq!(topology.region_to_move(), Some((fra(), TWO, ONE)));
     let moved = ControlCommand::MoveRegion {
         region: fra(),
         cell: ONE,
     };
-    let parts = asked(parts, vec![moved]);
-    assert_eq!(parts.region_to_move(), None);
-    assert_eq!(parts.home_of(&web(), &customer("ming")), Ok(ONE));
-    assert_eq!(parts.seat_of(&agent), seat, "agents stay where they are");
-    assert!(parts.agents_to_move().is_empty());
+    let topology = apply_all(topology, vec![moved]);
+    assert_eq!(topology.region_to_move(), None);
+    assert_eq!(topology.home_cell(&web(), &customer("ming")), Ok(ONE));
+    assert_eq!(topology.agent_placement(&agent), placement, "agents stay where they are");
+    assert!(topology.agents_to_move().is_empty());
 }
 
 #[test]
 fn new_cell_of_site_takes_region_from_successor() {
     const THREE: CellId = CellId(3);
-    let (mut parts, _) = late();
-    parts.give_up(&BTreeSet::from([TWO]), None);
-    parts.cells.insert(THREE, cell("fra-c2"));
-    assert_eq!(parts.region_to_move(), Some((fra(), TWO, ONE)));
+    let (mut topology, _) = with_pending_move();
+    topology.abandon_cells(&BTreeSet::from([TWO]), None);
+    topology.cells.insert(THREE, cell("fra-c2"));
+    assert_eq!(topology.region_to_move(), Some((fra(), TWO, ONE)));
     let moved = ControlCommand::MoveRegion {
         region: fra(),
         cell: ONE,
     };
-    let parts = asked(parts, vec![moved]);
-    assert_eq!(parts.region_to_move(), Some((fra(), ONE, THREE)));
+    let topology = apply_all(topology, vec![moved]);
+    assert_eq!(topology.region_to_move(), Some((fra(), ONE, THREE)));
 }
 
 #[test]
 fn cell_name_is_not_reused_after_home_site_changes() {
-    let mut parts = two_cells();
-    assert_eq!(parts.next_cell_name(&sha()), "sha-c1");
-    parts.cells.get_mut(&TWO).expect("the cell exists").home = sha();
-    assert_eq!(parts.next_cell_name(&fra()), "fra-c2");
+    let mut topology = two_cells();
+    assert_eq!(topology.next_cell_name(&sha()), "sha-c1");
+    topology.cells.get_mut(&TWO).expect("the cell exists").home = sha();
+    assert_eq!(topology.next_cell_name(&fra()), "fra-c2");
 }
 
 #[test]
 fn abandon_is_idempotent_and_refused_for_last_running_cell() {
-    let give_up = |id: &str, cell| {
-        ControlCommand::GiveUpCell(GiveUpCell {
+    let abandon = |id: &str, cell| {
+        ControlCommand::GiveUpCell(AbandonCell {
             request_id: RequestId::new(id).expect("well formed"),
             by: StaffId::new("op").expect("well formed"),
             cell,
         })
     };
-    let (parts, _) = late();
-    let parts = asked(parts, vec![give_up("g1", TWO), give_up("g2", TWO)]);
-    assert_eq!(parts.given_up.len(), 1);
+    let (topology, _) = with_pending_move();
+    let topology = apply_all(topology, vec![abandon("g1", TWO), abandon("g2", TWO)]);
+    assert_eq!(topology.abandoned_cells.len(), 1);
     let entry = ControlEntry {
-        at: CellTime(0),
+        at: CellTimeChecker(0),
         wall_ms: 0,
-        command: give_up("g3", ONE),
+        command: abandon("g3", ONE),
     };
-    let refused = Control::from_parts(parts).apply(LogIndex(9), &entry).reply;
+    let refused = ControlStateMachine::from_state(topology).apply(LogIndex(9), &entry).reply;
     let cell = "main".to_owned();
     assert_eq!(refused, Err(ControlRefusal::NoOtherCell { cell }));
 }

@@ -7,20 +7,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::command::{ApplyLayout, LayoutChange, StageLayout};
-use super::decide::{Decided, Request};
-use super::placement::{CONTROL_VOTERS_MAX, VOTING_SITES_MIN, cell_members};
-use super::reply::{ControlDone, ControlEvent, ControlRefusal, RequestPlace};
-use super::requests::Fingerprint;
+use super::decide::{ControlDecision, IdempotentRequest};
+use super::placement::{CONTROL_VOTERS_MAX, VOTING_SITES_MIN, candidate_members};
+use super::reply::{ControlOutcome, ControlEvent, ControlRefusal, RequestScope};
+use super::idempotency::Fingerprint;
 use super::residency::check_sites;
-use super::state::ControlParts;
+use super::state::ControlState;
 use crate::ids::{CellId, SiteId, StaffId};
 
 /// The number of applied layouts that are retained, including the active one.
-pub const LAYOUTS_KEPT: usize = 16;
+pub const LAYOUTS_RETAINED: usize = 16;
 
 /// The sites where each cell has voters. The cluster places cells that are not listed
 /// automatically.
-pub type Votes = BTreeMap<CellId, BTreeSet<SiteId>>;
+pub type VoterSites = BTreeMap<CellId, BTreeSet<SiteId>>;
 
 /// A version of the layout, with its author and time.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,25 +32,25 @@ pub struct Layout {
     /// The operator who staged or applied the layout.
     pub by: StaffId,
     /// The voter sites of each cell.
-    pub votes: Votes,
+    pub voter_sites: VoterSites,
 }
 
 /// The previous, active and staged layouts.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Layouts {
+pub struct LayoutHistory {
     /// The most recently assigned version number, or 0 if there is none.
-    pub last: u64,
+    pub last_version: u64,
     /// The staged layout, if any.
     pub staged: Option<Layout>,
     /// The applied layouts, oldest first. The last one is active.
     pub applied: Vec<Layout>,
 }
 
-impl Layouts {
+impl LayoutHistory {
     /// Returns the voter sites of the active layout.
-    pub fn votes(&self) -> &Votes {
-        const NONE: &Votes = &Votes::new();
-        self.applied.last().map_or(NONE, |layout| &layout.votes)
+    pub fn voter_sites(&self) -> &VoterSites {
+        const NONE: &VoterSites = &VoterSites::new();
+        self.applied.last().map_or(NONE, |layout| &layout.voter_sites)
     }
 
     /// Returns the active version, or 0 if all cells are placed automatically because no layout was
@@ -60,37 +60,37 @@ impl Layouts {
     }
 
     pub(super) fn stage(&mut self, staged: Option<&Layout>) {
-        self.last = staged.map_or(self.last, |layout| layout.version);
+        self.last_version = staged.map_or(self.last_version, |layout| layout.version);
         self.staged = staged.cloned();
     }
 
     /// Activates a layout. The first call also stores the automatic placement as version 0.
-    pub(super) fn apply(&mut self, layout: &Layout, present: impl FnOnce() -> Votes) {
+    pub(super) fn apply(&mut self, layout: &Layout, present: impl FnOnce() -> VoterSites) {
         self.staged = None;
         if self.applied.is_empty() {
-            let (version, votes) = (0, present());
+            let (version, voter_sites) = (0, present());
             self.applied.push(Layout {
                 version,
-                votes,
+                voter_sites,
                 ..layout.clone()
             });
         }
         self.applied.push(layout.clone());
-        let surplus = self.applied.len().saturating_sub(LAYOUTS_KEPT);
+        let surplus = self.applied.len().saturating_sub(LAYOUTS_RETAINED);
         self.applied.drain(..surplus);
     }
 }
 
 /// Returns the state as it would be if the staged layout were applied, or `None` if nothing is
 /// staged.
-pub fn with_staged(parts: &ControlParts) -> Option<ControlParts> {
-    let staged = parts.layouts.staged.clone()?;
-    let mut after = parts.clone();
-    after.layouts.apply(&staged, Votes::new);
+pub fn with_staged(topology: &ControlState) -> Option<ControlState> {
+    let staged = topology.layouts.staged.clone()?;
+    let mut after = topology.clone();
+    after.layouts.apply(&staged, VoterSites::new);
     Some(after)
 }
 
-pub(super) fn stage(parts: &ControlParts, stage: &StageLayout) -> Decided {
+pub(super) fn stage(topology: &ControlState, stage: &StageLayout) -> ControlDecision {
     let fingerprint = Fingerprint::default().text("stage");
     let fingerprint = match &stage.change {
         LayoutChange::Assign { cell, sites } => sites
@@ -101,100 +101,100 @@ pub(super) fn stage(parts: &ControlParts, stage: &StageLayout) -> Decided {
         LayoutChange::Restore { version } => fingerprint.text("restore").number(*version),
         LayoutChange::Discard => fingerprint,
     };
-    let request = Request {
-        place: RequestPlace::Cells,
+    let request = IdempotentRequest {
+        scope: RequestScope::Cells,
         by: &stage.by,
         id: &stage.request_id,
         fingerprint: fingerprint.finish(),
     };
-    if let Some(done) = request.earlier(parts)? {
-        return Ok((done, Vec::new()));
+    if let Some(outcome) = request.previous_outcome(topology)? {
+        return Ok((outcome, Vec::new()));
     }
-    let layouts = &parts.layouts;
-    let votes = match &stage.change {
+    let layouts = &topology.layouts;
+    let voter_sites = match &stage.change {
         LayoutChange::Assign { cell, sites } => {
-            check_votes(parts, *cell, sites)?;
-            let staged = layouts.staged.as_ref().map(|staged| &staged.votes);
-            let mut votes = staged.unwrap_or_else(|| layouts.votes()).clone();
+            check_voter_sites(topology, *cell, sites)?;
+            let staged = layouts.staged.as_ref().map(|staged| &staged.voter_sites);
+            let mut voter_sites = staged.unwrap_or_else(|| layouts.voter_sites()).clone();
             match sites.is_empty() {
-                true => votes.remove(cell),
-                false => votes.insert(*cell, sites.clone()),
+                true => voter_sites.remove(cell),
+                false => voter_sites.insert(*cell, sites.clone()),
             };
-            votes
+            voter_sites
         }
         LayoutChange::Restore { version } => {
             let mut kept = layouts.applied.iter();
             let found = kept.find(|layout| layout.version == *version);
             let found = found.ok_or(ControlRefusal::LayoutNotFound { version: *version })?;
-            found.votes.clone()
+            found.voter_sites.clone()
         }
-        LayoutChange::Discard => layouts.votes().clone(),
+        LayoutChange::Discard => layouts.voter_sites().clone(),
     };
-    check_residency(parts, &votes)?;
-    let staged = (votes != *layouts.votes()).then(|| Layout {
-        version: layouts.last.saturating_add(1),
-        wall_ms: parts.wall_ms,
+    check_residency(topology, &voter_sites)?;
+    let staged = (voter_sites != *layouts.voter_sites()).then(|| Layout {
+        version: layouts.last_version.saturating_add(1),
+        wall_ms: topology.wall_ms,
         by: stage.by.clone(),
-        votes,
+        voter_sites,
     });
     let version = staged.as_ref().map_or(0, |layout| layout.version);
     let event = ControlEvent::LayoutStaged(staged);
-    Ok(request.answered(parts, ControlDone::Layout { version }, Some(event)))
+    Ok(request.record_outcome(topology, ControlOutcome::Layout { version }, Some(event)))
 }
 
-pub(super) fn apply(parts: &ControlParts, apply: &ApplyLayout) -> Decided {
+pub(super) fn apply(topology: &ControlState, apply: &ApplyLayout) -> ControlDecision {
     let fingerprint = Fingerprint::default().text("apply").number(apply.version);
-    let request = Request {
-        place: RequestPlace::Cells,
+    let request = IdempotentRequest {
+        scope: RequestScope::Cells,
         by: &apply.by,
         id: &apply.request_id,
         fingerprint: fingerprint.finish(),
     };
-    if let Some(done) = request.earlier(parts)? {
-        return Ok((done, Vec::new()));
+    if let Some(outcome) = request.previous_outcome(topology)? {
+        return Ok((outcome, Vec::new()));
     }
-    let staged = parts.layouts.staged.as_ref();
+    let staged = topology.layouts.staged.as_ref();
     let Some(layout) = staged.filter(|staged| staged.version == apply.version) else {
-        return Err(ControlRefusal::LayoutVersionDiffers {
+        return Err(ControlRefusal::LayoutVersionMismatch {
             expected: apply.version,
             staged: staged.map_or(0, |staged| staged.version),
         });
     };
     // The routing configuration may have changed since the layout was staged.
-    check_residency(parts, &layout.votes)?;
+    check_residency(topology, &layout.voter_sites)?;
     let layout = Layout {
-        wall_ms: parts.wall_ms,
+        wall_ms: topology.wall_ms,
         by: apply.by.clone(),
         ..layout.clone()
     };
     let version = layout.version;
     let event = ControlEvent::LayoutApplied(layout);
-    Ok(request.answered(parts, ControlDone::Layout { version }, Some(event)))
+    Ok(request.record_outcome(topology, ControlOutcome::Layout { version }, Some(event)))
 }
 
-fn check_residency(parts: &ControlParts, votes: &Votes) -> Result<(), ControlRefusal> {
-    let mut votes = votes.iter();
-    votes.try_for_each(|(cell, sites)| check_sites(parts, *cell, sites))
+fn check_residency(topology: &ControlState, voter_sites: &VoterSites) -> Result<(), ControlRefusal> {
+    let mut voter_sites = voter_sites.iter();
+    voter_sites.try_for_each(|(cell, sites)| check_sites(topology, *cell, sites))
 }
 
 /// Checks that `sites` can survive the loss of one site, includes the cell's home site, and has a
 /// node at each site. An empty set is valid and lets the cluster choose.
-fn check_votes(
-    parts: &ControlParts,
+fn check_voter_sites(
+    topology: &ControlState,
     id: CellId,
     sites: &BTreeSet<SiteId>,
 ) -> Result<(), ControlRefusal> {
-    let cell = parts.cells.get(&id);
+    let cell = topology.cells.get(&id);
     let cell = cell.ok_or(ControlRefusal::CellNotFound { cell: id })?;
     let count = sites.len();
     if count == 0 {
         return Ok(());
     }
     if !(VOTING_SITES_MIN..=CONTROL_VOTERS_MAX).contains(&count) || count.is_multiple_of(2) {
-        return Err(ControlRefusal::VotesUneven { count });
+        return Err(ControlRefusal::InvalidVoterSiteCount { count });
     }
-    let there = cell_members(parts);
-    if let Some(site) = sites.iter().find(|site| !there.contains_key(*site)) {
+    let candidates = candidate_members(topology);
+    if let Some(site) = sites.iter().find(|site| !candidates.contains_key(*site)) {
         return Err(ControlRefusal::NoNodeAt { site: site.clone() });
     }
     if !sites.contains(&cell.home) {

@@ -3,34 +3,34 @@
 use std::collections::BTreeSet;
 
 use super::command::{
-    ApplyLayout, ClusterId, FIRST_CELL, LayoutChange, Refound, RetireNode, StageLayout,
+    ApplyLayout, ClusterId, FIRST_CELL, LayoutChange, ForceNewCluster, DecommissionNode, StageLayout,
 };
-use super::placement::wanted_members;
+use super::placement::desired_members;
 use super::reply::ControlReply;
-use super::state_test::{Bench, request, site, staff};
-use super::{ControlCommand, ControlDone, ControlRefusal, SiteState};
+use super::state_test::{ControlFixture, request, site, staff};
+use super::{ControlCommand, ControlOutcome, ControlRefusal, SiteState};
 use crate::ids::{CellId, NodeId, SiteId};
 
 fn sites(names: &[&str]) -> BTreeSet<SiteId> {
     names.iter().map(|name| site(name)).collect()
 }
 
-fn stage(bench: &mut Bench, id: &str, change: LayoutChange) -> ControlReply {
-    bench.ask(ControlCommand::StageLayout(StageLayout {
+fn stage(bench: &mut ControlFixture, id: &str, change: LayoutChange) -> ControlReply {
+    bench.submit(ControlCommand::StageLayout(StageLayout {
         request_id: request(id),
         by: staff(),
         change,
     }))
 }
 
-fn assign(bench: &mut Bench, id: &str, names: &[&str]) -> ControlReply {
+fn assign(bench: &mut ControlFixture, id: &str, names: &[&str]) -> ControlReply {
     let sites = sites(names);
     let cell = FIRST_CELL;
     stage(bench, id, LayoutChange::Assign { cell, sites })
 }
 
-fn apply(bench: &mut Bench, id: &str, version: u64) -> ControlReply {
-    bench.ask(ControlCommand::ApplyLayout(ApplyLayout {
+fn apply(bench: &mut ControlFixture, id: &str, version: u64) -> ControlReply {
+    bench.submit(ControlCommand::ApplyLayout(ApplyLayout {
         request_id: request(id),
         by: staff(),
         version,
@@ -38,18 +38,18 @@ fn apply(bench: &mut Bench, id: &str, version: u64) -> ControlReply {
 }
 
 fn staged(version: u64) -> ControlReply {
-    Ok(ControlDone::Layout { version })
+    Ok(ControlOutcome::Layout { version })
 }
 
 /// Returns the desired voter sites of the only cell, whose home site is `fra`.
-fn voting(bench: &Bench) -> BTreeSet<SiteId> {
-    let wanted = wanted_members(bench.control.parts(), FIRST_CELL);
+fn voting(bench: &ControlFixture) -> BTreeSet<SiteId> {
+    let wanted = desired_members(bench.control.state(), FIRST_CELL);
     wanted.into_keys().collect()
 }
 
 /// Builds a cluster with three sites that vote in a cell and two that do not.
-fn five_sites() -> Bench {
-    let mut bench = Bench::with_cell();
+fn five_sites() -> ControlFixture {
+    let mut bench = ControlFixture::with_cell();
     bench.join_site("lon");
     bench.join_site("osl");
     bench
@@ -62,7 +62,7 @@ fn votes_move_only_after_reviewed_version_is_applied() {
     assert_eq!(voting(&bench), sites(&["fra", "iad", "sha"]));
     assert_eq!(assign(&mut bench, "a2", &["fra", "iad", "osl"]), staged(2));
     let (expected, other) = (1, 2);
-    let stale = ControlRefusal::LayoutVersionDiffers {
+    let stale = ControlRefusal::LayoutVersionMismatch {
         expected,
         staged: other,
     };
@@ -70,7 +70,7 @@ fn votes_move_only_after_reviewed_version_is_applied() {
     assert_eq!(apply(&mut bench, "p2", 2), staged(2));
     assert_eq!(voting(&bench), sites(&["fra", "iad", "osl"]));
     assert_eq!(apply(&mut bench, "p2", 2), staged(2), "a retry gets the same reply");
-    let none = ControlRefusal::LayoutVersionDiffers {
+    let none = ControlRefusal::LayoutVersionMismatch {
         expected: 2,
         staged: 0,
     };
@@ -84,12 +84,12 @@ fn refuses_layout_that_cannot_survive_site_loss() {
         (
             "a1",
             &["fra", "lon"][..],
-            ControlRefusal::VotesUneven { count: 2 },
+            ControlRefusal::InvalidVoterSiteCount { count: 2 },
         ),
         (
             "a2",
             &["fra", "iad", "lon", "osl"],
-            ControlRefusal::VotesUneven { count: 4 },
+            ControlRefusal::InvalidVoterSiteCount { count: 4 },
         ),
         (
             "a3",
@@ -124,12 +124,12 @@ fn another_site_replaces_assigned_site_in_extended_outage() {
     let mut declare = |state| {
         let site = site("osl");
         bench
-            .ask(ControlCommand::DeclareSite { site, state })
+            .submit(ControlCommand::SetSiteState { site, state })
             .expect("the site exists");
         voting(&bench)
     };
     assert_eq!(declare(SiteState::Down), sites(&["fra", "lon", "osl"]));
-    let without = declare(SiteState::GivenUp);
+    let without = declare(SiteState::ExtendedOutage);
     assert_eq!(
         without,
         sites(&["fra", "iad", "lon"]),
@@ -145,49 +145,49 @@ fn forced_single_node_cluster_grows_to_three_voters_with_three_sites() {
     let cluster = ClusterId::new("again").expect("well formed");
     let node = NodeId(2);
     bench
-        .ask(ControlCommand::Refound(Refound {
+        .submit(ControlCommand::Refound(ForceNewCluster {
             cluster: cluster.clone(),
             node,
-            kept: BTreeSet::from([FIRST_CELL]),
+            surviving_cells: BTreeSet::from([FIRST_CELL]),
         }))
         .expect("it is a member");
-    let parts = bench.control.parts();
-    let left: Vec<NodeId> = parts.living_nodes().map(|(id, _)| id).collect();
-    assert_eq!(left, [node]);
+    let topology = bench.control.state();
+    let remaining: Vec<NodeId> = topology.member_nodes().map(|(id, _)| id).collect();
+    assert_eq!(remaining, [node]);
     assert_eq!(
-        parts.cluster.as_ref().map(|found| &found.id),
+        topology.cluster.as_ref().map(|found| &found.id),
         Some(&cluster)
     );
     assert_eq!(voting(&bench), sites(&["sha"]));
-    bench.join_again("fra");
+    bench.join_second_node("fra");
     assert_eq!(
         voting(&bench),
         sites(&["sha"]),
         "two voters are less available than one"
     );
-    bench.join_again("rom");
+    bench.join_second_node("rom");
     assert_eq!(voting(&bench), sites(&["fra", "rom", "sha"]));
 }
 
 #[test]
 fn sole_voter_cannot_be_decommissioned() {
-    let mut bench = Bench::with_cell();
+    let mut bench = ControlFixture::with_cell();
     let (cluster, node) = (ClusterId::new("again").expect("well formed"), NodeId(2));
-    let refound = ControlCommand::Refound(Refound {
+    let force = ControlCommand::Refound(ForceNewCluster {
         cluster,
         node,
-        kept: BTreeSet::from([FIRST_CELL]),
+        surviving_cells: BTreeSet::from([FIRST_CELL]),
     });
-    bench.ask(refound).expect("it is a member");
-    bench.join_again("fra");
-    let retire = RetireNode {
+    bench.submit(force).expect("it is a member");
+    bench.join_second_node("fra");
+    let decommission = DecommissionNode {
         request_id: request("t1"),
         by: staff(),
         node,
         successor: None,
     };
     let group = "control".to_owned();
-    let refused = bench.ask(ControlCommand::RetireNode(retire));
+    let refused = bench.submit(ControlCommand::RetireNode(decommission));
     assert_eq!(refused, Err(ControlRefusal::NoSuccessor { node, group }));
 }
 
@@ -196,7 +196,7 @@ fn earlier_layout_can_be_restored_and_staged_layout_discarded() {
     let mut bench = five_sites();
     assign(&mut bench, "a1", &["fra", "lon", "osl"]).expect("is staged");
     assert_eq!(stage(&mut bench, "d1", LayoutChange::Discard), staged(0));
-    assert_eq!(bench.control.parts().layouts.staged, None);
+    assert_eq!(bench.control.state().layouts.staged, None);
     assign(&mut bench, "a2", &["fra", "lon", "osl"]).expect("is staged");
     apply(&mut bench, "p1", 2).expect("version numbers are not reused");
     let restore = |version| LayoutChange::Restore { version };

@@ -7,52 +7,52 @@
 //! that state, `sites` and `absence` assess health, `home` maps customers and agents to cells, and
 //! `validate` checks routing configurations. Queuing and assignment are in the `acd` crate.
 
-pub mod absent;
+pub mod absence;
 pub mod buckets;
-pub mod check;
+pub mod validate;
 pub mod command;
 mod decide;
-pub mod distance;
+pub mod rtt;
 mod drain;
-pub mod given_up;
-pub mod heirs;
+pub mod abandon;
+pub mod lineage;
 pub mod home;
 pub mod layout;
-pub mod leading;
+pub mod leadership;
 pub mod placement;
 mod replace;
 pub mod reply;
-pub mod requests;
+pub mod idempotency;
 pub mod residency;
-mod retire;
+mod decommission;
 pub mod sites;
 pub mod state;
 pub mod suggest;
 pub mod version;
 
 pub use buckets::{BUCKETS, Bucket, BucketMap};
-pub use check::{PathStep, PlanFault, PlanPath, PlanProblem, check};
-pub use command::{ControlCommand, ControlEntry, Place};
-pub use reply::{ControlApplied, ControlDone, ControlEvent, ControlRefusal};
+pub use validate::{PathSegment, RoutingValidationError, RoutingKeyPath, ValidationProblem, validate};
+pub use command::{ControlCommand, ControlEntry, DrainTarget};
+pub use reply::{ControlApplied, ControlOutcome, ControlEvent, ControlRefusal};
 pub use sites::SiteState;
-pub use state::{Control, ControlParts};
+pub use state::{ControlStateMachine, ControlState};
 
 #[cfg(test)]
-mod absent_test;
+mod absence_test;
 #[cfg(test)]
-mod check_test;
+mod validate_test;
 #[cfg(test)]
-mod deputies_test;
+mod secondary_voters_test;
 #[cfg(test)]
 mod drain_test;
 #[cfg(test)]
-mod heirs_test;
+mod lineage_test;
 #[cfg(test)]
 mod home_test;
 #[cfg(test)]
 mod layout_test;
 #[cfg(test)]
-mod reach_test;
+mod reachability_test;
 #[cfg(test)]
 mod replace_test;
 #[cfg(test)]

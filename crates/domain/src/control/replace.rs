@@ -4,45 +4,45 @@
 //! sites, or at a site that its residency forbids. `decommission` handles single nodes, `placement`
 //! assigns the votes, and the `control-plane` crate performs the membership changes.
 
-use super::command::{Place, ReplaceSite};
-use super::decide::{Decided, Request, living_node};
-use super::reply::{ControlDone, ControlEvent, ControlRefusal, RequestPlace};
-use super::requests::Fingerprint;
+use super::command::{DrainTarget, ReplaceSite};
+use super::decide::{ControlDecision, IdempotentRequest, member_node};
+use super::reply::{ControlOutcome, ControlEvent, ControlRefusal, RequestScope};
+use super::idempotency::Fingerprint;
 use super::residency::check_sites;
-use super::retire::check_without;
-use super::sites::{Lost, SiteState};
-use super::state::{ControlParts, Leaving};
+use super::decommission::check_voters_remain;
+use super::sites::{SiteFailover, SiteState};
+use super::state::{ControlState, DecommissionRecord};
 use crate::ids::{NodeId, SiteId};
 
-pub(super) fn decide(parts: &ControlParts, replace: &ReplaceSite) -> Decided {
+pub(super) fn decide(topology: &ControlState, replace: &ReplaceSite) -> ControlDecision {
     let fingerprint = Fingerprint::default()
         .text("replace")
         .text(replace.site.as_str())
         .text(replace.successor.as_str());
-    let request = Request {
-        place: RequestPlace::Nodes,
+    let request = IdempotentRequest {
+        scope: RequestScope::Nodes,
         by: &replace.by,
         id: &replace.request_id,
         fingerprint: fingerprint.finish(),
     };
-    if let Some(done) = request.earlier(parts)? {
-        return Ok((done, Vec::new()));
+    if let Some(outcome) = request.previous_outcome(topology)? {
+        return Ok((outcome, Vec::new()));
     }
     let mut named = [&replace.site, &replace.successor].into_iter();
-    if let Some(site) = named.find(|site| !parts.sites.contains_key(*site)) {
+    if let Some(site) = named.find(|site| !topology.sites.contains_key(*site)) {
         return Err(ControlRefusal::SiteNotFound { site: site.clone() });
     }
-    let mut events = leave(parts, replace)?;
+    let mut events = decommission_nodes(topology, replace)?;
     events.extend(match replace.successor == replace.site {
-        true => serve_again(parts, replace)?,
-        false => leave_home(parts, replace)?,
+        true => resume_site(topology, replace)?,
+        false => rehome_cells(topology, replace)?,
     });
-    let (done, remembered) = request.answered(parts, ControlDone::Nothing, None);
+    let (outcome, remembered) = request.record_outcome(topology, ControlOutcome::Nothing, None);
     events.extend(remembered);
-    Ok((done, events))
+    Ok((outcome, events))
 }
 
-impl ControlParts {
+impl ControlState {
     /// Changes the home site of all cells from `from` to `to`.
     pub(super) fn move_home(&mut self, from: &SiteId, to: &SiteId) {
         let cells = self.cells.values_mut();
@@ -54,32 +54,32 @@ impl ControlParts {
 
 /// Decommissions the listed nodes as if one at a time. A node of the successor site takes over
 /// their votes where it can. In groups where it already votes, the cluster chooses.
-fn leave(parts: &ControlParts, replace: &ReplaceSite) -> Result<Vec<ControlEvent>, ControlRefusal> {
+fn decommission_nodes(topology: &ControlState, replace: &ReplaceSite) -> Result<Vec<ControlEvent>, ControlRefusal> {
     let site = &replace.site;
-    let leaving = Leaving {
-        wall_ms: parts.wall_ms,
+    let decommissioning = DecommissionRecord {
+        wall_ms: topology.wall_ms,
         by: replace.by.clone(),
-        successor: Some(heir(parts, replace)?),
+        successor: Some(successor_node(topology, replace)?),
     };
-    let (mut after, mut events) = (parts.clone(), Vec::new());
+    let (mut after, mut events) = (topology.clone(), Vec::new());
     for id in &replace.nodes {
-        let node = living_node(parts, *id)?;
+        let node = member_node(topology, *id)?;
         if node.site != *site {
             return Err(ControlRefusal::MemberOfOtherSite {
                 node: *id,
                 site: site.clone(),
             });
         }
-        if node.leaving.is_some() {
+        if node.decommissioning.is_some() {
             continue;
         }
-        check_without(&after, *id, &leaving)?;
+        check_voters_remain(&after, *id, &decommissioning)?;
         if let Some(node) = after.nodes.get_mut(id) {
-            node.leaving = Some(leaving.clone());
+            node.decommissioning = Some(decommissioning.clone());
         }
-        events.push(ControlEvent::NodeLeaving {
+        events.push(ControlEvent::NodeDecommissioning {
             node: *id,
-            leaving: leaving.clone(),
+            leaving: decommissioning.clone(),
         });
     }
     Ok(events)
@@ -87,46 +87,46 @@ fn leave(parts: &ControlParts, replace: &ReplaceSite) -> Result<Vec<ControlEvent
 
 /// Returns the oldest available node of the successor site that is not being replaced. Fails if
 /// there is none, or if the successor is another site that is down.
-fn heir(parts: &ControlParts, replace: &ReplaceSite) -> Result<NodeId, ControlRefusal> {
+fn successor_node(topology: &ControlState, replace: &ReplaceSite) -> Result<NodeId, ControlRefusal> {
     let site = &replace.successor;
-    let known = parts.sites.get(site);
+    let known = topology.sites.get(site);
     // If a site replaces itself, ignore its recorded state, which does not reflect nodes that have
     // joined since.
     let is_lost =
         *site != replace.site && known.is_some_and(|known| known.state >= SiteState::Down);
-    let mut nodes = parts.living_nodes();
+    let mut nodes = topology.member_nodes();
     let found = nodes
-        .find(|(id, node)| node.site == *site && node.is_there() && !replace.nodes.contains(id));
+        .find(|(id, node)| node.site == *site && node.is_available() && !replace.nodes.contains(id));
     let found = found.filter(|_| !is_lost).map(|(id, _)| id);
-    found.ok_or_else(|| ControlRefusal::NobodyThere { site: site.clone() })
+    found.ok_or_else(|| ControlRefusal::NoAvailableNode { site: site.clone() })
 }
 
 /// Resumes a site whose failed nodes are replaced, so that it leads its cells again. A site that
 /// was drained when it went down never failed over, and stays drained.
-fn serve_again(
-    parts: &ControlParts,
+fn resume_site(
+    topology: &ControlState,
     replace: &ReplaceSite,
 ) -> Result<Option<ControlEvent>, ControlRefusal> {
     let site = &replace.site;
     if replace.nodes.is_empty() {
-        return Err(ControlRefusal::SiteWhole { site: site.clone() });
+        return Err(ControlRefusal::NothingToReplace { site: site.clone() });
     }
-    let known = parts.sites.get(site);
-    let was_lost = known.is_some_and(|known| known.lost != Lost::Nothing);
-    Ok(was_lost.then(|| ControlEvent::Drained {
-        place: Place::Site(site.clone()),
+    let known = topology.sites.get(site);
+    let has_failed_over = known.is_some_and(|known| known.failover != SiteFailover::Inactive);
+    Ok(has_failed_over.then(|| ControlEvent::Drained {
+        place: DrainTarget::Site(site.clone()),
         drained: None,
     }))
 }
 
 /// Moves the home of the site's cells to the successor site, if their residency allows it.
-fn leave_home(
-    parts: &ControlParts,
+fn rehome_cells(
+    topology: &ControlState,
     replace: &ReplaceSite,
 ) -> Result<Option<ControlEvent>, ControlRefusal> {
     let (from, to) = (&replace.site, &replace.successor);
-    let mut cells = parts.cells.iter().filter(|(_, cell)| cell.home == *from);
-    cells.try_for_each(|(id, _)| check_sites(parts, *id, [to]))?;
+    let mut cells = topology.cells.iter().filter(|(_, cell)| cell.home == *from);
+    cells.try_for_each(|(id, _)| check_sites(topology, *id, [to]))?;
     Ok(Some(ControlEvent::HomeMoved {
         from: from.clone(),
         to: to.clone(),

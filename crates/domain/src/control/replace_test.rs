@@ -1,11 +1,11 @@
 //! Tests for the permanent replacement of a site.
 
-use super::command::{Drain, FIRST_CELL, LayoutChange, Place, ReplaceSite, StageLayout};
-use super::placement::{control_voters, wanted_members};
+use super::command::{Drain, FIRST_CELL, LayoutChange, DrainTarget, ReplaceSite, StageLayout};
+use super::placement::{control_voters, desired_members};
 use super::reply::ControlReply;
-use super::sites::Lost;
-use super::state_test::{Bench, request, site, staff};
-use super::{ControlCommand, ControlDone, ControlRefusal, SiteState};
+use super::sites::SiteFailover;
+use super::state_test::{ControlFixture, request, site, staff};
+use super::{ControlCommand, ControlOutcome, ControlRefusal, SiteState};
 use crate::ids::NodeId;
 
 const FRA: NodeId = NodeId(1);
@@ -14,8 +14,8 @@ const IAD: NodeId = NodeId(3);
 /// The ID of the next node to join.
 const NEXT: NodeId = NodeId(4);
 
-fn replace(bench: &mut Bench, id: &str, nodes: &[NodeId], successor: &str) -> ControlReply {
-    bench.ask(ControlCommand::ReplaceSite(ReplaceSite {
+fn replace(bench: &mut ControlFixture, id: &str, nodes: &[NodeId], successor: &str) -> ControlReply {
+    bench.submit(ControlCommand::ReplaceSite(ReplaceSite {
         request_id: request(id),
         by: staff(),
         site: site("fra"),
@@ -24,69 +24,69 @@ fn replace(bench: &mut Bench, id: &str, nodes: &[NodeId], successor: &str) -> Co
     }))
 }
 
-fn declare(bench: &mut Bench, state: SiteState) {
+fn declare(bench: &mut ControlFixture, state: SiteState) {
     let site = site("fra");
-    let declared = bench.ask(ControlCommand::DeclareSite { site, state });
+    let declared = bench.submit(ControlCommand::SetSiteState { site, state });
     declared.expect("the site exists");
 }
 
 /// Returns the desired voters of the only cell, whose initial home site is `fra`, and of the
 /// control group.
-fn voters(bench: &Bench) -> [Vec<NodeId>; 2] {
-    let parts = bench.control.parts();
-    [wanted_members(parts, FIRST_CELL), control_voters(parts)].map(|voters| {
+fn voters(bench: &ControlFixture) -> [Vec<NodeId>; 2] {
+    let topology = bench.control.state();
+    [desired_members(topology, FIRST_CELL), control_voters(topology)].map(|voters| {
         let mut voters: Vec<NodeId> = voters.into_values().collect();
         voters.sort();
         voters
     })
 }
 
-fn has_lost(bench: &Bench) -> Lost {
-    bench.control.parts().sites[&site("fra")].lost
+fn failover_state(bench: &ControlFixture) -> SiteFailover {
+    bench.control.state().sites[&site("fra")].failover
 }
 
 #[test]
 fn new_nodes_take_over_votes_and_leadership_in_one_entry() {
-    let mut bench = Bench::with_cell();
+    let mut bench = ControlFixture::with_cell();
     declare(&mut bench, SiteState::Down);
-    bench.join_again("fra");
-    assert_eq!(has_lost(&bench), Lost::Lead);
+    bench.join_second_node("fra");
+    assert_eq!(failover_state(&bench), SiteFailover::Leadership);
     assert_eq!(
         replace(&mut bench, "r1", &[FRA], "fra"),
-        Ok(ControlDone::Nothing)
+        Ok(ControlOutcome::Nothing)
     );
     assert_eq!(voters(&bench), [[SHA, IAD, NEXT], [SHA, IAD, NEXT]]);
-    assert_eq!(has_lost(&bench), Lost::Nothing);
-    let before = bench.control.parts().clone();
+    assert_eq!(failover_state(&bench), SiteFailover::Inactive);
+    let before = bench.control.state().clone();
     let again = replace(&mut bench, "r1", &[], "fra");
-    assert_eq!(again, Ok(ControlDone::Nothing), "a retry gets the same reply");
-    assert_eq!(bench.control.parts().nodes, before.nodes);
+    assert_eq!(again, Ok(ControlOutcome::Nothing), "a retry gets the same reply");
+    assert_eq!(bench.control.state().nodes, before.nodes);
 }
 
 #[test]
 fn drained_site_stays_drained_after_node_replacement() {
-    let mut bench = Bench::with_cell();
+    let mut bench = ControlFixture::with_cell();
     declare(&mut bench, SiteState::Down);
-    bench.join_again("fra");
+    bench.join_second_node("fra");
     let drain = ControlCommand::Drain(Drain {
         request_id: request("d1"),
         by: staff(),
-        place: Place::Site(site("fra")),
+        target: DrainTarget::Site(site("fra")),
         reason: "no roof yet".to_owned(),
         spread_ms: 0,
     });
-    bench.ask(drain).expect("other nodes can lead");
+    bench.submit(drain).expect("other nodes can lead");
     replace(&mut bench, "r1", &[FRA], "fra").expect("a replacement node has joined");
-    assert!(bench.control.parts().sites[&site("fra")].drained.is_some());
+    assert!(bench.control.state().sites[&site("fra")].drained.is_some());
 }
 
 #[test]
 fn successor_site_becomes_home_and_layout_can_change() {
-    let mut bench = Bench::with_cell();
+    let mut bench = ControlFixture::with_cell();
     bench.join_site("lon");
-    let assign = |bench: &mut Bench, id: &str| {
+    let assign = |bench: &mut ControlFixture, id: &str| {
         let sites = ["iad", "lon", "sha"].map(site).into();
-        bench.ask(ControlCommand::StageLayout(StageLayout {
+        bench.submit(ControlCommand::StageLayout(StageLayout {
             request_id: request(id),
             by: staff(),
             change: LayoutChange::Assign {
@@ -99,19 +99,19 @@ fn successor_site_becomes_home_and_layout_can_change() {
     assert_eq!(assign(&mut bench, "l1"), Err(homeless));
     replace(&mut bench, "r1", &[FRA], "lon").expect("the successor site is healthy");
     assert_eq!(voters(&bench), [[SHA, IAD, NEXT], [SHA, IAD, NEXT]]);
-    let cell = &bench.control.parts().cells[&FIRST_CELL];
+    let cell = &bench.control.state().cells[&FIRST_CELL];
     assert_eq!(cell.home, site("lon"));
     assert_eq!(
         assign(&mut bench, "l2"),
-        Ok(ControlDone::Layout { version: 1 })
+        Ok(ControlOutcome::Layout { version: 1 })
     );
 }
 
 #[test]
 fn replacement_is_atomic() {
-    let mut bench = Bench::with_cell();
-    bench.join_again("fra");
-    let before = bench.control.parts().nodes.clone();
+    let mut bench = ControlFixture::with_cell();
+    bench.join_second_node("fra");
+    let before = bench.control.state().nodes.clone();
     let refused = ControlRefusal::NoSuccessor {
         node: NEXT,
         group: "control".to_owned(),
@@ -122,17 +122,17 @@ fn replacement_is_atomic() {
         Err(refused),
         "only two sites would remain"
     );
-    assert_eq!(bench.control.parts().nodes, before);
+    assert_eq!(bench.control.state().nodes, before);
 }
 
 #[test]
 fn refuses_unavailable_successor_and_intact_site() {
-    let mut bench = Bench::with_cell();
+    let mut bench = ControlFixture::with_cell();
     bench.join_site("lon");
-    let nobody = |name| Err(ControlRefusal::NobodyThere { site: site(name) });
-    assert_eq!(replace(&mut bench, "r1", &[FRA], "fra"), nobody("fra"));
-    let whole = ControlRefusal::SiteWhole { site: site("fra") };
-    assert_eq!(replace(&mut bench, "r2", &[], "fra"), Err(whole));
+    let no_node = |name| Err(ControlRefusal::NoAvailableNode { site: site(name) });
+    assert_eq!(replace(&mut bench, "r1", &[FRA], "fra"), no_node("fra"));
+    let intact = ControlRefusal::NothingToReplace { site: site("fra") };
+    assert_eq!(replace(&mut bench, "r2", &[], "fra"), Err(intact));
     let unknown = ControlRefusal::SiteNotFound { site: site("rom") };
     assert_eq!(replace(&mut bench, "r3", &[FRA], "rom"), Err(unknown));
     let elsewhere = ControlRefusal::MemberOfOtherSite {
@@ -141,7 +141,7 @@ fn refuses_unavailable_successor_and_intact_site() {
     };
     assert_eq!(replace(&mut bench, "r4", &[SHA], "lon"), Err(elsewhere));
     let (lost, state) = (site("lon"), SiteState::Down);
-    let declared = ControlCommand::DeclareSite { site: lost, state };
-    bench.ask(declared).expect("the site exists");
-    assert_eq!(replace(&mut bench, "r5", &[FRA], "lon"), nobody("lon"));
+    let declared = ControlCommand::SetSiteState { site: lost, state };
+    bench.submit(declared).expect("the site exists");
+    assert_eq!(replace(&mut bench, "r5", &[FRA], "lon"), no_node("lon"));
 }

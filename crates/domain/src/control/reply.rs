@@ -5,19 +5,19 @@
 
 use std::sync::Arc;
 
-use super::command::{ClusterId, NodeAddress, Place, PlaceCell, Profile, Refound, SiteProfile};
-use super::distance::Away;
+use super::command::{ClusterId, AnnounceNode, DrainTarget, PlaceCell, TimingProfile, ForceNewCluster, SiteDescriptor};
+use super::rtt::SiteRtts;
 use super::layout::Layout;
-use super::requests::RequestRow;
+use super::idempotency::ControlRequestRecord;
 use super::sites::SiteState;
-use super::state::{Cell, Drained, Leaving, Node, StoredPlan};
+use super::state::{CellRecord, DrainRecord, DecommissionRecord, NodeRecord, StoredRoutingConfig};
 use crate::ids::{
-    AgentId, CellId, LogIndex, NodeId, NodeName, PlanVersion, RequestId, SiteId, StaffId,
+    AgentId, CellId, LogIndex, NodeId, NodeName, RoutingConfigVersion, RequestId, SiteId, StaffId,
 };
-use crate::plan::Residency;
+use crate::routing_config::Residency;
 
 /// The reply to a control command.
-pub type ControlReply = Result<ControlDone, ControlRefusal>;
+pub type ControlReply = Result<ControlOutcome, ControlRefusal>;
 
 /// The result of applying one log entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,12 +25,12 @@ pub struct ControlApplied {
     /// The reply for the proposer.
     pub reply: ControlReply,
     /// The events that were applied, in order. Empty after a refusal or a duplicate.
-    pub changed: Vec<ControlEvent>,
+    pub events: Vec<ControlEvent>,
 }
 
 /// The outcome of a successful control command.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ControlDone {
+pub enum ControlOutcome {
     /// The command succeeded and has no result value.
     Nothing,
     /// The node joined, either now or through an earlier attempt of the same request.
@@ -49,9 +49,9 @@ pub enum ControlDone {
         version: u64,
     },
     /// The routing configuration is active.
-    PlanApplied {
+    RoutingConfigApplied {
         /// The active version.
-        version: PlanVersion,
+        version: RoutingConfigVersion,
         /// True if the configuration was identical to the active one, so that no new version was
         /// created.
         unchanged: bool,
@@ -64,13 +64,13 @@ pub enum ControlDone {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ControlEvent {
     /// The cluster was bootstrapped.
-    Founded {
+    Bootstrapped {
         /// The ID of the cluster.
         cluster: ClusterId,
         /// The cluster's display name.
         name: String,
         /// The cluster's timing profile.
-        profile: Profile,
+        profile: TimingProfile,
         /// Whether all sites share one cell.
         one_cell: bool,
     },
@@ -79,25 +79,25 @@ pub enum ControlEvent {
         /// The ID of the node.
         id: NodeId,
         /// The node's record.
-        node: Box<Node>,
+        node: Box<NodeRecord>,
         /// The node's site, used to create the site if it is new.
-        site: SiteProfile,
+        site: SiteDescriptor,
     },
     /// A node's addresses or software version changed.
-    NodeMoved(NodeAddress),
+    NodeUpdated(AnnounceNode),
     /// A node's decommissioning started. Its votes will move to other nodes.
-    NodeLeaving {
+    NodeDecommissioning {
         /// The ID of the node.
         node: NodeId,
         /// The requesting operator and the named successor.
-        leaving: Leaving,
+        decommissioning: DecommissionRecord,
     },
     /// A node or site was drained or resumed.
     Drained {
         /// The affected node or site.
-        place: Place,
+        target: DrainTarget,
         /// The details of the drain, or `None` if the target was resumed.
-        drained: Option<Drained>,
+        drained: Option<DrainRecord>,
     },
     /// All cells of a site got a new home site.
     HomeMoved {
@@ -116,7 +116,7 @@ pub enum ControlEvent {
         /// The ID of the cell.
         id: CellId,
         /// The cell's record.
-        cell: Box<Cell>,
+        cell: Box<CellRecord>,
     },
     /// A cell's voters changed.
     CellPlaced(PlaceCell),
@@ -126,20 +126,20 @@ pub enum ControlEvent {
         cell: CellId,
     },
     /// A cell was permanently abandoned.
-    CellGivenUp {
+    CellAbandoned {
         /// The ID of the cell.
         cell: CellId,
         /// The operator who abandoned the cell.
         by: StaffId,
     },
     /// The cluster was reduced to a single surviving node and given a new ID.
-    Refounded(Refound),
+    NewClusterForced(ForceNewCluster),
     /// The staged layout changed. `None` means that nothing is staged.
     LayoutStaged(Option<Layout>),
     /// A layout was activated.
     LayoutApplied(Layout),
     /// A new version of the routing configuration was activated.
-    PlanApplied(Arc<StoredPlan>),
+    RoutingConfigApplied(Arc<StoredRoutingConfig>),
     /// A region moved to another cell, where its customers' conversations now start.
     RegionMoved {
         /// The region that moved.
@@ -150,44 +150,44 @@ pub enum ControlEvent {
     /// Agents moved to the cells of their sites.
     AgentsMoved(Vec<AgentId>),
     /// A site's health changed.
-    SiteDeclared {
+    SiteStateChanged {
         /// The ID of the site.
         site: SiteId,
         /// The site's new state.
         state: SiteState,
     },
     /// A node became absent, or available again.
-    NodeDeclared {
+    NodeAbsenceChanged {
         /// The ID of the node.
         node: NodeId,
         /// Whether the node is now absent.
         absent: bool,
     },
     /// A site's recorded round-trip times changed.
-    SiteMeasured {
+    SiteRttsRecorded {
         /// The site that took the measurements.
         site: SiteId,
         /// The round-trip time to each other site, in milliseconds.
-        away_ms: Away,
+        rtt_ms: SiteRtts,
     },
     /// A request's outcome was recorded so that retries are idempotent.
-    RequestRemembered {
+    RequestRecorded {
         /// The idempotency table that stores the record.
-        place: RequestPlace,
+        scope: RequestScope,
         /// The request and its outcome.
-        row: RequestRow,
+        record: ControlRequestRecord,
     },
 }
 
 /// Selects the idempotency table in which a request is recorded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum RequestPlace {
+pub enum RequestScope {
     /// Requests about nodes and sites.
     Nodes,
     /// Requests about cells and the layout.
     Cells,
     /// Requests that apply a routing configuration.
-    Plan,
+    RoutingConfig,
 }
 
 /// The reason why a control command was refused.
@@ -195,20 +195,20 @@ pub enum RequestPlace {
 pub enum ControlRefusal {
     /// The cluster has not been bootstrapped yet.
     #[error("the cluster is not initialized")]
-    NotFounded,
+    NotBootstrapped,
     /// The cluster was already bootstrapped with a different ID.
     #[error("cluster {cluster} is already initialized")]
-    AlreadyFounded {
+    AlreadyBootstrapped {
         /// The ID of the existing cluster.
         cluster: ClusterId,
     },
     /// The node's timing profile differs from the cluster's.
     #[error("the cluster uses timing profile {cluster}, but the node uses {node}")]
-    ProfileDiffers {
+    ProfileMismatch {
         /// The cluster's profile.
-        cluster: Profile,
+        cluster: TimingProfile,
         /// The node's profile.
-        node: Profile,
+        node: TimingProfile,
     },
     /// A current member already has this name.
     #[error("the name {name} is in use by node {node}")]
@@ -251,7 +251,7 @@ pub enum ControlRefusal {
         "no other node can replace node {node} as a voter of {cell}: its customer data may only \
          be stored at {residency}"
     )]
-    NoSuccessorWithin {
+    NoSuccessorWithinResidency {
         /// The node that was to be decommissioned.
         node: NodeId,
         /// The name of the cell.
@@ -264,7 +264,7 @@ pub enum ControlRefusal {
         "node {successor} cannot take over the votes of node {node}: it is being decommissioned, \
          already votes in the same cell, or is at a site that cannot have another vote"
     )]
-    NotASuccessor {
+    InvalidSuccessor {
         /// The node that was to be decommissioned.
         node: NodeId,
         /// The named successor.
@@ -272,19 +272,19 @@ pub enum ControlRefusal {
     },
     /// The site was to replace its own failed nodes, but it has none.
     #[error("all nodes of site {site} are reachable: specify another site to take over from it")]
-    SiteWhole {
+    NothingToReplace {
         /// The site that was to be replaced.
         site: SiteId,
     },
     /// The successor site has no available node.
     #[error("site {site} has no available node to take over")]
-    NobodyThere {
+    NoAvailableNode {
         /// The successor site.
         site: SiteId,
     },
     /// The drain would leave a group without a node that can lead it.
     #[error("no node would remain to lead {group}")]
-    NobodyToLead {
+    NoEligibleLeader {
         /// The name of the group: `control` or a cell name.
         group: String,
     },
@@ -340,7 +340,7 @@ pub enum ControlRefusal {
     /// A secondary voter is invalid. Its site must have a different primary voter, and the other
     /// sites must form a quorum without both.
     #[error("site {site} cannot have a secondary voter in the cell")]
-    NoDeputyAt {
+    InvalidSecondaryVoter {
         /// The site of the secondary voter.
         site: SiteId,
     },
@@ -353,7 +353,7 @@ pub enum ControlRefusal {
     /// The number of voter sites is not 3 or 5. Fewer sites cannot survive the loss of one, and an
     /// even number adds no fault tolerance.
     #[error("a cell needs voters at 3 or 5 sites, not {count}")]
-    VotesUneven {
+    InvalidVoterSiteCount {
         /// The number of sites in the request.
         count: usize,
     },
@@ -372,7 +372,7 @@ pub enum ControlRefusal {
     /// The current voter placement violates a residency restriction in the new routing
     /// configuration.
     #[error("{fault}")]
-    PlanMisplaced {
+    ConfigViolatesResidency {
         /// The first violation and how to fix it.
         fault: String,
     },
@@ -390,7 +390,7 @@ pub enum ControlRefusal {
     },
     /// The staged layout is not the version that the operator reviewed.
     #[error("the staged layout version is {staged}, not {expected}")]
-    LayoutVersionDiffers {
+    LayoutVersionMismatch {
         /// The version that the operator tried to apply.
         expected: u64,
         /// The staged version, or 0 if nothing is staged.
@@ -398,11 +398,11 @@ pub enum ControlRefusal {
     },
     /// The active routing configuration is not the version that the change was based on.
     #[error("the active routing configuration is version {current}, not {expected}")]
-    PlanVersionDiffers {
+    ConfigVersionMismatch {
         /// The version that the change was based on.
-        expected: PlanVersion,
+        expected: RoutingConfigVersion,
         /// The active version, or 0 if there is none.
-        current: PlanVersion,
+        current: RoutingConfigVersion,
     },
     /// The cell cannot be abandoned because no other running cell can take over.
     #[error("no other cell is running to take over the customers and agents of {cell}")]

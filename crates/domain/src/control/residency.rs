@@ -8,60 +8,60 @@
 
 use std::collections::BTreeSet;
 
-use super::check::{PlanFault, PlanPath, PlanProblem};
-use super::placement::{VOTING_SITES_MIN, cell_members};
+use super::validate::{RoutingValidationError, RoutingKeyPath, ValidationProblem};
+use super::placement::{VOTING_SITES_MIN, candidate_members};
 use super::reply::ControlRefusal;
-use super::state::{Cell, ControlParts};
+use super::state::{CellRecord, ControlState};
 use crate::ids::{AccountId, CellId, SiteId};
-use crate::plan::{FloorPlan, Residency};
+use crate::routing_config::{RoutingConfig, Residency};
 
-impl Cell {
+impl CellRecord {
     /// Returns true if `residency` allows the sites of all of the cell's voters.
     pub(super) fn is_within(&self, residency: &Residency) -> bool {
         self.members.keys().all(|site| residency.allows(site))
     }
 }
 
-impl ControlParts {
+impl ControlState {
     /// Returns the sites where a cell may have voters: the intersection of the residencies of all
     /// accounts that use or have used the cell. An account whose residency the cell already
     /// violates has no customers there and is ignored.
     pub fn residency_of(&self, id: CellId) -> Residency {
-        let Some((cell, stored)) = self.cells.get(&id).zip(self.plans.last()) else {
+        let Some((cell, stored)) = self.cells.get(&id).zip(self.routing_configs.last()) else {
             return Residency::default();
         };
-        let accounts = stored.plan.accounts.iter();
-        let bound = accounts.filter(|(_, found)| !found.residency.is_anywhere());
-        let here = bound.filter(|(account, found)| {
+        let accounts = stored.plan.channel_accounts.iter();
+        let restricted = accounts.filter(|(_, found)| !found.residency.is_anywhere());
+        let here = restricted.filter(|(account, found)| {
             found.site == cell.home || self.cells_of(account, &stored.plan).contains(&id)
         });
         // The cell still stores the data of accounts that were removed from the configuration.
-        let left = self.left_behind.get(&id).into_iter().flatten();
-        let gone = left.filter(|account| !stored.plan.accounts.contains_key(*account));
-        let gone = gone.filter_map(|account| {
-            let mut plans = self.plans.iter().rev();
-            plans.find_map(|stored| stored.plan.accounts.get(account))
+        let residual = self.residual_accounts.get(&id).into_iter().flatten();
+        let removed = residual.filter(|account| !stored.plan.channel_accounts.contains_key(*account));
+        let removed = removed.filter_map(|account| {
+            let mut plans = self.routing_configs.iter().rev();
+            plans.find_map(|stored| stored.plan.channel_accounts.get(account))
         });
-        let bounds = here.map(|(_, found)| found).chain(gone);
-        let bounds = bounds.map(|found| &found.residency);
-        let bounds = bounds.filter(|residency| cell.is_within(residency));
-        bounds.fold(Residency::default(), |all, one| all.and(one))
+        let restrictions = here.map(|(_, found)| found).chain(removed);
+        let restrictions = restrictions.map(|found| &found.residency);
+        let restrictions = restrictions.filter(|residency| cell.is_within(residency));
+        restrictions.fold(Residency::default(), |all, one| all.intersect(one))
     }
 
     /// Returns the sites where a future cell of `home` may have voters.
     pub fn residency_at(&self, home: &SiteId) -> Residency {
-        let accounts = self.plans.last().into_iter();
-        let accounts = accounts.flat_map(|stored| stored.plan.accounts.values());
+        let accounts = self.routing_configs.last().into_iter();
+        let accounts = accounts.flat_map(|stored| stored.plan.channel_accounts.values());
         let here = accounts.filter(|account| account.site == *home);
-        here.fold(Residency::default(), |all, one| all.and(&one.residency))
+        here.fold(Residency::default(), |all, one| all.intersect(&one.residency))
     }
 
     /// Returns the cell in which an account's conversations start under `plan`, and the cells in
     /// which they started before.
-    fn cells_of(&self, account: &AccountId, plan: &FloorPlan) -> BTreeSet<CellId> {
-        let found = plan.accounts.get(account);
+    fn cells_of(&self, account: &AccountId, plan: &RoutingConfig) -> BTreeSet<CellId> {
+        let found = plan.channel_accounts.get(account);
         let now = found.and_then(|found| self.cell_for(&found.site));
-        let before = self.left_behind.iter();
+        let before = self.residual_accounts.iter();
         let before = before.filter(|(_, accounts)| accounts.contains(account));
         before.map(|(cell, _)| *cell).chain(now).collect()
     }
@@ -69,48 +69,48 @@ impl ControlParts {
     /// Returns the residency restrictions in `plan` that the current placement violates, each with
     /// a suggested fix. Unchanged accounts are skipped, so that the loss of a cell does not block
     /// unrelated changes.
-    pub fn misplaced(&self, plan: &FloorPlan) -> Vec<PlanFault> {
-        let in_force = self.plans.last().map(|stored| &stored.plan.accounts);
-        let accounts = plan.accounts.iter().filter(|(account, found)| {
-            let was = in_force.and_then(|accounts| accounts.get(*account));
+    pub fn residency_violations(&self, plan: &RoutingConfig) -> Vec<RoutingValidationError> {
+        let active = self.routing_configs.last().map(|stored| &stored.plan.channel_accounts);
+        let accounts = plan.channel_accounts.iter().filter(|(account, found)| {
+            let was = active.and_then(|accounts| accounts.get(*account));
             was.is_none_or(|was| (&was.site, &was.residency) != (&found.site, &found.residency))
         });
-        let bound = accounts.filter(|(_, found)| !found.residency.is_anywhere());
-        let faults = bound.filter_map(|(account, found)| {
+        let restricted = accounts.filter(|(_, found)| !found.residency.is_anywhere());
+        let errors = restricted.filter_map(|(account, found)| {
             let mut cells = self.cells_of(account, plan);
             // Existing data is in the cell of the account's previous site.
-            if let Some(stored) = self.plans.last() {
+            if let Some(stored) = self.routing_configs.last() {
                 cells.extend(self.cells_of(account, &stored.plan));
             }
             let votes = cells.iter().flat_map(|id| {
                 let cell = self.cells.get(id);
                 let members = cell.into_iter().flat_map(|cell| cell.members.keys());
-                let staged = self.layouts.votes().get(id).filter(|_| cell.is_some());
+                let staged = self.layouts.voter_sites().get(id).filter(|_| cell.is_some());
                 let sites = members.chain(staged.into_iter().flatten());
                 sites.map(move |site| (*id, site))
             });
             let mut outside = votes.filter(|(_, site)| !found.residency.allows(site));
             let (cell, site) = outside.next()?;
-            Some(PlanFault {
-                path: PlanPath::keys(["channel_account", account.as_str(), "residency"]),
-                problem: PlanProblem::KeptOutside {
+            Some(RoutingValidationError {
+                path: RoutingKeyPath::keys(["channel_account", account.as_str(), "residency"]),
+                problem: ValidationProblem::VoterOutsideResidency {
                     cell: self.cell_name(cell),
                     site: site.to_string(),
-                    next: self.to_move_there(cell, &found.residency),
+                    next: self.relocation_advice(cell, &found.residency),
                 },
                 suggestion: None,
             })
         });
-        faults.collect()
+        errors.collect()
     }
 
     /// Returns instructions for moving a cell's voters to sites that `residency` allows.
-    fn to_move_there(&self, id: CellId, residency: &Residency) -> String {
-        let there = cell_members(self);
+    fn relocation_advice(&self, id: CellId, residency: &Residency) -> String {
+        let candidates = candidate_members(self);
         let home = self.cells.get(&id).map(|cell| &cell.home);
         let mut sites: Vec<&SiteId> = residency
             .sites()
-            .filter(|site| there.contains_key(*site))
+            .filter(|site| candidates.contains_key(*site))
             .collect();
         // Sort the home site first so that it remains a voter site.
         sites.sort_by_key(|site| Some(*site) != home);
@@ -139,43 +139,43 @@ impl ControlParts {
 
     /// Records the cells that restricted accounts have moved away from, because those cells still
     /// store the accounts' data.
-    pub(super) fn keep_left_behind(&mut self, before: &Self) {
-        if let Some(stored) = before.plans.last() {
-            let accounts = stored.plan.accounts.iter();
+    pub(super) fn update_residual_accounts(&mut self, before: &Self) {
+        if let Some(stored) = before.routing_configs.last() {
+            let accounts = stored.plan.channel_accounts.iter();
             for (account, found) in accounts.filter(|(_, found)| !found.residency.is_anywhere()) {
                 let from = before.buckets.cell_of_region(&found.site);
-                let Some(from) = from.filter(|from| !self.begin_in(account, *from)) else {
+                let Some(from) = from.filter(|from| !self.is_routed_to(account, *from)) else {
                     continue;
                 };
                 let cell = before.cells.get(&from);
                 if cell.is_some_and(|cell| cell.running && cell.is_within(&found.residency)) {
-                    let left = self.left_behind.entry(from).or_default();
-                    left.insert(account.clone());
+                    let residual = self.residual_accounts.entry(from).or_default();
+                    residual.insert(account.clone());
                 }
             }
         }
-        let (cells, plans) = (&self.cells, &self.plans);
-        self.left_behind.retain(|cell, accounts| {
+        let (cells, plans) = (&self.cells, &self.routing_configs);
+        self.residual_accounts.retain(|cell, accounts| {
             accounts.retain(|account| {
                 let mut kept = plans.iter();
-                kept.any(|stored| stored.plan.accounts.contains_key(account))
+                kept.any(|stored| stored.plan.channel_accounts.contains_key(account))
             });
             cells.contains_key(cell) && !accounts.is_empty()
         });
     }
 
     /// Returns true if the account's conversations currently start in `cell`.
-    fn begin_in(&self, account: &AccountId, cell: CellId) -> bool {
-        let stored = self.plans.last();
-        let found = stored.and_then(|stored| stored.plan.accounts.get(account));
+    fn is_routed_to(&self, account: &AccountId, cell: CellId) -> bool {
+        let stored = self.routing_configs.last();
+        let found = stored.and_then(|stored| stored.plan.channel_accounts.get(account));
         found.is_some_and(|found| self.buckets.cell_of_region(&found.site) == Some(cell))
     }
 
     /// Returns the accounts whose customers cannot start conversations because their cell violates
     /// their residency.
-    pub fn without_home(&self) -> impl Iterator<Item = (&AccountId, &Residency)> {
-        let accounts = self.plans.last().into_iter();
-        let accounts = accounts.flat_map(|stored| &stored.plan.accounts);
+    pub fn accounts_without_home(&self) -> impl Iterator<Item = (&AccountId, &Residency)> {
+        let accounts = self.routing_configs.last().into_iter();
+        let accounts = accounts.flat_map(|stored| &stored.plan.channel_accounts);
         let lost = accounts.filter(|(_, found)| {
             let cell = self
                 .cell_for(&found.site)
@@ -188,11 +188,11 @@ impl ControlParts {
 
 /// Checks that the cell's residency allows a voter at each of `sites`.
 pub(super) fn check_sites<'s>(
-    parts: &ControlParts,
+    topology: &ControlState,
     id: CellId,
     sites: impl IntoIterator<Item = &'s SiteId>,
 ) -> Result<(), ControlRefusal> {
-    check_within(&parts.cell_name(id), &parts.residency_of(id), sites)
+    check_within(&topology.cell_name(id), &topology.residency_of(id), sites)
 }
 
 pub(super) fn check_within<'s>(

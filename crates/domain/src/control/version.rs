@@ -9,22 +9,22 @@
 //! supports.
 
 use super::command::ControlCommand;
-use super::state::ControlParts;
-use crate::cell::version::{FIRST_VERSION, MOVES_SINCE, RETURNS_SINCE};
+use super::state::ControlState;
+use crate::cell::version::{FIRST_VERSION, MIGRATION_SINCE, LAST_AGENT_SINCE};
 use crate::ids::{MachineVersion, NodeId, NodeName};
 
 /// A node does not support a command. The command must not be proposed until the node is upgraded,
 /// because the node's replica would halt at that entry.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("node {node} must be upgraded first: its software version does not support this command")]
-pub struct Outdated {
+pub struct UpgradeRequired {
     /// The name of the node that needs an upgrade.
     pub node: NodeName,
 }
 
 impl ControlCommand {
     /// Returns the minimum state machine version that can decode this command.
-    pub fn since(&self) -> MachineVersion {
+    pub fn min_version(&self) -> MachineVersion {
         match self {
             Self::Found(_)
             | Self::Join(_)
@@ -42,38 +42,38 @@ impl ControlCommand {
             | Self::ApplyLayout(_)
             | Self::MoveRegion { .. }
             | Self::MoveAgents(_)
-            | Self::DeclareSite { .. } => MOVES_SINCE,
+            | Self::SetSiteState { .. } => MIGRATION_SINCE,
             Self::ReplaceSite(_)
             | Self::GiveUpCell(_)
-            | Self::DeclareNode { .. }
-            | Self::MeasureSite { .. } => RETURNS_SINCE,
+            | Self::SetNodeAbsent { .. }
+            | Self::RecordSiteRtts { .. } => LAST_AGENT_SINCE,
         }
     }
 
     /// Returns true if this command decommissions `node`. Such a node is exempt from the check,
     /// because a dead node cannot be upgraded.
-    fn takes_out(&self, node: NodeId) -> bool {
+    fn decommissions(&self, node: NodeId) -> bool {
         match self {
-            Self::RetireNode(asked) => asked.node == node,
-            Self::ReplaceSite(asked) => asked.nodes.contains(&node),
+            Self::RetireNode(command) => command.node == node,
+            Self::ReplaceSite(command) => command.nodes.contains(&node),
             _ => false,
         }
     }
 }
 
-impl ControlParts {
+impl ControlState {
     /// Checks that every active node can decode `command`.
     ///
     /// # Errors
     /// Returns the first node that cannot.
-    pub fn check_version(&self, command: &ControlCommand) -> Result<(), Outdated> {
-        let needs = command.since();
-        let mut nodes = self.living_nodes();
+    pub fn check_version(&self, command: &ControlCommand) -> Result<(), UpgradeRequired> {
+        let needs = command.min_version();
+        let mut nodes = self.member_nodes();
         let outdated = nodes
-            .find(|(id, node)| node.machine < needs && node.stays() && !command.takes_out(*id));
+            .find(|(id, node)| node.machine_version < needs && node.is_active() && !command.decommissions(*id));
         match outdated {
             None => Ok(()),
-            Some((_, node)) => Err(Outdated {
+            Some((_, node)) => Err(UpgradeRequired {
                 node: node.name.clone(),
             }),
         }

@@ -4,25 +4,25 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 
-use super::{Attribute, DEPTH_MAX, Expression, Kind, SOURCE_BYTES_MAX, Subject};
+use super::{Attribute, DEPTH_MAX, Expression, ValueType, SOURCE_BYTES_MAX, Subject};
 
 #[derive(Debug, Clone, PartialEq)]
-enum Of {
+enum TestAttribute {
     Skill(String),
     Tier,
     Site,
     Tags,
 }
 
-impl Attribute for Of {
+impl Attribute for TestAttribute {
     const NAMES: &'static [&'static str] = &["skill.", "tier", "site", "tags"];
 
-    fn named(name: &str, member: Option<&str>) -> Option<(Self, Kind)> {
+    fn lookup(name: &str, member: Option<&str>) -> Option<(Self, ValueType)> {
         match (name, member) {
-            ("skill", Some(skill)) => Some((Self::Skill(skill.to_owned()), Kind::Number)),
-            ("tier", None) => Some((Self::Tier, Kind::Number)),
-            ("site", None) => Some((Self::Site, Kind::Text)),
-            ("tags", None) => Some((Self::Tags, Kind::Texts)),
+            ("skill", Some(skill)) => Some((Self::Skill(skill.to_owned()), ValueType::Number)),
+            ("tier", None) => Some((Self::Tier, ValueType::Number)),
+            ("site", None) => Some((Self::Site, ValueType::Text)),
+            ("tags", None) => Some((Self::Tags, ValueType::TextSet)),
             _ => None,
         }
     }
@@ -31,26 +31,26 @@ impl Attribute for Of {
 /// A tier 2 agent in Frankfurt with the travel skill at level 3 and the tag `refunds`.
 struct Ana;
 
-impl Subject<Of> for Ana {
-    fn number(&self, attribute: &Of) -> u64 {
+impl Subject<TestAttribute> for Ana {
+    fn number(&self, attribute: &TestAttribute) -> u64 {
         match attribute {
-            Of::Skill(skill) if skill == "travel" => 3,
-            Of::Tier => 2,
+            TestAttribute::Skill(skill) if skill == "travel" => 3,
+            TestAttribute::Tier => 2,
             _ => 0,
         }
     }
 
-    fn text(&self, _: &Of) -> &str {
+    fn text(&self, _: &TestAttribute) -> &str {
         "fra"
     }
 
-    fn has(&self, _: &Of, text: &str) -> bool {
+    fn has(&self, _: &TestAttribute, text: &str) -> bool {
         BTreeSet::from(["refunds"]).contains(text)
     }
 }
 
-fn holds(source: &str) -> bool {
-    Expression::compile(source).expect(source).holds(&Ana)
+fn evaluates_true(source: &str) -> bool {
+    Expression::compile(source).expect(source).evaluate(&Ana)
 }
 
 #[test]
@@ -68,17 +68,17 @@ fn evaluates_comparisons_sets_and_lists() {
         "tags has \"refunds\"",
         "\"refunds\" in tags",
     ] {
-        assert!(holds(source), "{source}");
-        assert!(!holds(&format!("not ({source})")), "not {source}");
+        assert!(evaluates_true(source), "{source}");
+        assert!(!evaluates_true(&format!("not ({source})")), "not {source}");
     }
 }
 
 #[test]
 fn precedence_is_not_then_and_then_or() {
-    assert!(holds("tier == 2 or tier == 3 and site == \"sha\""));
-    assert!(!holds("(tier == 2 or tier == 3) and site == \"sha\""));
-    assert!(holds("not tier == 3 and site == \"fra\""));
-    assert!(!holds("not (tier == 2 or site == \"sha\")"));
+    assert!(evaluates_true("tier == 2 or tier == 3 and site == \"sha\""));
+    assert!(!evaluates_true("(tier == 2 or tier == 3) and site == \"sha\""));
+    assert!(evaluates_true("not tier == 3 and site == \"fra\""));
+    assert!(!evaluates_true("not (tier == 2 or site == \"sha\")"));
 }
 
 #[test]
@@ -124,29 +124,29 @@ fn errors_report_location_and_expectation() {
             "expected an attribute or a value, but the condition ends here",
         ),
     ] {
-        let error = Expression::<Of>::compile(source).expect_err(source);
+        let error = Expression::<TestAttribute>::compile(source).expect_err(source);
         let found = (&source[error.at.clone()], error.problem.as_str());
         assert_eq!(found, (part, problem), "{source}");
     }
-    let error = Expression::<Of>::compile("teir == 2").expect_err("the name is unknown");
+    let error = Expression::<TestAttribute>::compile("teir == 2").expect_err("the name is unknown");
     assert_eq!(error.suggestion.as_deref(), Some("tier"));
 }
 
 #[test]
 fn length_and_depth_are_bounded() {
     let nested = |depth: usize| format!("{}tier == 2{}", "(".repeat(depth), ")".repeat(depth));
-    assert!(Expression::<Of>::compile(&nested(DEPTH_MAX)).is_ok());
-    assert!(Expression::<Of>::compile(&nested(DEPTH_MAX + 1)).is_err());
+    assert!(Expression::<TestAttribute>::compile(&nested(DEPTH_MAX)).is_ok());
+    assert!(Expression::<TestAttribute>::compile(&nested(DEPTH_MAX + 1)).is_err());
     let long = format!("tier == 2{}", " ".repeat(SOURCE_BYTES_MAX));
-    assert!(Expression::<Of>::compile(&long).is_err());
+    assert!(Expression::<TestAttribute>::compile(&long).is_err());
 }
 
 proptest! {
     #[test]
     fn arbitrary_input_never_panics(source in "(tier|skill\\.|site|tags|and|or|not|in|has|[\\[\\]()<>=!.,'\" 0-9]|\\PC){0,40}") {
-        match Expression::<Of>::compile(&source) {
+        match Expression::<TestAttribute>::compile(&source) {
             Ok(condition) => {
-                condition.holds(&Ana);
+                condition.evaluate(&Ana);
                 prop_assert_eq!(condition.source(), source);
             }
             Err(error) => prop_assert!(source.get(error.at).is_some()),

@@ -5,44 +5,44 @@
 
 use std::ops::Range;
 
-use super::tokens::{Placed, Token, tokens, wrong};
+use super::tokens::{SpannedToken, Token, tokens, error_at};
 use super::{
-    Attribute, DEPTH_MAX, ExpressionError, Kind, Mention, Node, Relation, SOURCE_BYTES_MAX,
+    Attribute, DEPTH_MAX, ExpressionError, ValueType, AttributeRef, ExprNode, Relation, SOURCE_BYTES_MAX,
 };
 use crate::control::suggest::nearest;
 
 type Parsed<T> = Result<T, ExpressionError>;
 
-pub(super) fn parse<A: Attribute>(source: &str) -> Parsed<(Node<A>, Vec<Mention<A>>)> {
+pub(super) fn parse<A: Attribute>(source: &str) -> Parsed<(ExprNode<A>, Vec<AttributeRef<A>>)> {
     if source.len() > SOURCE_BYTES_MAX {
         let problem = format!("a condition can be at most {SOURCE_BYTES_MAX} bytes long");
-        return Err(wrong(SOURCE_BYTES_MAX..source.len(), problem));
+        return Err(error_at(SOURCE_BYTES_MAX..source.len(), problem));
     }
     let mut parser = Parser {
         tokens: tokens(source)?,
         next: 0,
         end: source.len(),
         depth: 0,
-        mentions: Vec::new(),
+        references: Vec::new(),
     };
     let root = parser.any()?;
     match parser.peek() {
-        None => Ok((root, parser.mentions)),
+        None => Ok((root, parser.references)),
         Some(_) => Err(parser.unexpected("\"and\", \"or\" or the end of the condition")),
     }
 }
 
 struct Parser<A> {
-    tokens: Vec<Placed>,
+    tokens: Vec<SpannedToken>,
     next: usize,
     end: usize,
     depth: usize,
-    mentions: Vec<Mention<A>>,
+    references: Vec<AttributeRef<A>>,
 }
 
 /// An operand of a comparison.
-enum Side<A> {
-    Attribute(A, Kind, Range<usize>),
+enum Operand<A> {
+    Attribute(A, ValueType, Range<usize>),
     Number(u64, Range<usize>),
     Text(Box<str>, Range<usize>),
     List(List, Range<usize>),
@@ -54,7 +54,7 @@ enum List {
 }
 
 /// The operator of a comparison.
-enum Between {
+enum ComparisonOp {
     Relation(Relation),
     In,
     Has,
@@ -66,7 +66,7 @@ impl<A: Attribute> Parser<A> {
     }
 
     /// Returns the byte range of the next token, or an empty range at the end of the source.
-    fn place(&self) -> Range<usize> {
+    fn span(&self) -> Range<usize> {
         let next = self.tokens.get(self.next);
         next.map_or(self.end..self.end, |(_, at)| at.clone())
     }
@@ -88,23 +88,23 @@ impl<A: Attribute> Parser<A> {
             None => format!("expected {wanted}, but the condition ends here"),
             Some(_) => format!("expected {wanted}"),
         };
-        wrong(self.place(), problem)
+        error_at(self.span(), problem)
     }
 
-    fn any(&mut self) -> Parsed<Node<A>> {
-        self.joined("or", Self::all, Node::Any)
+    fn any(&mut self) -> Parsed<ExprNode<A>> {
+        self.joined("or", Self::all, ExprNode::Any)
     }
 
-    fn all(&mut self) -> Parsed<Node<A>> {
-        self.joined("and", Self::not, Node::All)
+    fn all(&mut self) -> Parsed<ExprNode<A>> {
+        self.joined("and", Self::not, ExprNode::All)
     }
 
     fn joined(
         &mut self,
         word: &str,
-        part: fn(&mut Self) -> Parsed<Node<A>>,
-        join: fn(Box<[Node<A>]>) -> Node<A>,
-    ) -> Parsed<Node<A>> {
+        part: fn(&mut Self) -> Parsed<ExprNode<A>>,
+        join: fn(Box<[ExprNode<A>]>) -> ExprNode<A>,
+    ) -> Parsed<ExprNode<A>> {
         let first = part(self)?;
         if !self.take_word(word) {
             return Ok(first);
@@ -116,8 +116,8 @@ impl<A: Attribute> Parser<A> {
         Ok(join(nodes.into()))
     }
 
-    fn not(&mut self) -> Parsed<Node<A>> {
-        let at = self.place();
+    fn not(&mut self) -> Parsed<ExprNode<A>> {
+        let at = self.span();
         let is_not = self.take_word("not");
         if !is_not && !self.take(&Token::Open) {
             return self.comparison();
@@ -125,10 +125,10 @@ impl<A: Attribute> Parser<A> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
             let problem = format!("conditions can be nested at most {DEPTH_MAX} levels deep");
-            return Err(wrong(at, problem));
+            return Err(error_at(at, problem));
         }
         let found = if is_not {
-            Node::Not(Box::new(self.not()?))
+            ExprNode::Not(Box::new(self.not()?))
         } else {
             let inner = self.any()?;
             if !self.take(&Token::Close) {
@@ -140,49 +140,49 @@ impl<A: Attribute> Parser<A> {
         Ok(found)
     }
 
-    fn comparison(&mut self) -> Parsed<Node<A>> {
-        let left = self.side()?;
-        let at = self.place();
-        let between = self.between()?;
-        let right = self.side()?;
-        let node = match (left, between, right) {
-            (Side::Attribute(attribute, kind, _), Between::Relation(relation), value) => {
-                self.compared(attribute, kind, relation, value)?
+    fn comparison(&mut self) -> Parsed<ExprNode<A>> {
+        let left = self.operand()?;
+        let at = self.span();
+        let operator = self.operator()?;
+        let right = self.operand()?;
+        let node = match (left, operator, right) {
+            (Operand::Attribute(attribute, kind, _), ComparisonOp::Relation(relation), value) => {
+                self.compare_with_value(attribute, kind, relation, value)?
             }
-            (value, Between::Relation(relation), Side::Attribute(attribute, kind, _)) => {
-                self.compared(attribute, kind, relation.turned(), value)?
+            (value, ComparisonOp::Relation(relation), Operand::Attribute(attribute, kind, _)) => {
+                self.compare_with_value(attribute, kind, relation.flipped(), value)?
             }
-            (Side::Attribute(attribute, kind, _), Between::In, Side::List(list, _)) => {
+            (Operand::Attribute(attribute, kind, _), ComparisonOp::In, Operand::List(list, _)) => {
                 self.one_of(attribute, kind, list, at)?
             }
-            (Side::Attribute(set, kind, _), Between::Has, Side::Text(text, place))
-            | (Side::Text(text, place), Between::In, Side::Attribute(set, kind, _)) => {
-                if kind != Kind::Texts {
-                    return Err(wrong(at, "this attribute is not a set; compare it with =="));
+            (Operand::Attribute(set, kind, _), ComparisonOp::Has, Operand::Text(text, span))
+            | (Operand::Text(text, span), ComparisonOp::In, Operand::Attribute(set, kind, _)) => {
+                if kind != ValueType::TextSet {
+                    return Err(error_at(at, "this attribute is not a set; compare it with =="));
                 }
-                self.mention(&set, &text, place);
-                Node::Has(set, text)
+                self.add_reference(&set, &text, span);
+                ExprNode::Has(set, text)
             }
-            (_, Between::Has, _) => {
+            (_, ComparisonOp::Has, _) => {
                 let problem = "\"has\" needs a set on the left and a string on the right: tags has \"refunds\"";
-                return Err(wrong(at, problem));
+                return Err(error_at(at, problem));
             }
-            (_, Between::In, _) => {
+            (_, ComparisonOp::In, _) => {
                 let problem = "\"in\" needs an attribute and a list, or a string and a set: site in [\"fra\", \"iad\"]";
-                return Err(wrong(at, problem));
+                return Err(error_at(at, problem));
             }
             _ => {
-                return Err(wrong(at, "one side of a comparison must be an attribute"));
+                return Err(error_at(at, "one side of a comparison must be an attribute"));
             }
         };
         Ok(node)
     }
 
-    fn between(&mut self) -> Parsed<Between> {
+    fn operator(&mut self) -> Parsed<ComparisonOp> {
         let found = match self.peek() {
-            Some(Token::Relation(relation)) => Between::Relation(*relation),
-            Some(Token::Word(word)) if **word == *"in" => Between::In,
-            Some(Token::Word(word)) if **word == *"has" => Between::Has,
+            Some(Token::Relation(relation)) => ComparisonOp::Relation(*relation),
+            Some(Token::Word(word)) if **word == *"in" => ComparisonOp::In,
+            Some(Token::Word(word)) if **word == *"has" => ComparisonOp::Has,
             _ => return Err(self.unexpected("a comparison such as ==, >=, in or has")),
         };
         self.next += 1;
@@ -190,36 +190,36 @@ impl<A: Attribute> Parser<A> {
     }
 
     /// Type-checks and builds the comparison of an attribute with a single value.
-    fn compared(
+    fn compare_with_value(
         &mut self,
         attribute: A,
-        kind: Kind,
+        kind: ValueType,
         relation: Relation,
-        value: Side<A>,
-    ) -> Parsed<Node<A>> {
+        value: Operand<A>,
+    ) -> Parsed<ExprNode<A>> {
         match (kind, value) {
-            (Kind::Number, Side::Number(number, _)) => {
-                Ok(Node::Number(attribute, relation, number))
+            (ValueType::Number, Operand::Number(number, _)) => {
+                Ok(ExprNode::Number(attribute, relation, number))
             }
-            (Kind::Text, Side::Text(text, at)) => {
-                self.mention(&attribute, &text, at.clone());
+            (ValueType::Text, Operand::Text(text, at)) => {
+                self.add_reference(&attribute, &text, at.clone());
                 match relation {
-                    Relation::Equal => Ok(Node::Text(attribute, text)),
-                    Relation::Unequal => Ok(Node::Not(Box::new(Node::Text(attribute, text)))),
-                    _ => Err(wrong(at, "strings can only be compared with == and !=")),
+                    Relation::Equal => Ok(ExprNode::Text(attribute, text)),
+                    Relation::Unequal => Ok(ExprNode::Not(Box::new(ExprNode::Text(attribute, text)))),
+                    _ => Err(error_at(at, "strings can only be compared with == and !=")),
                 }
             }
-            (Kind::Texts, Side::Text(_, at)) => {
-                Err(wrong(at, "use \"has\" to test a set: tags has \"refunds\""))
+            (ValueType::TextSet, Operand::Text(_, at)) => {
+                Err(error_at(at, "use \"has\" to test a set: tags has \"refunds\""))
             }
-            (Kind::Number, Side::Text(_, at)) => {
-                Err(wrong(at, "expected a number without quotes"))
+            (ValueType::Number, Operand::Text(_, at)) => {
+                Err(error_at(at, "expected a number without quotes"))
             }
-            (_, Side::Number(_, at)) => Err(wrong(at, "expected a quoted string")),
-            (_, Side::List(_, at)) => Err(wrong(at, "use \"in\" to test a list: site in [\"fra\"]")),
-            (_, Side::Attribute(_, _, at)) => {
+            (_, Operand::Number(_, at)) => Err(error_at(at, "expected a quoted string")),
+            (_, Operand::List(_, at)) => Err(error_at(at, "use \"in\" to test a list: site in [\"fra\"]")),
+            (_, Operand::Attribute(_, _, at)) => {
                 let problem = "an attribute must be compared with a value; put strings in quotes";
-                Err(wrong(at, problem))
+                Err(error_at(at, problem))
             }
         }
     }
@@ -227,34 +227,34 @@ impl<A: Attribute> Parser<A> {
     fn one_of(
         &mut self,
         attribute: A,
-        kind: Kind,
+        kind: ValueType,
         list: List,
         at: Range<usize>,
-    ) -> Parsed<Node<A>> {
+    ) -> Parsed<ExprNode<A>> {
         match (kind, list) {
-            (Kind::Number, List::Numbers(numbers)) => Ok(Node::NumberIn(attribute, numbers)),
-            (Kind::Text, List::Texts(texts)) => {
-                for (text, place) in &texts {
-                    self.mention(&attribute, text, place.clone());
+            (ValueType::Number, List::Numbers(numbers)) => Ok(ExprNode::NumberIn(attribute, numbers)),
+            (ValueType::Text, List::Texts(texts)) => {
+                for (text, span) in &texts {
+                    self.add_reference(&attribute, text, span.clone());
                 }
                 let texts = texts.into_iter().map(|(text, _)| text);
-                Ok(Node::TextIn(attribute, texts.collect()))
+                Ok(ExprNode::TextIn(attribute, texts.collect()))
             }
-            (Kind::Texts, _) => Err(wrong(at, "use \"has\" to test a set: tags has \"refunds\"")),
-            (Kind::Number, _) => Err(wrong(at, "the list must contain numbers without quotes")),
-            (Kind::Text, _) => Err(wrong(at, "the list must contain quoted strings")),
+            (ValueType::TextSet, _) => Err(error_at(at, "use \"has\" to test a set: tags has \"refunds\"")),
+            (ValueType::Number, _) => Err(error_at(at, "the list must contain numbers without quotes")),
+            (ValueType::Text, _) => Err(error_at(at, "the list must contain quoted strings")),
         }
     }
 
-    fn mention(&mut self, attribute: &A, text: &str, at: Range<usize>) {
-        self.mentions.push(Mention {
+    fn add_reference(&mut self, attribute: &A, text: &str, at: Range<usize>) {
+        self.references.push(AttributeRef {
             attribute: attribute.clone(),
             text: Some(text.into()),
             at,
         });
     }
 
-    fn side(&mut self) -> Parsed<Side<A>> {
+    fn operand(&mut self) -> Parsed<Operand<A>> {
         let Some((token, at)) = self.tokens.get(self.next).cloned() else {
             return Err(self.unexpected("an attribute or a value"));
         };
@@ -262,37 +262,37 @@ impl<A: Attribute> Parser<A> {
             Token::Word(name) => self.attribute(&name, at),
             Token::Number(number) => {
                 self.next += 1;
-                Ok(Side::Number(number, at))
+                Ok(Operand::Number(number, at))
             }
             Token::Text(text) => {
                 self.next += 1;
-                Ok(Side::Text(text, at))
+                Ok(Operand::Text(text, at))
             }
             Token::OpenList => self.list(at),
             _ => Err(self.unexpected("an attribute or a value")),
         }
     }
 
-    fn attribute(&mut self, name: &str, mut at: Range<usize>) -> Parsed<Side<A>> {
+    fn attribute(&mut self, name: &str, mut at: Range<usize>) -> Parsed<Operand<A>> {
         self.next += 1;
         let mut member = None;
         if self.take(&Token::Dot) {
-            let (Some(Token::Word(text) | Token::Text(text)), place) =
-                (self.peek().cloned(), self.place())
+            let (Some(Token::Word(text) | Token::Text(text)), span) =
+                (self.peek().cloned(), self.span())
             else {
                 return Err(self.unexpected("a name after the dot"));
             };
             self.next += 1;
-            at.end = place.end;
+            at.end = span.end;
             member = Some(text);
         }
-        if let Some((attribute, kind)) = A::named(name, member.as_deref()) {
-            self.mentions.push(Mention {
+        if let Some((attribute, kind)) = A::lookup(name, member.as_deref()) {
+            self.references.push(AttributeRef {
                 attribute: attribute.clone(),
                 text: None,
                 at: at.clone(),
             });
-            return Ok(Side::Attribute(attribute, kind, at));
+            return Ok(Operand::Attribute(attribute, kind, at));
         }
         let known = A::NAMES.iter().map(|known| known.trim_end_matches('.'));
         let takes_member = A::NAMES.contains(&format!("{name}.").as_str());
@@ -311,11 +311,11 @@ impl<A: Attribute> Parser<A> {
         })
     }
 
-    fn list(&mut self, begin: Range<usize>) -> Parsed<Side<A>> {
+    fn list(&mut self, begin: Range<usize>) -> Parsed<Operand<A>> {
         self.next += 1;
         let (mut numbers, mut texts) = (Vec::new(), Vec::new());
         loop {
-            let at = self.place();
+            let at = self.span();
             match self.peek().cloned() {
                 Some(Token::Number(number)) if texts.is_empty() => numbers.push(number),
                 Some(Token::Text(text)) if numbers.is_empty() => texts.push((text, at)),
@@ -325,7 +325,7 @@ impl<A: Attribute> Parser<A> {
             if self.take(&Token::Comma) {
                 continue;
             }
-            let end = self.place().end;
+            let end = self.span().end;
             if !self.take(&Token::CloseList) {
                 return Err(self.unexpected("\",\" or \"]\""));
             }
@@ -333,7 +333,7 @@ impl<A: Attribute> Parser<A> {
                 true => List::Texts(texts),
                 false => List::Numbers(numbers.into()),
             };
-            return Ok(Side::List(list, begin.start..end));
+            return Ok(Operand::List(list, begin.start..end));
         }
     }
 }

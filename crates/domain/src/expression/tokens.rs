@@ -21,9 +21,9 @@ pub(super) enum Token {
 }
 
 /// A token with its byte range in the source.
-pub(super) type Placed = (Token, Range<usize>);
+pub(super) type SpannedToken = (Token, Range<usize>);
 
-pub(super) fn wrong(at: Range<usize>, problem: impl Into<String>) -> ExpressionError {
+pub(super) fn error_at(at: Range<usize>, problem: impl Into<String>) -> ExpressionError {
     ExpressionError {
         at,
         problem: problem.into(),
@@ -31,7 +31,7 @@ pub(super) fn wrong(at: Range<usize>, problem: impl Into<String>) -> ExpressionE
     }
 }
 
-pub(super) fn tokens(source: &str) -> Result<Vec<Placed>, ExpressionError> {
+pub(super) fn tokens(source: &str) -> Result<Vec<SpannedToken>, ExpressionError> {
     let mut found = Vec::new();
     let mut at = 0;
     while let Some(first) = source[at..].chars().next() {
@@ -43,12 +43,12 @@ pub(super) fn tokens(source: &str) -> Result<Vec<Placed>, ExpressionError> {
         let (token, bytes) = match first {
             '"' | '\'' => quoted(rest, at)?,
             '0'..='9' => number(rest, at)?,
-            letter if is_letter(letter) => {
-                let word = run(rest, is_letter);
+            letter if is_word_char(letter) => {
+                let word = take_prefix(rest, is_word_char);
                 (Token::Word(word.into()), word.len())
             }
-            _ => sign(rest).ok_or_else(|| {
-                wrong(
+            _ => symbol(rest).ok_or_else(|| {
+                error_at(
                     at..at + first.len_utf8(),
                     format!("unexpected character \"{first}\""),
                 )
@@ -60,11 +60,11 @@ pub(super) fn tokens(source: &str) -> Result<Vec<Placed>, ExpressionError> {
     Ok(found)
 }
 
-fn is_letter(letter: char) -> bool {
+fn is_word_char(letter: char) -> bool {
     letter.is_alphanumeric() || letter == '_' || letter == '-'
 }
 
-fn run(rest: &str, belongs: impl Fn(char) -> bool) -> &str {
+fn take_prefix(rest: &str, belongs: impl Fn(char) -> bool) -> &str {
     let end = rest.find(|letter| !belongs(letter)).unwrap_or(rest.len());
     &rest[..end]
 }
@@ -74,7 +74,7 @@ fn run(rest: &str, belongs: impl Fn(char) -> bool) -> &str {
 fn quoted(rest: &str, at: usize) -> Result<(Token, usize), ExpressionError> {
     let quote = &rest[..1];
     let end = rest[1..].find(quote).ok_or_else(|| {
-        wrong(
+        error_at(
             at..at + rest.len(),
             format!("the string has no closing {quote}"),
         )
@@ -83,18 +83,18 @@ fn quoted(rest: &str, at: usize) -> Result<(Token, usize), ExpressionError> {
 }
 
 fn number(rest: &str, at: usize) -> Result<(Token, usize), ExpressionError> {
-    let digits = run(rest, is_letter);
+    let digits = take_prefix(rest, is_word_char);
     let value = digits.parse().map_err(|_| {
         let problem = format!(
             "\"{digits}\" is not an integer; put a name that starts with a digit in quotes"
         );
-        wrong(at..at + digits.len(), problem)
+        error_at(at..at + digits.len(), problem)
     })?;
     Ok((Token::Number(value), digits.len()))
 }
 
-fn sign(rest: &str) -> Option<(Token, usize)> {
-    const SIGNS: [(&str, Token); 13] = [
+fn symbol(rest: &str) -> Option<(Token, usize)> {
+    const SYMBOLS: [(&str, Token); 13] = [
         ("==", Token::Relation(Relation::Equal)),
         ("!=", Token::Relation(Relation::Unequal)),
         ("<=", Token::Relation(Relation::LessOrEqual)),
@@ -110,6 +110,6 @@ fn sign(rest: &str) -> Option<(Token, usize)> {
         ("[", Token::OpenList),
         ("]", Token::CloseList),
     ];
-    let found = SIGNS.into_iter().find(|(text, _)| rest.starts_with(text));
+    let found = SYMBOLS.into_iter().find(|(text, _)| rest.starts_with(text));
     found.map(|(text, token)| (token, text.len()))
 }

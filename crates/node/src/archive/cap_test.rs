@@ -10,24 +10,24 @@ use store::archive::ArchiveOptions;
 use tokio::time::sleep;
 
 use super::CellArchive;
-use super::mend::Mended;
+use super::peer_repair::RepairOutcome;
 use crate::config::Config;
-use crate::dev::archive_test::{RESTED, archives, ended, left, message, whole};
-use crate::dev::talk_test::{client_of, is_formed, opened, patient};
-use crate::dev::{Dev, DevOptions, dev_with};
+use crate::dev::archive_test::{SEAL_WAIT, archives, send_and_close, evicted, message, until_complete};
+use crate::dev::talk_test::{client_of, wait_ready, open_conversation, slow_heartbeat_options};
+use crate::dev::{DevCluster, DevOptions, dev_with};
 use crate::start::archive_options;
 
 /// Time to wait until the next pruning pass has run.
-pub(crate) const PRUNED: Duration = Duration::from_secs(601);
+pub(crate) const PRUNE_WAIT: Duration = Duration::from_secs(601);
 
 /// Starts three nodes whose archives have space for only the newest day, and evicts two
 /// conversations on two different days. The older conversation is returned first.
-pub(crate) async fn two_days(seed: u64) -> (Env, Dev, [ConversationId; 2]) {
-    two_days_with(seed, without_room).await
+pub(crate) async fn two_days(seed: u64) -> (Env, DevCluster, [ConversationId; 2]) {
+    two_days_with(seed, tiny_archive_options).await
 }
 
 /// Returns options for an archive that has space for only the newest day.
-pub(crate) fn without_room(config: &Config) -> ArchiveOptions {
+pub(crate) fn tiny_archive_options(config: &Config) -> ArchiveOptions {
     ArchiveOptions {
         archive_max_bytes: 1,
         ..archive_options(config)
@@ -38,7 +38,7 @@ pub(crate) fn without_room(config: &Config) -> ArchiveOptions {
 pub(crate) async fn two_days_with(
     seed: u64,
     archive: fn(&Config) -> ArchiveOptions,
-) -> (Env, Dev, [ConversationId; 2]) {
+) -> (Env, DevCluster, [ConversationId; 2]) {
     let clock = Arc::new(memory::ManualClock::default());
     let env = Env {
         clock: clock.clone(),
@@ -46,17 +46,17 @@ pub(crate) async fn two_days_with(
     };
     let options = DevOptions {
         port: 0,
-        ..patient()
+        ..slow_heartbeat_options()
     };
     let dev = dev_with(env.clone(), options, archive).await.unwrap();
-    is_formed(&dev).await;
+    wait_ready(&dev).await;
     let client = client_of(&env, &dev.api_addresses());
     let mut ids = Vec::new();
     for text in ["old", "new"] {
-        let id = opened(&client).await;
-        ended(&client, &message(&id, text, text)).await;
-        sleep(RESTED).await;
-        ids.push(left(&dev, &id).await);
+        let id = open_conversation(&client).await;
+        send_and_close(&client, &message(&id, text, text)).await;
+        sleep(SEAL_WAIT).await;
+        ids.push(evicted(&dev, &id).await);
         clock.advance_ms(86_400_000);
     }
     (env, dev, [ids[0], ids[1]])
@@ -68,31 +68,31 @@ async fn range_dropped_during_repair_is_not_fetched_again() {
     let archives = archives(&dev);
     let (ours, peer) = (&archives[0], &archives[1]);
     let get = async |archive: &CellArchive| {
-        let store = &archive.shared.of.store;
+        let store = &archive.shared.node_archive.store;
         store.get(1, ids[0].index.0).await.unwrap()
     };
-    let range = ours.record().ranges[0];
-    assert!(range.upto < ours.record().upto, "a newer range should exist");
-    let lost = peer.shared.of.store.get(1, ids[0].index.0).await.unwrap();
+    let range = ours.archive_record().ranges[0];
+    assert!(range.upto < ours.archive_record().upto, "a newer range should exist");
+    let lost = peer.shared.node_archive.store.get(1, ids[0].index.0).await.unwrap();
     let lost = lost.expect("the record should not be dropped yet");
-    sleep(PRUNED).await;
+    sleep(PRUNE_WAIT).await;
     for archive in &archives {
         assert_eq!(get(archive).await, None);
-        assert!(!archive.keeps(&range), "the whole range should be dropped");
-        whole(archive).await;
+        assert!(!archive.retains(&range), "the whole range should be dropped");
+        until_complete(archive).await;
     }
     // Simulate a peer that has more space and still stores the record.
-    let store = &peer.shared.of.store;
+    let store = &peer.shared.node_archive.store;
     store.append(vec![lost.clone()]).await.unwrap();
     assert_eq!(
-        ours.mend(&range, peer.shared.of.node).await,
-        Ok(Mended::NotKept)
+        ours.repair_from_peer(&range, peer.shared.node_archive.node).await,
+        Ok(RepairOutcome::Dropped)
     );
     ours.append(vec![lost]).await.unwrap();
     assert_eq!(get(ours).await, None);
-    ours.doubt();
-    whole(ours).await;
-    sleep(PRUNED).await;
+    ours.invalidate();
+    until_complete(ours).await;
+    sleep(PRUNE_WAIT).await;
     assert_eq!(get(ours).await, None);
     dev.shutdown().await;
 }

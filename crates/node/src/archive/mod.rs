@@ -11,22 +11,22 @@
 //! Files and indexes are in the `storage` crate. The `acd` crate decides when a conversation is
 //! sealed, and the `actors` crate proposes evictions.
 
-mod agree;
-mod ask;
-mod checked;
-mod collect;
-mod find;
-mod gather;
-mod keep;
-mod left;
-mod mend;
+mod quorum;
+mod peer_rpc;
+mod verified_ranges;
+mod eviction;
+mod search;
+mod multi_peer_repair;
+mod writer;
+mod orphan_gc;
+mod peer_repair;
 mod merge;
 mod read;
 mod record;
-mod repair;
+mod anti_entropy;
 mod report;
-mod tend;
-mod upkeep;
+mod supervisor;
+mod maintenance;
 
 #[cfg(test)]
 pub(crate) mod cap_test;
@@ -35,28 +35,28 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use conversation::{CellReplica, Safe, View};
-use domain::control::placement::takes_part;
+use conversation::{CellReplica, EvictableRange, ReplicaView};
+use domain::control::placement::should_host_replica;
 use domain::ids::{CellId, ConversationId, LogIndex, NodeId};
 use parking_lot::Mutex;
 use pb::api::v1::ArchiveView;
 use ports::Halt;
-use runtime::{Env, Stop};
+use runtime::{Env, CancellationToken};
 use store::Journal;
-use store::archive::{Archive, ArchiveOptions, ArchiveStatus, IndexState, Keep};
+use store::archive::{Archive, ArchiveOptions, ArchiveStatus, IndexState, CellRetention};
 use tokio::sync::{Notify, watch};
 
-use self::checked::Checked;
-use self::collect::Collector;
-use self::keep::Keeper;
-use self::repair::Repair;
-use self::tend::tend;
-use crate::control::StateWatch;
-use crate::doors::Doors;
+use self::verified_ranges::VerifiedRanges;
+use self::eviction::EvictionPoller;
+use self::writer::ArchiveWriter;
+use self::anti_entropy::AntiEntropy;
+use self::supervisor::spawn_supervised;
+use crate::control::ControlStateWatch;
+use crate::forward::Forwarder;
 use crate::error::NodeError;
 
-pub(crate) use ask::answer;
-pub(crate) use upkeep::Upkeep;
+pub(crate) use peer_rpc::handle_request;
+pub(crate) use maintenance::ArchiveMaintenance;
 
 const DAY_MS: u64 = 86_400_000;
 /// Maximum number of lost conversations per cell that the node status lists by ID. Further ones are
@@ -69,19 +69,19 @@ pub(crate) struct NodeArchive {
     pub(crate) env: Env,
     pub(crate) node: u64,
     pub(crate) store: Archive,
-    pub(crate) doors: Doors,
-    pub(crate) control: StateWatch,
+    pub(crate) forwarder: Forwarder,
+    pub(crate) control: ControlStateWatch,
     pub(crate) options: ArchiveOptions,
     /// The audit journal, if it is enabled.
     pub(crate) journal: Option<Journal>,
     /// The most recent statistics collected by the maintenance task.
-    pub(crate) looked: Arc<Mutex<Option<Looked>>>,
-    pub(crate) stop: Stop,
+    pub(crate) stats: Arc<Mutex<Option<ArchiveStats>>>,
+    pub(crate) stop: CancellationToken,
 }
 
 /// A point-in-time sample of the archive's statistics.
 #[derive(Debug, Clone)]
-pub(crate) struct Looked {
+pub(crate) struct ArchiveStats {
     status: ArchiveStatus,
     /// Bytes above the size cap that are protected from pruning.
     over_bytes: u64,
@@ -89,7 +89,7 @@ pub(crate) struct Looked {
 
 /// Conversations of a cell that have ended but have not been evicted from its state yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Waiting {
+pub(crate) struct ArchiveBacklog {
     /// Number of conversations.
     pub(crate) count: u64,
     /// Their total size in bytes.
@@ -116,29 +116,29 @@ pub(crate) async fn open(
 /// Shared handle to the local archive of one cell.
 #[derive(Clone)]
 pub(crate) struct CellArchive {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<CellArchiveShared>,
 }
 
 /// State shared by the background tasks, readers and peer request handlers of a cell's archive.
-pub(crate) struct Shared {
-    pub(crate) of: NodeArchive,
+pub(crate) struct CellArchiveShared {
+    pub(crate) node_archive: NodeArchive,
     pub(crate) cell: CellId,
-    pub(crate) view: View,
+    pub(crate) view: ReplicaView,
     /// The reason that the replica is halted, if it is. The state of a halted replica does not
     /// advance.
     halted: watch::Receiver<Option<Arc<Halt>>>,
     /// The ranges that are known to be stored locally.
-    checked: Mutex<Checked>,
+    verified: Mutex<VerifiedRanges>,
     /// Signals the writer to rewrite the sealed conversations that are still in the cell state.
-    anew: Notify,
+    rewrite_requested: Notify,
     /// The range that a quorum has archived and that can be evicted. Set only while this node is
     /// the leader.
-    safe: watch::Sender<Option<Safe>>,
+    safe: watch::Sender<Option<EvictableRange>>,
 }
 
 impl NodeArchive {
     /// Returns a clone whose tasks are canceled by `stop`.
-    pub(crate) fn until(&self, stop: Stop) -> Self {
+    pub(crate) fn with_cancellation(&self, stop: CancellationToken) -> Self {
         Self {
             stop,
             ..self.clone()
@@ -150,58 +150,58 @@ impl CellArchive {
     /// Starts the background tasks of a cell's archive. They run until the cancellation token of
     /// `node_archive` fires.
     pub(crate) fn start(
-        of: NodeArchive,
+        node_archive: NodeArchive,
         cell: CellId,
-        view: View,
+        view: ReplicaView,
         group: &raft::GroupHandle<CellReplica>,
     ) -> Self {
         let archive = Self {
-            shared: Arc::new(Shared {
-                of,
+            shared: Arc::new(CellArchiveShared {
+                node_archive,
                 cell,
                 view,
                 halted: group.halted(),
-                checked: Mutex::default(),
-                anew: Notify::new(),
+                verified: Mutex::default(),
+                rewrite_requested: Notify::new(),
                 safe: watch::Sender::new(None),
             }),
         };
         let group = group.clone();
-        archive.tend("archive writer", |here| Keeper::new(here).run());
-        archive.tend("archive eviction", move |here| {
-            Collector::new(here, group.clone()).run()
+        archive.spawn_supervised("archive writer", |cell_archive| ArchiveWriter::new(cell_archive).run());
+        archive.spawn_supervised("archive eviction", move |cell_archive| {
+            EvictionPoller::new(cell_archive, group.clone()).run()
         });
-        archive.tend("archive repair", |here| Repair::new(here).run());
+        archive.spawn_supervised("archive repair", |cell_archive| AntiEntropy::new(cell_archive).run());
         archive
     }
 
-    fn tend<F>(&self, name: &'static str, begin: impl Fn(Self) -> F + Clone + Send + 'static)
+    fn spawn_supervised<F>(&self, name: &'static str, make_task: impl Fn(Self) -> F + Clone + Send + 'static)
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let NodeArchive { env, stop, .. } = &self.shared.of;
-        let here = self.clone();
-        tend(&env.edge, stop.clone(), name, move || begin(here.clone()));
+        let NodeArchive { env, stop, .. } = &self.shared.node_archive;
+        let cell_archive = self.clone();
+        spawn_supervised(&env.edge, stop.clone(), name, move || make_task(cell_archive.clone()));
     }
 
     /// Returns the archive handles that the cell's leader and readers use.
     pub(crate) fn for_cell(&self) -> conversation::Archives {
         conversation::Archives {
-            kept: Arc::new(self.clone()),
-            safe: self.shared.safe.subscribe(),
+            store: Arc::new(self.clone()),
+            evictable: self.shared.safe.subscribe(),
         }
     }
 
     /// Returns true if the local archive has every evicted range that it should retain.
     pub(crate) fn is_complete(&self) -> bool {
-        self.standing(0).complete
+        self.coverage(0).complete
     }
 
     /// Returns the IDs of up to `LOST_SHOWN_MAX` conversations that no member can read, and the
     /// total number of them.
-    fn lost(&self) -> (Vec<ConversationId>, u64) {
-        let losses = self.shared.checked.lock().losses();
-        let named = losses.named.iter().map(|at| ConversationId {
+    fn lost_conversations(&self) -> (Vec<ConversationId>, u64) {
+        let losses = self.shared.verified.lock().losses();
+        let named = losses.identified.iter().map(|at| ConversationId {
             cell: self.shared.cell,
             index: LogIndex(at.conversation),
         });
@@ -210,28 +210,28 @@ impl CellArchive {
 
     /// Returns the names of unreachable members that may have the only readable copy of some
     /// records.
-    fn waits_for(&self) -> Vec<String> {
-        let control = self.shared.of.control.latest();
-        let awaited = self.shared.checked.lock().awaited().into_iter();
+    fn awaited_members(&self) -> Vec<String> {
+        let control = self.shared.node_archive.control.latest();
+        let awaited = self.shared.verified.lock().awaited().into_iter();
         let awaited = awaited.filter_map(|node| control.nodes.get(&NodeId(node)));
         awaited.map(|node| node.name.to_string()).collect()
     }
 
     /// Returns true if a conversation is lost or may be lost.
     fn is_lost(&self, conversation: u64) -> bool {
-        self.shared.checked.lock().is_lost(conversation)
+        self.shared.verified.lock().is_lost(conversation)
     }
 
     /// Returns the log index up to which all sealed conversations have been appended locally.
     pub(crate) fn written_upto(&self) -> u64 {
-        self.shared.checked.lock().written().upto
+        self.shared.verified.lock().written().upto
     }
 
     /// Returns the number and size of the conversations that have ended but have not been evicted.
-    pub(crate) fn waiting(&self) -> Waiting {
+    pub(crate) fn backlog(&self) -> ArchiveBacklog {
         self.shared.view.with(|cell, _| {
             let ended = cell.state().ended();
-            Waiting {
+            ArchiveBacklog {
                 count: ended.count(),
                 bytes: ended.bytes(),
             }
@@ -245,59 +245,59 @@ impl CellArchive {
 
     /// Reacts to damaged or missing data on disk. Evicted ranges are verified again, and
     /// conversations that are still in the cell state are rewritten if they are not intact.
-    pub(crate) fn doubt(&self) {
-        self.shared.checked.lock().doubt();
-        self.write_anew();
+    pub(crate) fn invalidate(&self) {
+        self.shared.verified.lock().invalidate();
+        self.request_rewrite();
     }
 
     /// Returns true if this node is a member of the cell or is becoming one. The archive of a cell
     /// that the node has left is not maintained.
-    fn takes_part(&self) -> bool {
-        let of = &self.shared.of;
-        takes_part(&of.control.latest(), self.shared.cell, NodeId(of.node))
+    fn is_member(&self) -> bool {
+        let node_archive = &self.shared.node_archive;
+        should_host_replica(&node_archive.control.latest(), self.shared.cell, NodeId(node_archive.node))
     }
 
     /// Returns the node IDs of the cell's other members.
     pub(crate) fn peers(&self) -> Vec<u64> {
-        let control = self.shared.of.control.latest();
+        let control = self.shared.node_archive.control.latest();
         let cell = control.cells.get(&self.shared.cell);
         let members = cell.map(|cell| cell.voters().map(|node| node.0).collect());
         let members: Vec<u64> = members.unwrap_or_default();
-        let us = self.shared.of.node;
-        members.into_iter().filter(|node| *node != us).collect()
+        let local_id = self.shared.node_archive.node;
+        members.into_iter().filter(|node| *node != local_id).collect()
     }
 }
 
 impl NodeArchive {
     /// Samples the statistics of the files and indexes, and caches them for status requests.
-    async fn look(&self, keeps: &[Keep]) {
+    async fn refresh_stats(&self, keeps: &[CellRetention]) {
         let status = self.store.status().await;
-        let over_bytes = self.store.over_cap(keeps);
-        *self.looked.lock() = Some(Looked { status, over_bytes });
+        let over_bytes = self.store.bytes_over_limit(keeps);
+        *self.stats.lock() = Some(ArchiveStats { status, over_bytes });
     }
 
     /// Returns the archive's status. Storage statistics come from the last sample, and values from
     /// the cell states are current.
     pub(crate) fn view(&self, cells: &[CellArchive]) -> ArchiveView {
         let mut view = ArchiveView {
-            keeps_days: self.options.archive_days,
-            keeps_gib: u32::try_from(self.options.archive_max_bytes >> 30).unwrap_or(u32::MAX),
+            retention_days: self.options.archive_days,
+            max_gib: u32::try_from(self.options.archive_max_bytes >> 30).unwrap_or(u32::MAX),
             complete: cells.iter().all(CellArchive::is_complete),
-            waiting: cells.iter().map(|cell| cell.waiting().count).sum(),
+            backlog: cells.iter().map(|cell| cell.backlog().count).sum(),
             ..ArchiveView::default()
         };
-        for (named, count) in cells.iter().map(CellArchive::lost) {
+        for (named, count) in cells.iter().map(CellArchive::lost_conversations) {
             view.lost.extend(named.iter().map(ToString::to_string));
             view.lost_count += count;
         }
-        let awaited: BTreeSet<String> = cells.iter().flat_map(CellArchive::waits_for).collect();
-        view.waits_for = awaited.into_iter().collect();
-        if let Some(Looked { status, over_bytes }) = &*self.looked.lock() {
+        let awaited: BTreeSet<String> = cells.iter().flat_map(CellArchive::awaited_members).collect();
+        view.awaited_nodes = awaited.into_iter().collect();
+        if let Some(ArchiveStats { status, over_bytes }) = &*self.stats.lock() {
             view.conversations = status.records;
             view.bytes = status.segment_bytes + status.index_bytes;
             view.oldest_day = status.oldest_day.unwrap_or_default();
-            view.indexing = status.index != IndexState::Whole;
-            view.over_bytes = *over_bytes;
+            view.indexing = status.index != IndexState::Ready;
+            view.over_limit_bytes = *over_bytes;
         }
         view
     }
@@ -308,14 +308,14 @@ impl NodeArchive {
     }
 
     /// Returns the oldest day within the retention period.
-    fn keep_from(&self) -> u32 {
+    fn oldest_retained_day(&self) -> u32 {
         self.today().saturating_sub(self.options.archive_days)
     }
 }
 
 /// Returns a test range that covers the ten log entries following `after`.
 #[cfg(test)]
-fn ten_behind(after: u64) -> domain::cell::archive::ArchivedRange {
+fn test_range(after: u64) -> domain::cell::archive::ArchivedRange {
     domain::cell::archive::ArchivedRange {
         after: domain::ids::LogIndex(after),
         upto: domain::ids::LogIndex(after + 10),

@@ -7,23 +7,23 @@
 use std::collections::BTreeMap;
 
 use futures::StreamExt as _;
-use pb::api::v1::{GetReportResponse, ReportBy, ReportWithin};
-use pb::raft::v1::{ArchiveReport, ArchiveReportRequest, forward_answer, forward_call};
+use pb::api::v1::{GetReportResponse, ReportDimension, WaitBucket};
+use pb::raft::v1::{ArchiveReportResponse, ArchiveReportRequest, forward_reply, forward_call};
 use ports::{ArchiveError, ReportQuery, ReportRow};
-use store::archive::{Dimension, Figures, WITHIN_S};
+use store::archive::{Dimension, ReportTotals, WAIT_THRESHOLDS_S};
 
 use super::{CellArchive, DAY_MS};
 
 impl CellArchive {
     /// Builds a report from the local archive if it is complete, or else from a peer with a
     /// complete archive.
-    pub(super) async fn sum_up(
+    pub(super) async fn aggregate(
         &self,
         query: ReportQuery,
     ) -> Result<GetReportResponse, ArchiveError> {
-        let upto = self.left_upto().0;
-        let reason = match self.sum_up_here(&query, upto).await {
-            Ok(sums) if sums.complete => return Ok(told(sums)),
+        let upto = self.evicted_upto().0;
+        let reason = match self.aggregate_local(&query, upto).await {
+            Ok(sums) if sums.complete => return Ok(to_response(sums)),
             Ok(_) => "this node's archive is incomplete".to_owned(),
             Err(error) => error.to_string(),
         };
@@ -32,71 +32,71 @@ impl CellArchive {
             from_day: *query.days.start(),
             to_day: *query.days.end(),
             upto,
-            by: query.by.into(),
+            group_by: query.by.into(),
         });
-        let mut asked = self.ask_peers(&request);
-        while let Some(answer) = asked.next().await {
-            if let Some(forward_answer::Response::ArchiveReport(sums)) = answer
+        let mut peer_query = self.call_peers(&request);
+        while let Some(answer) = peer_query.next().await {
+            if let Some(forward_reply::Response::ArchiveReport(sums)) = answer
                 && sums.complete
             {
-                return Ok(told(sums));
+                return Ok(to_response(sums));
             }
         }
         Err(ArchiveError::Unreachable { reason })
     }
 
     /// Builds a report from the local archive.
-    pub(super) async fn sum_up_here(
+    pub(super) async fn aggregate_local(
         &self,
         query: &ReportQuery,
         upto: u64,
-    ) -> Result<ArchiveReport, store::archive::ArchiveError> {
-        let before = self.standing(upto);
-        let (store, cell) = (&self.shared.of.store, self.shared.cell.0);
+    ) -> Result<ArchiveReportResponse, store::archive::ArchiveError> {
+        let before = self.coverage(upto);
+        let (store, cell) = (&self.shared.node_archive.store, self.shared.cell.0);
         let by = match query.by {
-            ReportBy::Unspecified | ReportBy::Queue => Dimension::Queue,
-            ReportBy::Site => Dimension::Site,
-            ReportBy::Agent => Dimension::Agent,
-            ReportBy::Channel => Dimension::Channel,
-            ReportBy::Topic => Dimension::Topic,
-            ReportBy::Attribute => Dimension::Attribute,
+            ReportDimension::Unspecified | ReportDimension::Queue => Dimension::Queue,
+            ReportDimension::Site => Dimension::Site,
+            ReportDimension::Agent => Dimension::Agent,
+            ReportDimension::Channel => Dimension::Channel,
+            ReportDimension::Topic => Dimension::Topic,
+            ReportDimension::Attribute => Dimension::Attribute,
         };
-        let figures = store.figures(cell, by, query.days.clone()).await?;
-        Ok(ArchiveReport {
+        let figures = store.report_totals(cell, by, query.days.clone()).await?;
+        Ok(ArchiveReportResponse {
             rows: rows(figures, query.name.as_deref()),
-            complete: self.standing(upto).if_before(before).complete,
-            begins_ms: u64::from(store.first_day(cell).unwrap_or(0)) * DAY_MS,
+            complete: self.coverage(upto).and_earlier(before).complete,
+            oldest_day_ms: u64::from(store.first_day(cell).unwrap_or(0)) * DAY_MS,
         })
     }
 }
 
-fn told(sums: ArchiveReport) -> GetReportResponse {
+fn to_response(sums: ArchiveReportResponse) -> GetReportResponse {
     GetReportResponse {
         rows: sums.rows,
         missing_cells: Vec::new(),
-        begins_ms: sums.begins_ms,
+        oldest_day_ms: sums.oldest_day_ms,
     }
 }
 
 /// Converts a peer's request into a report query.
-pub(super) fn query(asked: &ArchiveReportRequest) -> ReportQuery {
+pub(super) fn query(peer_query: &ArchiveReportRequest) -> ReportQuery {
     ReportQuery {
-        by: asked.by(),
-        name: Some(asked.name.clone()).filter(|name| !name.is_empty()),
-        days: asked.from_day..=asked.to_day,
+        by: peer_query.by(),
+        name: Some(peer_query.name.clone()).filter(|name| !name.is_empty()),
+        days: peer_query.from_day..=peer_query.to_day,
     }
 }
 
 /// Builds the report rows. With a `name`, returns one row per day for that name, newest first.
 /// Otherwise, returns one row per name, summed over all days.
-fn rows(figures: BTreeMap<(u32, String), Figures>, name: Option<&str>) -> Vec<ReportRow> {
+fn rows(figures: BTreeMap<(u32, String), ReportTotals>, name: Option<&str>) -> Vec<ReportRow> {
     if let Some(name) = name {
-        let of_name = figures.into_iter().rev().filter(|((_, of), _)| of == name);
-        return of_name
+        let find_metric = figures.into_iter().rev().filter(|((_, of), _)| of == name);
+        return find_metric
             .map(|((day, name), figures)| row(name, u64::from(day) * DAY_MS, &figures))
             .collect();
     }
-    let mut names: BTreeMap<String, Figures> = BTreeMap::new();
+    let mut names: BTreeMap<String, ReportTotals> = BTreeMap::new();
     for ((_, name), figures) in figures {
         names.entry(name).or_default().merge(&figures);
     }
@@ -106,13 +106,13 @@ fn rows(figures: BTreeMap<(u32, String), Figures>, name: Option<&str>) -> Vec<Re
         .collect()
 }
 
-fn row(name: String, day_wall_ms: u64, figures: &Figures) -> ReportRow {
+fn row(name: String, day_wall_ms: u64, figures: &ReportTotals) -> ReportRow {
     let waits = figures
         .answered_within
         .into_iter()
         .zip(figures.abandoned_within);
-    let within = WITHIN_S.into_iter().zip(waits);
-    let within = within.map(|(seconds, (answered, abandoned))| ReportWithin {
+    let within = WAIT_THRESHOLDS_S.into_iter().zip(waits);
+    let within = within.map(|(seconds, (answered, abandoned))| WaitBucket {
         seconds,
         answered,
         abandoned,
@@ -129,7 +129,7 @@ fn row(name: String, day_wall_ms: u64, figures: &Figures) -> ReportRow {
         handle_ms: figures.handle_ms,
         ratings: figures.ratings,
         rating_sum: figures.rating_sum,
-        within: within.collect(),
+        wait_buckets: within.collect(),
         service_level: None,
         occupancy: None,
     }
@@ -141,9 +141,9 @@ mod tests {
 
     #[test]
     fn rows_are_per_day_for_one_name_and_per_name_otherwise() {
-        let of = |closed| Figures {
+        let of = |closed| ReportTotals {
             closed,
-            ..Figures::default()
+            ..ReportTotals::default()
         };
         let figures = || {
             BTreeMap::from([
@@ -152,14 +152,14 @@ mod tests {
                 ((9, "help".to_owned()), of(4)),
             ])
         };
-        let told = |name| {
+        let to_response = |name| {
             let rows = rows(figures(), name).into_iter();
-            let told = rows.map(|row| (row.name, row.day_wall_ms / DAY_MS, row.ended));
-            told.collect::<Vec<_>>()
+            let to_response = rows.map(|row| (row.name, row.day_wall_ms / DAY_MS, row.ended));
+            to_response.collect::<Vec<_>>()
         };
         let of_help = [("help".to_owned(), 9, 4), ("help".to_owned(), 7, 1)];
-        assert_eq!(told(Some("help")), of_help);
-        let of_all = [("help".to_owned(), 0, 5), ("sales".to_owned(), 0, 2)];
-        assert_eq!(told(None), of_all);
+        assert_eq!(to_response(Some("help")), of_help);
+        let fetch_from_all_nodes = [("help".to_owned(), 0, 5), ("sales".to_owned(), 0, 2)];
+        assert_eq!(to_response(None), fetch_from_all_nodes);
     }
 }

@@ -7,7 +7,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 
-use domain::control::command::Profile;
+use domain::control::command::TimingProfile;
 use domain::ids::{NodeName, SiteId};
 
 use super::Config;
@@ -29,11 +29,11 @@ impl fmt::Display for ConfigProblem {
 
 pub(super) fn problems(config: &Config) -> Vec<ConfigProblem> {
     let mut found = Vec::new();
-    names(config, &mut found);
-    addresses(config, &mut found);
-    services(config, &mut found);
-    bounds(config, &mut found);
-    if let Err(error) = crate::log::level::read(&config.log.level) {
+    check_names(config, &mut found);
+    check_addresses(config, &mut found);
+    check_services(config, &mut found);
+    check_ranges(config, &mut found);
+    if let Err(error) = crate::log::level::parse_filter(&config.log.level) {
         push(&mut found, "log.level", error.reason);
     }
     found
@@ -46,7 +46,7 @@ fn push(found: &mut Vec<ConfigProblem>, key: &str, message: impl Into<String>) {
     });
 }
 
-fn names(config: &Config, found: &mut Vec<ConfigProblem>) {
+fn check_names(config: &Config, found: &mut Vec<ConfigProblem>) {
     if config.site.name.is_empty() {
         push(
             found,
@@ -65,7 +65,7 @@ fn names(config: &Config, found: &mut Vec<ConfigProblem>) {
         push(found, "node.data_dir", "must not be empty");
     }
     let profile = &config.cluster.profile;
-    if !profile.is_empty() && Profile::from_word(profile).is_none() {
+    if !profile.is_empty() && TimingProfile::from_name(profile).is_none() {
         push(
             found,
             "cluster.profile",
@@ -83,7 +83,7 @@ fn names(config: &Config, found: &mut Vec<ConfigProblem>) {
     }
 }
 
-fn addresses(config: &Config, found: &mut Vec<ConfigProblem>) {
+fn check_addresses(config: &Config, found: &mut Vec<ConfigProblem>) {
     let listen = &config.listen;
     let each = [
         ("api", listen.api, &listen.advertise_api),
@@ -125,8 +125,8 @@ fn addresses(config: &Config, found: &mut Vec<ConfigProblem>) {
     }
     match listen.admin() {
         Ok(Some(admin)) => {
-            for (name, taken) in [("api", listen.api), ("peer", listen.peer)] {
-                if same_port(admin, taken) {
+            for (name, other) in [("api", listen.api), ("peer", listen.peer)] {
+                if same_port(admin, other) {
                     let message = format!("{admin} is already used by listen.{name}");
                     push(found, "listen.admin", message);
                 }
@@ -147,27 +147,27 @@ fn addresses(config: &Config, found: &mut Vec<ConfigProblem>) {
     }
 }
 
-fn services(config: &Config, found: &mut Vec<ConfigProblem>) {
+fn check_services(config: &Config, found: &mut Vec<ConfigProblem>) {
     let (telemetry, intake) = (&config.telemetry, &config.intake);
-    service(
+    check_service(
         "telemetry.otlp",
         (&telemetry.otlp, &telemetry.otlp_ca_file),
         found,
     );
-    service("intake.hook", (&intake.hook, &intake.hook_ca_file), found);
+    check_service("intake.hook", (&intake.hook, &intake.hook_ca_file), found);
 }
 
 /// Validates the URL of an external service. Its CA file is configured under `key` with the suffix
 /// `_ca_file`.
-fn service(key: &str, (address, ca_file): (&str, &str), found: &mut Vec<ConfigProblem>) {
-    let is_at = |scheme| address.strip_prefix(scheme).is_some_and(is_host_and_port);
+fn check_service(key: &str, (address, ca_file): (&str, &str), found: &mut Vec<ConfigProblem>) {
+    let has_scheme = |scheme| address.strip_prefix(scheme).is_some_and(is_host_and_port);
     if !ca_file.is_empty() && !address.starts_with("https://") {
         let message = format!(
             "requires an https://host:port address in {key}; set one or leave this key empty"
         );
         push(found, &format!("{key}_ca_file"), message);
     }
-    if address.is_empty() || is_at("http://") || is_at("https://") {
+    if address.is_empty() || has_scheme("http://") || has_scheme("https://") {
         return;
     }
     // The part before `@` may be a secret, so reject the address without echoing it.
@@ -182,7 +182,7 @@ fn service(key: &str, (address, ca_file): (&str, &str), found: &mut Vec<ConfigPr
     push(found, key, message);
 }
 
-fn bounds(config: &Config, found: &mut Vec<ConfigProblem>) {
+fn check_ranges(config: &Config, found: &mut Vec<ConfigProblem>) {
     let limits = &config.limits;
     let storage = &config.storage;
     let each: [(&str, u64, RangeInclusive<u64>); 11] = [
@@ -213,7 +213,7 @@ fn bounds(config: &Config, found: &mut Vec<ConfigProblem>) {
         ),
         (
             "storage.archive_retention_days",
-            u64::from(storage.archive_days),
+            u64::from(storage.archive_retention_days),
             1..=3_650,
         ),
         (
@@ -223,7 +223,7 @@ fn bounds(config: &Config, found: &mut Vec<ConfigProblem>) {
         ),
         (
             "storage.journal_retention_days",
-            u64::from(storage.journal_days),
+            u64::from(storage.journal_retention_days),
             0..=3_650,
         ),
         (
@@ -233,7 +233,7 @@ fn bounds(config: &Config, found: &mut Vec<ConfigProblem>) {
         ),
         (
             "intake.hook_timeout_ms",
-            config.intake.hook_wait_ms,
+            config.intake.hook_timeout_ms,
             10..=2_000,
         ),
         ("drain.deadline_ms", config.drain.deadline_ms, 100..=9_000),
@@ -259,26 +259,26 @@ fn is_origin(text: &str) -> bool {
     let Some((scheme, host)) = text.split_once("://") else {
         return false;
     };
-    let usual_port = match scheme {
+    let default_port = match scheme {
         "https" => ":443",
         "http" => ":80",
         _ => return false,
     };
-    let behind_host = host.rsplit(']').next().unwrap_or(host);
-    let is_known = match behind_host.contains(':') {
-        true => is_host_and_port(host) && !host.ends_with(usual_port),
+    let after_host = host.rsplit(']').next().unwrap_or(host);
+    let is_valid_host = match after_host.contains(':') {
+        true => is_host_and_port(host) && !host.ends_with(default_port),
         false => is_host_and_port(&format!("{host}:1")),
     };
-    is_known && !text.bytes().any(|byte| byte.is_ascii_uppercase())
+    is_valid_host && !text.bytes().any(|byte| byte.is_ascii_uppercase())
 }
 
 fn is_host_and_port(text: &str) -> bool {
     // Other characters could introduce a path or credentials.
-    let is_of_host = |letter: char| letter.is_ascii_alphanumeric() || ".-_:[]".contains(letter);
+    let is_host_char = |letter: char| letter.is_ascii_alphanumeric() || ".-_:[]".contains(letter);
     let is_number = |port: &str| port.bytes().all(|byte| byte.is_ascii_digit());
     text.rsplit_once(':').is_some_and(|(host, port)| {
         !host.is_empty()
-            && host.chars().all(is_of_host)
+            && host.chars().all(is_host_char)
             && is_number(port)
             && port.parse::<u16>().is_ok()
     })

@@ -3,15 +3,15 @@
 use super::keys::{KEYS, env_name};
 use super::*;
 
-fn file(text: &str) -> Sources {
-    Sources {
+fn file(text: &str) -> ConfigSources {
+    ConfigSources {
         file: Some(("antiphon.toml".to_owned(), text.to_owned())),
-        ..Sources::default()
+        ..ConfigSources::default()
     }
 }
 
-fn faults(sources: &Sources) -> Vec<String> {
-    Layered::load(sources)
+fn load_errors(sources: &ConfigSources) -> Vec<String> {
+    LayeredConfig::load(sources)
         .unwrap_err()
         .iter()
         .map(ToString::to_string)
@@ -20,17 +20,17 @@ fn faults(sources: &Sources) -> Vec<String> {
 
 #[test]
 fn default_toml_matches_defaults_and_lists_every_key() {
-    let layered = Layered::load(&file(Config::default_toml())).unwrap();
+    let layered = LayeredConfig::load(&file(Config::default_toml())).unwrap();
     assert_eq!(layered.config, Config::default());
     let lines: Vec<&str> = Config::default_toml().lines().collect();
     for (section, key, _) in KEYS {
         let origin = layered.origin(&format!("{section}.{key}"));
-        let Some(Origin::File { path, line }) = origin else {
+        let Some(ConfigOrigin::File { path, line }) = origin else {
             panic!("{section}.{key} comes from {origin:?}");
         };
         assert_eq!(path, "antiphon.toml");
-        let said = lines[line - 1];
-        assert!(said.starts_with(&format!("{key} = ")), "{line}: {said}");
+        let text_at_key = lines[line - 1];
+        assert!(text_at_key.starts_with(&format!("{key} = ")), "{line}: {text_at_key}");
     }
     assert_eq!(layered.values().len(), KEYS.len());
 }
@@ -51,17 +51,17 @@ fn precedence_is_flag_then_env_then_file_then_default() {
     sources
         .flags
         .push(("site.name".to_owned(), "sha".to_owned()));
-    let layered = Layered::load(&sources).unwrap();
+    let layered = LayeredConfig::load(&sources).unwrap();
     assert_eq!(layered.config.site.name, "sha");
-    assert_eq!(layered.origin("site.name"), Some(&Origin::Flag));
+    assert_eq!(layered.origin("site.name"), Some(&ConfigOrigin::Flag));
     assert_eq!(layered.config.site.region, "eu-west");
     assert_eq!(
         layered.origin("site.region"),
-        Some(&Origin::Env("ANTIPHON_SITE_REGION".to_owned()))
+        Some(&ConfigOrigin::Env("ANTIPHON_SITE_REGION".to_owned()))
     );
     assert_eq!(layered.config.limits.connections, 7);
     assert_eq!(layered.config.cluster.join, ["a:1", "b:2"]);
-    assert_eq!(layered.origin("log.level"), Some(&Origin::Default));
+    assert_eq!(layered.origin("log.level"), Some(&ConfigOrigin::Default));
     assert_eq!(layered.origin("log.colour"), None);
 }
 
@@ -69,7 +69,7 @@ fn precedence_is_flag_then_env_then_file_then_default() {
 fn unknown_keys_are_reported_with_position_and_suggestion() {
     let text = "[site]\nnmae = \"fra\"\n\n[lisen]\napi = \"127.0.0.1:1\"\n[log]\nwidth = 80\n";
     assert_eq!(
-        faults(&file(text)),
+        load_errors(&file(text)),
         [
             "antiphon.toml:2:1: unknown key nmae in [site]; did you mean name?",
             "antiphon.toml:4:2: unknown section [lisen]; did you mean [listen]?",
@@ -80,26 +80,26 @@ fn unknown_keys_are_reported_with_position_and_suggestion() {
 
 #[test]
 fn type_errors_are_reported_with_position() {
-    let found = faults(&file("[limits]\nconnections = \"many\"\n"));
+    let found = load_errors(&file("[limits]\nconnections = \"many\"\n"));
     assert_eq!(found.len(), 1);
     assert!(found[0].starts_with("antiphon.toml:2:15: "), "{found:?}");
-    let found = faults(&file("[listen]\napi = \"localhost\"\n"));
+    let found = load_errors(&file("[listen]\napi = \"localhost\"\n"));
     assert!(found[0].starts_with("antiphon.toml:2:7: "), "{found:?}");
-    let found = faults(&file("[site\n"));
+    let found = load_errors(&file("[site\n"));
     assert!(found[0].starts_with("antiphon.toml:1:"), "{found:?}");
 }
 
 #[test]
 fn misspelled_or_malformed_env_var_is_reported() {
-    let sources = Sources {
+    let sources = ConfigSources {
         env: vec![
             ("ANTIPHON_SITE_NAEM".to_owned(), "fra".to_owned()),
             ("ANTIPHON_LIMITS_CONNECTIONS".to_owned(), "many".to_owned()),
         ],
-        ..Sources::default()
+        ..ConfigSources::default()
     };
     assert_eq!(
-        faults(&sources),
+        load_errors(&sources),
         [
             "ANTIPHON_SITE_NAEM: unknown key; did you mean ANTIPHON_SITE_NAME?",
             "ANTIPHON_LIMITS_CONNECTIONS: \"many\" is not an integer",
@@ -109,12 +109,12 @@ fn misspelled_or_malformed_env_var_is_reported() {
 
 #[test]
 fn misspelled_env_section_is_reported_and_unrelated_vars_are_ignored() {
-    let named = |name: &str| Sources {
+    let with_var = |name: &str| ConfigSources {
         env: vec![(name.to_owned(), "7".to_owned())],
-        ..Sources::default()
+        ..ConfigSources::default()
     };
     assert_eq!(
-        faults(&named("ANTIPHON_LIMTS_CONNECTIONS")),
+        load_errors(&with_var("ANTIPHON_LIMTS_CONNECTIONS")),
         ["ANTIPHON_LIMTS_CONNECTIONS: unknown key; did you mean ANTIPHON_LIMITS_CONNECTIONS?"]
     );
     // Variables that an orchestrator injects for a service named `antiphon`, and variables that the
@@ -125,18 +125,18 @@ fn misspelled_env_section_is_reported_and_unrelated_vars_are_ignored() {
         "ANTIPHON_ADDR",
         "ANTIPHON_CONFIG",
     ] {
-        assert!(Layered::load(&named(name)).is_ok(), "{name}");
+        assert!(LayeredConfig::load(&with_var(name)).is_ok(), "{name}");
     }
 }
 
 #[test]
 fn misspelled_flag_is_reported_with_suggestion() {
-    let sources = Sources {
+    let sources = ConfigSources {
         flags: vec![("log.levle".to_owned(), "debug".to_owned())],
-        ..Sources::default()
+        ..ConfigSources::default()
     };
     assert_eq!(
-        faults(&sources),
+        load_errors(&sources),
         ["flag log.levle: unknown key; did you mean log.level?"]
     );
 }
@@ -145,7 +145,7 @@ fn misspelled_flag_is_reported_with_suggestion() {
 fn reloadable_keys_are_marked_live_in_default_toml() {
     let names: Vec<String> = keys::names().collect();
     assert!(
-        keys::LIVE
+        keys::RELOADABLE
             .iter()
             .all(|live| names.iter().any(|name| name == live))
     );
@@ -153,11 +153,11 @@ fn reloadable_keys_are_marked_live_in_default_toml() {
     for name in names {
         let (section, key) = name.split_once('.').unwrap();
         let property = &schema["properties"][section]["properties"][key];
-        let said = property["description"].as_str().unwrap_or_default();
+        let text_at_key = property["description"].as_str().unwrap_or_default();
         assert_eq!(
-            said.starts_with("(live)"),
+            text_at_key.starts_with("(live)"),
             keys::is_live(&name),
-            "{name}: {said}"
+            "{name}: {text_at_key}"
         );
     }
 }
@@ -178,9 +178,9 @@ fn secret_keys_refer_to_files() {
 fn programmatic_values_are_distinguished_from_defaults() {
     let mut config = Config::default();
     config.site.name = "fra".to_owned();
-    let layered = Layered::of_program(config);
-    assert_eq!(layered.origin("site.name"), Some(&Origin::Program));
-    assert_eq!(layered.origin("log.level"), Some(&Origin::Default));
+    let layered = LayeredConfig::from_program(config);
+    assert_eq!(layered.origin("site.name"), Some(&ConfigOrigin::Program));
+    assert_eq!(layered.origin("log.level"), Some(&ConfigOrigin::Default));
 }
 
 #[test]
@@ -281,22 +281,22 @@ fn only_canonical_origins_are_accepted() {
 
 #[test]
 fn sample_ratio_is_exact_and_range_checked() {
-    let of = |text: &str| {
+    let load_ratio = |text: &str| {
         let set = format!("[site]\nname = \"fra\"\n[telemetry]\nsample_ratio = {text}\n");
-        Layered::load(&file(&set)).map(|layered| layered.config.telemetry.sample.millionths())
+        LayeredConfig::load(&file(&set)).map(|layered| layered.config.telemetry.sample_ratio.millionths())
     };
-    assert_eq!(of("0.05"), Ok(50_000));
-    assert_eq!(of("1"), Ok(1_000_000));
-    assert_eq!(of("0.0"), Ok(0));
+    assert_eq!(load_ratio("0.05"), Ok(50_000));
+    assert_eq!(load_ratio("1"), Ok(1_000_000));
+    assert_eq!(load_ratio("0.0"), Ok(0));
     for wrong in ["1.5", "-0.1", "nan", "\"half\""] {
-        assert!(of(wrong).is_err(), "{wrong}");
+        assert!(load_ratio(wrong).is_err(), "{wrong}");
     }
-    let mut sources = Sources::default();
+    let mut sources = ConfigSources::default();
     sources
         .env
         .push((env_name("telemetry", "sample_ratio"), "0.5".to_owned()));
-    let layered = Layered::load(&sources).unwrap();
-    assert_eq!(layered.config.telemetry.sample.millionths(), 500_000);
+    let layered = LayeredConfig::load(&sources).unwrap();
+    assert_eq!(layered.config.telemetry.sample_ratio.millionths(), 500_000);
 }
 
 #[test]
@@ -324,8 +324,8 @@ fn collector_address_must_not_contain_credentials() {
         config.telemetry.otlp = otlp.to_owned();
         let found = config.problems();
         assert_eq!(found.len(), problems, "{otlp}");
-        let told = found.iter().map(ToString::to_string).collect::<String>();
-        assert!(!otlp.contains('@') || !told.contains("s3cret"), "{told}");
+        let messages = found.iter().map(ToString::to_string).collect::<String>();
+        assert!(!otlp.contains('@') || !messages.contains("s3cret"), "{messages}");
     }
 }
 

@@ -5,54 +5,54 @@
 
 /// The type of a configuration value, used to parse environment variables and flags.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
-    Text,
-    Texts,
-    Flag,
-    Number,
-    Share,
+pub(super) enum ValueType {
+    String,
+    StringList,
+    Bool,
+    Integer,
+    Ratio,
 }
 
 /// Every key as (section, key, type), in the order of the default configuration file.
-pub(super) const KEYS: &[(&str, &str, Kind)] = &[
-    ("cluster", "name", Kind::Text),
-    ("cluster", "join", Kind::Texts),
-    ("cluster", "profile", Kind::Text),
-    ("site", "name", Kind::Text),
-    ("site", "region", Kind::Text),
-    ("node", "name", Kind::Text),
-    ("node", "data_dir", Kind::Text),
-    ("node", "replace_damaged", Kind::Flag),
-    ("listen", "api", Kind::Text),
-    ("listen", "peer", Kind::Text),
-    ("listen", "admin", Kind::Text),
-    ("listen", "allow_non_loopback", Kind::Flag),
-    ("listen", "advertise_api", Kind::Text),
-    ("listen", "advertise_peer", Kind::Text),
-    ("cors", "allowed_origins", Kind::Texts),
-    ("limits", "connections", Kind::Number),
-    ("limits", "connection_age_s", Kind::Number),
-    ("limits", "log_segment_mib", Kind::Number),
-    ("raft", "snapshot_threshold_mib", Kind::Number),
-    ("raft", "trailing_entries", Kind::Number),
-    ("storage", "archive_retention_days", Kind::Number),
-    ("storage", "archive_max_gib", Kind::Number),
-    ("storage", "journal_retention_days", Kind::Number),
-    ("storage", "journal_max_gib", Kind::Number),
-    ("drain", "deadline_ms", Kind::Number),
-    ("log", "level", Kind::Text),
-    ("log", "format", Kind::Text),
-    ("telemetry", "otlp", Kind::Text),
-    ("telemetry", "otlp_ca_file", Kind::Text),
-    ("telemetry", "sample_ratio", Kind::Share),
-    ("intake", "hook", Kind::Text),
-    ("intake", "hook_ca_file", Kind::Text),
-    ("intake", "hook_timeout_ms", Kind::Number),
+pub(super) const KEYS: &[(&str, &str, ValueType)] = &[
+    ("cluster", "name", ValueType::String),
+    ("cluster", "join", ValueType::StringList),
+    ("cluster", "profile", ValueType::String),
+    ("site", "name", ValueType::String),
+    ("site", "region", ValueType::String),
+    ("node", "name", ValueType::String),
+    ("node", "data_dir", ValueType::String),
+    ("node", "replace_damaged", ValueType::Bool),
+    ("listen", "api", ValueType::String),
+    ("listen", "peer", ValueType::String),
+    ("listen", "admin", ValueType::String),
+    ("listen", "allow_non_loopback", ValueType::Bool),
+    ("listen", "advertise_api", ValueType::String),
+    ("listen", "advertise_peer", ValueType::String),
+    ("cors", "allowed_origins", ValueType::StringList),
+    ("limits", "connections", ValueType::Integer),
+    ("limits", "connection_age_s", ValueType::Integer),
+    ("limits", "log_segment_mib", ValueType::Integer),
+    ("raft", "snapshot_threshold_mib", ValueType::Integer),
+    ("raft", "trailing_entries", ValueType::Integer),
+    ("storage", "archive_retention_days", ValueType::Integer),
+    ("storage", "archive_max_gib", ValueType::Integer),
+    ("storage", "journal_retention_days", ValueType::Integer),
+    ("storage", "journal_max_gib", ValueType::Integer),
+    ("drain", "deadline_ms", ValueType::Integer),
+    ("log", "level", ValueType::String),
+    ("log", "format", ValueType::String),
+    ("telemetry", "otlp", ValueType::String),
+    ("telemetry", "otlp_ca_file", ValueType::String),
+    ("telemetry", "sample_ratio", ValueType::Ratio),
+    ("intake", "hook", ValueType::String),
+    ("intake", "hook_ca_file", ValueType::String),
+    ("intake", "hook_timeout_ms", ValueType::Integer),
 ];
 
 /// The keys that take effect when a running node reloads its configuration. All other keys require
 /// a restart.
-pub(super) const LIVE: &[&str] = &[
+pub(super) const RELOADABLE: &[&str] = &[
     "limits.connections",
     "limits.connection_age_s",
     "drain.deadline_ms",
@@ -61,7 +61,7 @@ pub(super) const LIVE: &[&str] = &[
 
 /// Returns true if the key `name` can be changed without a restart.
 pub(super) fn is_live(name: &str) -> bool {
-    LIVE.contains(&name)
+    RELOADABLE.contains(&name)
 }
 
 /// Returns every key as `section.key`, in order.
@@ -81,7 +81,7 @@ pub(super) fn sections() -> impl Iterator<Item = &'static str> {
 }
 
 /// Returns the keys of `section` in order.
-pub(super) fn keys_of(section: &str) -> impl Iterator<Item = &'static str> {
+pub(super) fn section_keys(section: &str) -> impl Iterator<Item = &'static str> {
     KEYS.iter()
         .filter(move |(of, _, _)| *of == section)
         .map(|(_, key, _)| *key)

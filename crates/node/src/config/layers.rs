@@ -13,12 +13,12 @@ use domain::control::suggest::nearest;
 use toml::de::DeTable;
 use toml::{Table, Value};
 
-use super::keys::{self, KEYS, Kind};
+use super::keys::{self, KEYS, ValueType};
 use super::{Config, ConfigProblem};
 
 /// The layer that supplied a configuration value.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Origin {
+pub enum ConfigOrigin {
     /// The built-in default.
     Default,
     /// Set in code, for example by `antiphon dev` for its sites.
@@ -36,7 +36,7 @@ pub enum Origin {
     Flag,
 }
 
-impl fmt::Display for Origin {
+impl fmt::Display for ConfigOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Default => f.write_str("default"),
@@ -50,7 +50,7 @@ impl fmt::Display for Origin {
 
 /// The raw inputs from which a configuration is loaded.
 #[derive(Debug, Clone, Default)]
-pub struct Sources {
+pub struct ConfigSources {
     /// The path and contents of the configuration file, if there is one.
     pub file: Option<(String, String)>,
     /// Environment variables as (name, value). Names without the `ANTIPHON_` prefix are ignored.
@@ -61,18 +61,18 @@ pub struct Sources {
 
 /// An error in one configuration layer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ConfigFault {
+pub struct ConfigError {
     /// Where the error is: `path:line:column`, an environment variable or a flag.
-    pub place: String,
+    pub location: String,
     /// What is wrong, as one sentence without a trailing period.
     pub message: String,
     /// A similar valid name, if there is one.
     pub suggestion: Option<String>,
 }
 
-impl fmt::Display for ConfigFault {
+impl fmt::Display for ConfigError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.place, self.message)?;
+        write!(f, "{}: {}", self.location, self.message)?;
         match &self.suggestion {
             Some(suggestion) => write!(f, "; did you mean {suggestion}?"),
             None => Ok(()),
@@ -80,10 +80,10 @@ impl fmt::Display for ConfigFault {
     }
 }
 
-impl From<ConfigProblem> for ConfigFault {
+impl From<ConfigProblem> for ConfigError {
     fn from(problem: ConfigProblem) -> Self {
         Self {
-            place: problem.key,
+            location: problem.key,
             message: problem.message,
             suggestion: None,
         }
@@ -92,48 +92,48 @@ impl From<ConfigProblem> for ConfigFault {
 
 /// A merged configuration that records which layer supplied each value.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Layered {
+pub struct LayeredConfig {
     /// The effective configuration.
     pub config: Config,
-    origins: BTreeMap<String, Origin>,
+    origins: BTreeMap<String, ConfigOrigin>,
 }
 
-impl Layered {
+impl LayeredConfig {
     /// Applies `sources` on top of the defaults.
     ///
     /// # Errors
     /// Returns every error that was found. The list is never empty.
-    pub fn load(sources: &Sources) -> Result<Self, Vec<ConfigFault>> {
-        let mut layers = Layers::default();
+    pub fn load(sources: &ConfigSources) -> Result<Self, Vec<ConfigError>> {
+        let mut layers = LayerMerger::default();
         if let Some((path, text)) = &sources.file {
-            layers.file(path, text);
+            layers.merge_file(path, text);
         }
-        layers.env(&sources.env);
-        layers.flags(&sources.flags);
+        layers.merge_env(&sources.env);
+        layers.merge_flags(&sources.flags);
         layers.finish()
     }
 
     /// Returns the layer that supplied `section.key`, or `None` if the key does not exist.
     #[must_use]
-    pub fn origin(&self, key: &str) -> Option<&Origin> {
+    pub fn origin(&self, key: &str) -> Option<&ConfigOrigin> {
         self.origins.get(key)
     }
 
     /// Wraps a configuration that was built in code. Values that differ from the defaults get the
-    /// origin `Origin::Program`.
+    /// origin `ConfigOrigin::Program`.
     #[must_use]
-    pub fn of_program(config: Config) -> Self {
-        let own = Self {
+    pub fn from_program(config: Config) -> Self {
+        let defaults = Self {
             config: Config::default(),
-            origins: keys::names().map(|name| (name, Origin::Default)).collect(),
+            origins: keys::names().map(|name| (name, ConfigOrigin::Default)).collect(),
         };
-        let differs = own.changes(&config);
-        let origins = own.origins.into_iter().map(|(name, origin)| {
+        let differs = defaults.changes(&config);
+        let origins = defaults.origins.into_iter().map(|(name, origin)| {
             let from_program = differs.iter().any(|change| change.key == name);
             (
                 name,
                 if from_program {
-                    Origin::Program
+                    ConfigOrigin::Program
                 } else {
                     origin
                 },
@@ -148,8 +148,8 @@ impl Layered {
     /// Returns the keys whose values differ in `later`, in order.
     #[must_use]
     pub fn changes(&self, later: &Config) -> Vec<KeyChange> {
-        let (old, new) = (table_of(&self.config), table_of(later));
-        let change = |(section, key, _): &(&str, &str, Kind)| {
+        let (old, new) = (to_table(&self.config), to_table(later));
+        let change = |(section, key, _): &(&str, &str, ValueType)| {
             let old = old.get(*section)?.get(*key)?;
             let new = new.get(*section)?.get(*key)?;
             (old != new).then(|| KeyChange {
@@ -164,8 +164,8 @@ impl Layered {
     /// Returns a copy of this configuration with the values and origins of `keys` taken from
     /// `later`.
     #[must_use]
-    pub(super) fn taking(&self, later: &Self, keys: &[&str]) -> Self {
-        let (mut table, new) = (table_of(&self.config), table_of(&later.config));
+    pub(super) fn with_keys_from(&self, later: &Self, keys: &[&str]) -> Self {
+        let (mut table, new) = (to_table(&self.config), to_table(&later.config));
         let mut origins = self.origins.clone();
         for name in keys {
             let Some((section, key)) = name.split_once('.') else {
@@ -190,9 +190,9 @@ impl Layered {
     /// Returns every key in order, with its TOML value and its origin. `antiphon config show`
     /// prints this list.
     #[must_use]
-    pub fn values(&self) -> Vec<(String, String, Origin)> {
-        let table = table_of(&self.config);
-        let row = |(section, key, _): &(&str, &str, Kind)| {
+    pub fn values(&self) -> Vec<(String, String, ConfigOrigin)> {
+        let table = to_table(&self.config);
+        let row = |(section, key, _): &(&str, &str, ValueType)| {
             let value = table.get(*section)?.get(*key)?.to_string();
             let name = format!("{section}.{key}");
             let origin = self.origins.get(&name)?.clone();
@@ -213,28 +213,28 @@ pub struct KeyChange {
     pub new: String,
 }
 
-fn table_of(config: &Config) -> Table {
+fn to_table(config: &Config) -> Table {
     Table::try_from(config).unwrap_or_default()
 }
 
 /// Accumulates values, origins and errors while the layers are merged.
 #[derive(Default)]
-struct Layers {
+struct LayerMerger {
     values: Table,
-    origins: BTreeMap<String, Origin>,
-    faults: Vec<ConfigFault>,
+    origins: BTreeMap<String, ConfigOrigin>,
+    errors: Vec<ConfigError>,
 }
 
-impl Layers {
-    fn fault(&mut self, place: String, message: String, suggestion: Option<String>) {
-        self.faults.push(ConfigFault {
-            place,
+impl LayerMerger {
+    fn add_error(&mut self, location: String, message: String, suggestion: Option<String>) {
+        self.errors.push(ConfigError {
+            location,
             message,
             suggestion,
         });
     }
 
-    fn set(&mut self, section: &str, key: &str, value: Value, origin: Origin) {
+    fn set(&mut self, section: &str, key: &str, value: Value, origin: ConfigOrigin) {
         let table = self
             .values
             .entry(section.to_owned())
@@ -245,25 +245,25 @@ impl Layers {
         self.origins.insert(format!("{section}.{key}"), origin);
     }
 
-    fn file(&mut self, path: &str, text: &str) {
-        let before = self.faults.len();
+    fn merge_file(&mut self, path: &str, text: &str) {
+        let before = self.errors.len();
         let mut lines = BTreeMap::new();
         match DeTable::parse(text) {
             Ok(table) => {
-                self.unknown_keys(path, text, table.get_ref());
-                lines = lines_of(text, table.get_ref());
+                self.report_unknown_keys(path, text, table.get_ref());
+                lines = key_lines(text, table.get_ref());
             }
-            Err(error) => self.fault(
+            Err(error) => self.add_error(
                 at(path, text, error.span()),
                 error.message().to_owned(),
                 None,
             ),
         }
-        if self.faults.len() > before {
+        if self.errors.len() > before {
             return;
         }
         if let Err(error) = toml::from_str::<Config>(text) {
-            self.fault(
+            self.add_error(
                 at(path, text, error.span()),
                 first_line(error.message()),
                 None,
@@ -275,7 +275,7 @@ impl Layers {
             let Value::Table(keys) = keys else { continue };
             for (key, value) in keys {
                 let line = lines.get(&(section.clone(), key.clone())).copied();
-                let origin = Origin::File {
+                let origin = ConfigOrigin::File {
                     path: path.to_owned(),
                     line: line.unwrap_or(1),
                 };
@@ -285,13 +285,13 @@ impl Layers {
     }
 
     /// Reports every unknown section and key, in file order.
-    fn unknown_keys(&mut self, path: &str, text: &str, table: &DeTable<'_>) {
+    fn report_unknown_keys(&mut self, path: &str, text: &str, table: &DeTable<'_>) {
         let mut found: Vec<(Range<usize>, String, Option<String>)> = Vec::new();
         for (section, value) in table.iter() {
             let name = section.get_ref().as_ref();
             if !keys::sections().any(|known| known == name) {
-                let meant = nearest(name, keys::sections()).map(|meant| format!("[{meant}]"));
-                found.push((section.span(), format!("unknown section [{name}]"), meant));
+                let suggestion = nearest(name, keys::sections()).map(|suggestion| format!("[{suggestion}]"));
+                found.push((section.span(), format!("unknown section [{name}]"), suggestion));
                 continue;
             }
             let keys = value
@@ -301,19 +301,19 @@ impl Layers {
                 .flat_map(|table| table.iter());
             for (key, _) in keys {
                 let word = key.get_ref().as_ref();
-                if keys::keys_of(name).all(|known| known != word) {
-                    let meant = nearest(word, keys::keys_of(name)).map(str::to_owned);
-                    found.push((key.span(), format!("unknown key {word} in [{name}]"), meant));
+                if keys::section_keys(name).all(|known| known != word) {
+                    let suggestion = nearest(word, keys::section_keys(name)).map(str::to_owned);
+                    found.push((key.span(), format!("unknown key {word} in [{name}]"), suggestion));
                 }
             }
         }
         found.sort_by_key(|(span, _, _)| span.start);
-        for (span, message, meant) in found {
-            self.fault(at(path, text, Some(span)), message, meant);
+        for (span, message, suggestion) in found {
+            self.add_error(at(path, text, Some(span)), message, suggestion);
         }
     }
 
-    fn env(&mut self, variables: &[(String, String)]) {
+    fn merge_env(&mut self, variables: &[(String, String)]) {
         for (name, text) in variables {
             let Some(rest) = name.strip_prefix("ANTIPHON_") else {
                 continue;
@@ -323,20 +323,20 @@ impl Layers {
                 continue;
             };
             if !keys::sections().any(|known| known == section) {
-                self.misspelt_section(name, section, key);
+                self.report_misspelled_section(name, section, key);
                 continue;
             }
-            match kind_of(section, key) {
-                Some(kind) => self.text(
+            match value_type(section, key) {
+                Some(kind) => self.set_from_str(
                     name.clone(),
                     (section, key, kind),
                     text,
-                    Origin::Env(name.clone()),
+                    ConfigOrigin::Env(name.clone()),
                 ),
                 None => {
-                    let meant = nearest(key, keys::keys_of(section));
-                    let meant = meant.map(|meant| keys::env_name(section, meant));
-                    self.fault(name.clone(), "unknown key".to_owned(), meant);
+                    let suggestion = nearest(key, keys::section_keys(section));
+                    let suggestion = suggestion.map(|suggestion| keys::env_name(section, suggestion));
+                    self.add_error(name.clone(), "unknown key".to_owned(), suggestion);
                 }
             }
         }
@@ -344,73 +344,73 @@ impl Layers {
 
     /// Reports a variable whose section is a near miss and whose key exists. Other `ANTIPHON_`
     /// variables are ignored, because the CLI and other programs also use the prefix.
-    fn misspelt_section(&mut self, name: &str, section: &str, key: &str) {
-        let meant =
-            nearest(section, keys::sections()).filter(|meant| kind_of(meant, key).is_some());
-        if let Some(meant) = meant {
-            let meant = keys::env_name(meant, key);
-            self.fault(name.to_owned(), "unknown key".to_owned(), Some(meant));
+    fn report_misspelled_section(&mut self, name: &str, section: &str, key: &str) {
+        let suggestion =
+            nearest(section, keys::sections()).filter(|suggestion| value_type(suggestion, key).is_some());
+        if let Some(suggestion) = suggestion {
+            let suggestion = keys::env_name(suggestion, key);
+            self.add_error(name.to_owned(), "unknown key".to_owned(), Some(suggestion));
         }
     }
 
-    fn flags(&mut self, flags: &[(String, String)]) {
+    fn merge_flags(&mut self, flags: &[(String, String)]) {
         for (name, text) in flags {
             let found = name
                 .split_once('.')
-                .and_then(|(section, key)| Some((section, key, kind_of(section, key)?)));
+                .and_then(|(section, key)| Some((section, key, value_type(section, key)?)));
             match found {
-                Some(key) => self.text(format!("flag {name}"), key, text, Origin::Flag),
+                Some(key) => self.set_from_str(format!("flag {name}"), key, text, ConfigOrigin::Flag),
                 None => {
                     let known: Vec<String> = keys::names().collect();
-                    let meant = nearest(name, known.iter().map(String::as_str));
-                    let meant = meant.map(str::to_owned);
-                    self.fault(format!("flag {name}"), "unknown key".to_owned(), meant);
+                    let suggestion = nearest(name, known.iter().map(String::as_str));
+                    let suggestion = suggestion.map(str::to_owned);
+                    self.add_error(format!("flag {name}"), "unknown key".to_owned(), suggestion);
                 }
             }
         }
     }
 
     /// Parses and sets a value from an environment variable or a flag.
-    fn text(
+    fn set_from_str(
         &mut self,
-        place: String,
-        (section, key, kind): (&str, &str, Kind),
+        location: String,
+        (section, key, kind): (&str, &str, ValueType),
         text: &str,
-        origin: Origin,
+        origin: ConfigOrigin,
     ) {
         let value = match kind {
-            Kind::Text => Some(Value::String(text.to_owned())),
-            Kind::Texts => Some(Value::Array(list(text))),
-            Kind::Flag => text.parse().ok().map(Value::Boolean),
-            Kind::Number => text.parse().ok().map(Value::Integer),
-            Kind::Share => text.parse().ok().map(Value::Float),
+            ValueType::String => Some(Value::String(text.to_owned())),
+            ValueType::StringList => Some(Value::Array(parse_list(text))),
+            ValueType::Bool => text.parse().ok().map(Value::Boolean),
+            ValueType::Integer => text.parse().ok().map(Value::Integer),
+            ValueType::Ratio => text.parse().ok().map(Value::Float),
         };
-        let mut alone = Table::new();
+        let mut single_key = Table::new();
         if let Some(value) = value.clone() {
-            alone.insert(
+            single_key.insert(
                 section.to_owned(),
                 Value::Table(Table::from_iter([(key.to_owned(), value)])),
             );
         }
-        let fits = Config::deserialize_table(alone);
-        match (value, fits) {
+        let parsed = Config::deserialize_table(single_key);
+        match (value, parsed) {
             (Some(value), Ok(_)) => self.set(section, key, value, origin),
-            (None, _) => self.fault(place, format!("\"{text}\" is not {}", word(kind)), None),
-            (_, Err(error)) => self.fault(
-                place,
+            (None, _) => self.add_error(location, format!("\"{text}\" is not {}", word(kind)), None),
+            (_, Err(error)) => self.add_error(
+                location,
                 format!("\"{text}\": {}", first_line(error.message())),
                 None,
             ),
         }
     }
 
-    fn finish(self) -> Result<Layered, Vec<ConfigFault>> {
-        if !self.faults.is_empty() {
-            return Err(self.faults);
+    fn finish(self) -> Result<LayeredConfig, Vec<ConfigError>> {
+        if !self.errors.is_empty() {
+            return Err(self.errors);
         }
         let config = Config::deserialize_table(self.values).map_err(|error| {
-            vec![ConfigFault {
-                place: "configuration".to_owned(),
+            vec![ConfigError {
+                location: "configuration".to_owned(),
                 message: first_line(error.message()),
                 suggestion: None,
             }]
@@ -419,9 +419,9 @@ impl Layers {
         for (section, key, _) in KEYS {
             origins
                 .entry(format!("{section}.{key}"))
-                .or_insert(Origin::Default);
+                .or_insert(ConfigOrigin::Default);
         }
-        Ok(Layered { config, origins })
+        Ok(LayeredConfig { config, origins })
     }
 }
 
@@ -431,13 +431,13 @@ impl Config {
     }
 }
 
-fn kind_of(section: &str, key: &str) -> Option<Kind> {
+fn value_type(section: &str, key: &str) -> Option<ValueType> {
     KEYS.iter()
         .find(|(of, name, _)| *of == section && *name == key)
         .map(|(_, _, kind)| *kind)
 }
 
-fn list(text: &str) -> Vec<Value> {
+fn parse_list(text: &str) -> Vec<Value> {
     let parts = text
         .split(',')
         .map(str::trim)
@@ -445,18 +445,18 @@ fn list(text: &str) -> Vec<Value> {
     parts.map(|part| Value::String(part.to_owned())).collect()
 }
 
-fn word(kind: Kind) -> &'static str {
+fn word(kind: ValueType) -> &'static str {
     match kind {
-        Kind::Text => "a string",
-        Kind::Texts => "a list",
-        Kind::Flag => "true or false",
-        Kind::Number => "an integer",
-        Kind::Share => "a number from 0 to 1",
+        ValueType::String => "a string",
+        ValueType::StringList => "a list",
+        ValueType::Bool => "true or false",
+        ValueType::Integer => "an integer",
+        ValueType::Ratio => "a number from 0 to 1",
     }
 }
 
 /// Returns the 1-based line number of each key in the file.
-fn lines_of(text: &str, table: &DeTable<'_>) -> BTreeMap<(String, String), usize> {
+fn key_lines(text: &str, table: &DeTable<'_>) -> BTreeMap<(String, String), usize> {
     let mut lines = BTreeMap::new();
     for (section, value) in table.iter() {
         let Some(keys) = value.get_ref().as_table() else {
@@ -464,13 +464,13 @@ fn lines_of(text: &str, table: &DeTable<'_>) -> BTreeMap<(String, String), usize
         };
         for (key, _) in keys.iter() {
             let name = (section.get_ref().to_string(), key.get_ref().to_string());
-            lines.insert(name, line_of(text, key.span().start));
+            lines.insert(name, line_number(text, key.span().start));
         }
     }
     lines
 }
 
-fn line_of(text: &str, at: usize) -> usize {
+fn line_number(text: &str, at: usize) -> usize {
     text.get(..at).unwrap_or(text).matches('\n').count() + 1
 }
 
@@ -480,7 +480,7 @@ fn at(path: &str, text: &str, span: Option<Range<usize>>) -> String {
         return path.to_owned();
     };
     let before = text.get(..span.start).unwrap_or(text);
-    let line = line_of(text, span.start);
+    let line = line_number(text, span.start);
     let column = before.rsplit('\n').next().unwrap_or("").chars().count() + 1;
     format!("{path}:{line}:{column}")
 }

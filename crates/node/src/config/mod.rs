@@ -20,9 +20,9 @@ use std::net::{AddrParseError, SocketAddr};
 use serde::{Deserialize, Serialize};
 
 pub use check::ConfigProblem;
-pub use layers::{ConfigFault, KeyChange, Layered, Origin, Sources};
-pub(crate) use live::Live;
-pub use live::{Reloaded, Settings};
+pub use layers::{ConfigError, KeyChange, LayeredConfig, ConfigOrigin, ConfigSources};
+pub(crate) use live::LiveConfig;
+pub use live::{ReloadResult, ConfigLoader};
 
 /// The default port of the API listener.
 pub const API_PORT: u16 = 7400;
@@ -225,13 +225,13 @@ pub struct StorageConfig {
     /// How many days ended conversations stay in the archive, counted from the day they were
     /// evicted from memory. Set the same value on every node, because the value on a cell's leader
     /// applies to all its replicas.
-    pub archive_days: u32,
+    pub archive_retention_days: u32,
     /// The archive size limit in GiB. Above it, the oldest days are deleted even if their retention
     /// period has not ended.
     pub archive_max_gib: u32,
     /// How many days the audit journal retains log segments after they are compacted out of the
     /// log. 0 disables the journal.
-    pub journal_days: u32,
+    pub journal_retention_days: u32,
     /// The audit journal size limit in GiB. Above it, the oldest segments are deleted even if their
     /// retention period has not ended.
     pub journal_max_gib: u32,
@@ -240,9 +240,9 @@ pub struct StorageConfig {
 impl Default for StorageConfig {
     fn default() -> Self {
         Self {
-            archive_days: 90,
+            archive_retention_days: 90,
             archive_max_gib: 64,
-            journal_days: 30,
+            journal_retention_days: 30,
             journal_max_gib: 16,
         }
     }
@@ -293,7 +293,7 @@ pub struct TelemetryConfig {
     /// CA certificates are used.
     pub otlp_ca_file: String,
     /// The fraction of requests without a `traceparent` that are traced.
-    pub sample: Share,
+    pub sample_ratio: SampleRatio,
 }
 
 /// The `[intake]` section: an optional external service that routes new conversations.
@@ -307,7 +307,7 @@ pub struct IntakeConfig {
     /// certificates are used.
     pub hook_ca_file: String,
     /// How long a new conversation waits for the service to respond, in milliseconds.
-    pub hook_wait_ms: u64,
+    pub hook_timeout_ms: u64,
 }
 
 impl Default for IntakeConfig {
@@ -315,7 +315,7 @@ impl Default for IntakeConfig {
         Self {
             hook: String::new(),
             hook_ca_file: String::new(),
-            hook_wait_ms: 300,
+            hook_timeout_ms: 300,
         }
     }
 }
@@ -323,14 +323,14 @@ impl Default for IntakeConfig {
 /// A fraction from 0 to 1, stored exactly in millionths.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "f64", into = "f64")]
-pub struct Share {
+pub struct SampleRatio {
     millionths: u32,
 }
 
 /// The number of millionths in 1.
-const ONE: f64 = 1_000_000.0;
+const MILLION: f64 = 1_000_000.0;
 
-impl Share {
+impl SampleRatio {
     /// Returns the ratio in millionths, from 0 to 1,000,000.
     #[must_use]
     pub fn millionths(self) -> u32 {
@@ -338,7 +338,7 @@ impl Share {
     }
 }
 
-impl Default for Share {
+impl Default for SampleRatio {
     /// Returns 5%.
     fn default() -> Self {
         Self { millionths: 50_000 }
@@ -348,25 +348,25 @@ impl Default for Share {
 /// The error returned for a sample ratio outside the range 0 to 1.
 #[derive(Debug, Clone, Copy, PartialEq, thiserror::Error)]
 #[error("{0} is not a ratio between 0 and 1")]
-pub struct NoShare(f64);
+pub struct InvalidSampleRatio(f64);
 
-impl TryFrom<f64> for Share {
-    type Error = NoShare;
+impl TryFrom<f64> for SampleRatio {
+    type Error = InvalidSampleRatio;
 
-    fn try_from(share: f64) -> Result<Self, NoShare> {
-        match (0.0..=1.0).contains(&share) {
+    fn try_from(ratio: f64) -> Result<Self, InvalidSampleRatio> {
+        match (0.0..=1.0).contains(&ratio) {
             // The cast is safe because the ratio is between 0 and 1.
             true => Ok(Self {
-                millionths: (share * ONE).round() as u32,
+                millionths: (ratio * MILLION).round() as u32,
             }),
-            false => Err(NoShare(share)),
+            false => Err(InvalidSampleRatio(ratio)),
         }
     }
 }
 
-impl From<Share> for f64 {
-    fn from(share: Share) -> Self {
-        Self::from(share.millionths) / ONE
+impl From<SampleRatio> for f64 {
+    fn from(ratio: SampleRatio) -> Self {
+        Self::from(ratio.millionths) / MILLION
     }
 }
 

@@ -5,7 +5,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::keys::{KEYS, Kind, is_live};
+use super::keys::{KEYS, ValueType, is_live};
 use super::{Config, text};
 
 /// Builds the schema that `antiphon config schema` prints.
@@ -29,25 +29,25 @@ pub(super) fn schema() -> Value {
     })
 }
 
-fn property(section: &str, key: &str, kind: Kind, default: &Value) -> Value {
-    let mut said = match kind {
-        Kind::Text => json!({"type": "string"}),
-        Kind::Texts => json!({"type": "array", "items": {"type": "string"}}),
-        Kind::Flag => json!({"type": "boolean"}),
-        Kind::Number => json!({"type": "integer", "minimum": 0}),
-        Kind::Share => json!({"type": "number", "minimum": 0, "maximum": 1}),
+fn property(section: &str, key: &str, kind: ValueType, default: &Value) -> Value {
+    let mut described = match kind {
+        ValueType::String => json!({"type": "string"}),
+        ValueType::StringList => json!({"type": "array", "items": {"type": "string"}}),
+        ValueType::Bool => json!({"type": "boolean"}),
+        ValueType::Integer => json!({"type": "integer", "minimum": 0}),
+        ValueType::Ratio => json!({"type": "number", "minimum": 0, "maximum": 1}),
     };
-    if let Some(words) = words(section, key) {
-        said["enum"] = json!(words);
+    if let Some(words) = allowed_values(section, key) {
+        described["enum"] = json!(words);
     }
-    said["default"] = default.clone();
-    said["description"] = json!(comment(section, key));
-    said["x-live"] = json!(is_live(&format!("{section}.{key}")));
-    said
+    described["default"] = default.clone();
+    described["description"] = json!(comment(section, key));
+    described["x-live"] = json!(is_live(&format!("{section}.{key}")));
+    described
 }
 
 /// Returns the allowed values of a key that is an enumeration.
-fn words(section: &str, key: &str) -> Option<&'static [&'static str]> {
+fn allowed_values(section: &str, key: &str) -> Option<&'static [&'static str]> {
     match (section, key) {
         ("cluster", "profile") => Some(&["", "lan", "regional", "global"]),
         ("log", "format") => Some(&["auto", "text", "json"]),
@@ -57,27 +57,27 @@ fn words(section: &str, key: &str) -> Option<&'static [&'static str]> {
 
 /// Returns the comment above a key in the default TOML. Adjacent keys share one comment.
 fn comment(section: &str, key: &str) -> String {
-    let mut within = "";
-    let mut said: Vec<&str> = Vec::new();
+    let mut current_section = "";
+    let mut described: Vec<&str> = Vec::new();
     let mut ended = true;
     for line in text::DEFAULT_TOML.lines() {
         if let Some(line) = line.strip_prefix("# ") {
             if ended {
-                said.clear();
+                described.clear();
             }
             ended = false;
-            said.push(line);
+            described.push(line);
         } else if let Some(header) = line.strip_prefix('[') {
-            within = header.trim_end_matches(']');
-            said.clear();
+            current_section = header.trim_end_matches(']');
+            described.clear();
         } else if let Some((name, _)) = line.split_once(" = ") {
             ended = true;
-            if (within, name) == (section, key) {
+            if (current_section, name) == (section, key) {
                 break;
             }
         }
     }
-    said.join(" ")
+    described.join(" ")
 }
 
 #[cfg(test)]
@@ -89,8 +89,8 @@ mod tests {
         let schema = schema();
         for (section, key, _) in KEYS {
             let property = &schema["properties"][*section]["properties"][*key];
-            let said = property["description"].as_str().unwrap_or_default();
-            assert!(said.len() > 10, "{section}.{key}: {property}");
+            let described = property["description"].as_str().unwrap_or_default();
+            assert!(described.len() > 10, "{section}.{key}: {property}");
             assert!(property.get("default").is_some(), "{section}.{key}");
         }
         let level = &schema["properties"]["log"]["properties"]["level"];
@@ -108,7 +108,7 @@ mod tests {
     #[test]
     fn schema_enum_values_are_accepted() {
         for (section, key, _) in KEYS {
-            for word in words(section, key).into_iter().flatten() {
+            for word in allowed_values(section, key).into_iter().flatten() {
                 let text = format!("[site]\nname = \"fra\"\n[{section}]\n{key} = \"{word}\"\n");
                 let config: Config = toml::from_str(&text).unwrap();
                 assert_eq!(config.problems(), [], "{section}.{key} = {word}");

@@ -7,51 +7,51 @@
 //! in the `actors` crate implements the carry-over, and the state machine applies `max(now, at)`.
 
 use conversation::CellClock;
-use domain::ids::CellTime;
+use domain::ids::CellTimeChecker;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::doors::millis;
+use crate::forward::millis;
 
 /// Tracks control time on one control group replica.
 pub(super) struct ControlClock {
-    began: Instant,
-    known: Mutex<Known>,
+    started: Instant,
+    state: Mutex<ControlClockState>,
 }
 
 #[derive(Default)]
-struct Known {
+struct ControlClockState {
     clock: CellClock,
     /// The last term in which this replica anchored the clock as leader.
-    led: Option<u64>,
+    anchored_term: Option<u64>,
 }
 
 impl Default for ControlClock {
     fn default() -> Self {
         Self {
-            began: Instant::now(),
-            known: Mutex::default(),
+            started: Instant::now(),
+            state: Mutex::default(),
         }
     }
 }
 
 impl ControlClock {
     /// Records the term and timestamp of an entry that was applied locally.
-    pub(super) fn heard(&self, term: u64, at: CellTime) {
-        let mono_ms = millis(self.began.elapsed());
-        self.known.lock().clock.heard(term, at, mono_ms);
+    pub(super) fn observe_entry(&self, term: u64, at: CellTimeChecker) {
+        let mono_ms = millis(self.started.elapsed());
+        self.state.lock().clock.observe(term, at, mono_ms);
     }
 
     /// Returns the timestamp for an entry proposed by the leader of `term`. The result is at least
     /// `now`, the state machine's current time.
-    pub(super) fn stamp(&self, term: u64, now: CellTime) -> CellTime {
-        let mono_ms = millis(self.began.elapsed());
-        let mut known = self.known.lock();
-        if known.led != Some(term) {
-            known.led = Some(term);
-            known.clock.lead(now, mono_ms);
+    pub(super) fn stamp(&self, term: u64, now: CellTimeChecker) -> CellTimeChecker {
+        let mono_ms = millis(self.started.elapsed());
+        let mut state = self.state.lock();
+        if state.anchored_term != Some(term) {
+            state.anchored_term = Some(term);
+            state.clock.become_leader(now, mono_ms);
         }
-        known.clock.stamp(mono_ms).max(now)
+        state.clock.stamp(mono_ms).max(now)
     }
 }
 
@@ -66,16 +66,16 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn time_advances_across_leader_changes_without_writes() {
         let (first, second) = (ControlClock::default(), ControlClock::default());
-        let written = first.stamp(1, CellTime(10_000));
-        assert_eq!(written, CellTime(10_000));
+        let written = first.stamp(1, CellTimeChecker(10_000));
+        assert_eq!(written, CellTimeChecker(10_000));
         for replica in [&first, &second] {
-            replica.heard(1, written);
+            replica.observe_entry(1, written);
         }
         advance(Duration::from_secs(540)).await;
-        assert_eq!(first.stamp(1, written), CellTime(550_000));
-        assert_eq!(second.stamp(2, written), CellTime(550_000));
+        assert_eq!(first.stamp(1, written), CellTimeChecker(550_000));
+        assert_eq!(second.stamp(2, written), CellTimeChecker(550_000));
         advance(Duration::from_secs(60)).await;
-        assert_eq!(second.stamp(2, written), CellTime(610_000));
-        assert_eq!(first.stamp(3, written), CellTime(610_000), "the first replica is leader again");
+        assert_eq!(second.stamp(2, written), CellTimeChecker(610_000));
+        assert_eq!(first.stamp(3, written), CellTimeChecker(610_000), "the first replica is leader again");
     }
 }

@@ -3,23 +3,23 @@
 //! Every error has a mapping, and the message text comes from the state machine. The commands are
 //! validated in the `topology` crate.
 
-use api::errors::RefusalWith as _;
+use api::errors::RefusalExt as _;
 use domain::cell::version::FIRST_VERSION;
 use domain::control::ControlRefusal;
-use domain::control::command::{Addresses, Join, NodeAddress, Profile, SiteProfile};
-use domain::control::state::{Cluster, Drained};
+use domain::control::command::{NodeAddresses, Join, AnnounceNode, TimingProfile, SiteDescriptor};
+use domain::control::state::{ClusterRecord, DrainRecord};
 use domain::ids::{IdError, MachineVersion, NodeId, NodeName, RequestId, SiteId};
 use pb::api::v1::{DrainedView, ErrorReason as R, NodeView, Refusal};
 use pb::raft::v1::{AnnounceRequest, JoinRequest};
 use ports::ProposeError;
 
 use super::propose::ControlError;
-use crate::refuse::{self, field_invalid, refusal};
+use crate::errors::{self, field_invalid, refusal};
 
 /// A site's default time zone, used until the routing configuration sets one.
-const TIME_ZONE: &str = "UTC";
+const DEFAULT_TIME_ZONE: &str = "UTC";
 
-pub(super) fn bad<'a>(field: &'a str) -> impl Fn(IdError) -> Refusal + 'a {
+pub(super) fn invalid_field<'a>(field: &'a str) -> impl Fn(IdError) -> Refusal + 'a {
     move |error| field_invalid(field, error)
 }
 
@@ -31,78 +31,78 @@ pub(crate) fn wrong_cluster(ours: &str, theirs: &str) -> Refusal {
 
 /// Converts a join request to a command, checking its cluster ID and defaulting its timing profile
 /// to the cluster's.
-pub(super) fn join(request: &JoinRequest, cluster: &Cluster) -> Result<Join, Refusal> {
+pub(super) fn join(request: &JoinRequest, cluster: &ClusterRecord) -> Result<Join, Refusal> {
     if !request.cluster_id.is_empty() && request.cluster_id != cluster.id.to_string() {
         return Err(wrong_cluster(&cluster.id.to_string(), &request.cluster_id));
     }
     let profile = match request.profile.as_str() {
         "" => cluster.profile,
-        word => Profile::from_word(word)
+        name => TimingProfile::from_name(name)
             .ok_or_else(|| field_invalid("profile", "must be one of lan, regional, global"))?,
     };
     Ok(Join {
-        request_id: RequestId::new(&request.request_id).map_err(bad("request_id"))?,
-        node: NodeName::new(&request.node).map_err(bad("node"))?,
-        site: SiteProfile {
-            site: SiteId::new(&request.site).map_err(bad("site"))?,
-            time_zone: TIME_ZONE.to_owned(),
+        request_id: RequestId::new(&request.request_id).map_err(invalid_field("request_id"))?,
+        node: NodeName::new(&request.node).map_err(invalid_field("node"))?,
+        site: SiteDescriptor {
+            site: SiteId::new(&request.site).map_err(invalid_field("site"))?,
+            time_zone: DEFAULT_TIME_ZONE.to_owned(),
         },
-        addresses: Addresses {
+        addresses: NodeAddresses {
             peer: request.peer_address.clone(),
             api: request.api_address.clone(),
         },
         profile,
-        program: request.version.clone(),
-        machine: machine(request.machine_version),
+        software_version: request.version.clone(),
+        machine_version: machine_version(request.machine_version),
     })
 }
 
 /// Converts a node's reported state machine version. An unset value (0) means the first version.
-fn machine(said: u32) -> MachineVersion {
-    MachineVersion(said.max(FIRST_VERSION.0))
+fn machine_version(reported: u32) -> MachineVersion {
+    MachineVersion(reported.max(FIRST_VERSION.0))
 }
 
 /// Builds the default profile for the site that bootstraps the cluster.
-pub(crate) fn site_profile(site: SiteId) -> SiteProfile {
-    SiteProfile {
+pub(crate) fn site_profile(site: SiteId) -> SiteDescriptor {
+    SiteDescriptor {
         site,
-        time_zone: TIME_ZONE.to_owned(),
+        time_zone: DEFAULT_TIME_ZONE.to_owned(),
     }
 }
 
-pub(super) fn announce(request: AnnounceRequest, profile: Profile) -> NodeAddress {
-    NodeAddress {
+pub(super) fn announce(request: AnnounceRequest, profile: TimingProfile) -> AnnounceNode {
+    AnnounceNode {
         node: NodeId(request.node_id),
-        addresses: Addresses {
+        addresses: NodeAddresses {
             peer: request.peer_address,
             api: request.api_address,
         },
         profile,
-        program: request.version,
-        machine: machine(request.machine_version),
+        software_version: request.version,
+        machine_version: machine_version(request.machine_version),
     }
 }
 
 /// Builds a node's API view from the control state. Fields that only the node itself can report are
 /// left empty.
-pub(crate) fn node_view(id: NodeId, node: &domain::control::state::Node) -> NodeView {
+pub(crate) fn node_view(id: NodeId, node: &domain::control::state::NodeRecord) -> NodeView {
     NodeView {
         node_id: id.0,
         node: node.name.to_string(),
         site: node.site.to_string(),
         api_address: node.addresses.api.clone(),
         peer_address: node.addresses.peer.clone(),
-        version: node.program.clone(),
-        leaving: !node.stays(),
+        version: node.software_version.clone(),
+        decommissioning: !node.is_active(),
         drained: node.drained.as_ref().map(drained_view),
         ..NodeView::default()
     }
 }
 
 /// Builds the API view of a drain: the operator, the reason and the start time.
-pub(super) fn drained_view(drained: &Drained) -> DrainedView {
+pub(super) fn drained_view(drained: &DrainRecord) -> DrainedView {
     DrainedView {
-        staff: drained.by.to_string(),
+        requested_by: drained.by.to_string(),
         reason: drained.reason.clone(),
         since_wall_ms: drained.wall_ms,
     }
@@ -121,12 +121,12 @@ pub(super) fn control_error(error: &ControlError) -> Refusal {
 
 fn propose_error(error: &ProposeError) -> Refusal {
     match error {
-        ProposeError::NotLeader { leader } => refuse::not_leader(*leader),
+        ProposeError::NotLeader { leader } => errors::not_leader(*leader),
         ProposeError::Busy => refusal(R::ResourceExhausted, "too many control group requests are in progress; retry shortly", 250),
-        ProposeError::NoRoom => refuse::disks_full(),
+        ProposeError::DiskFull => errors::disks_full(),
         ProposeError::TooLarge { bytes, limit } => too_large(*bytes, *limit),
-        ProposeError::OutcomeUnknown => refuse::outcome_unknown(),
-        ProposeError::Stopped { .. } => refuse::not_leader(None),
+        ProposeError::OutcomeUnknown => errors::outcome_unknown(),
+        ProposeError::Stopped { .. } => errors::not_leader(None),
     }
 }
 
@@ -143,46 +143,46 @@ fn control_refusal(refused: &ControlRefusal) -> Refusal {
     use ControlRefusal as C;
     let retry = match refused {
         C::TooManyRequests { retry_after_ms } => (*retry_after_ms).max(1),
-        C::NotFounded => 500,
+        C::NotBootstrapped => 500,
         _ => 0,
     };
     let reason = match refused {
-        C::NotFounded => R::ClusterForming,
-        C::AlreadyFounded { .. } | C::NodeNotFound { .. } | C::NodeRemoved { .. } => {
+        C::NotBootstrapped => R::ClusterForming,
+        C::AlreadyBootstrapped { .. } | C::NodeNotFound { .. } | C::NodeRemoved { .. } => {
             R::WrongCluster
         }
-        C::ProfileDiffers { .. } => R::ProfileDiffers,
+        C::ProfileMismatch { .. } => R::ProfileMismatch,
         C::NodeNameInUse { .. } => R::NodeNameTaken,
-        C::PlanVersionDiffers { .. } => R::PlanVersionStale,
-        C::LayoutVersionDiffers { .. } => R::LayoutVersionStale,
+        C::ConfigVersionMismatch { .. } => R::RoutingConfigVersionStale,
+        C::LayoutVersionMismatch { .. } => R::LayoutVersionStale,
         C::RequestIdReused { .. } => R::RequestIdReused,
         C::TooManyRequests { .. } => R::RateLimited,
         C::TooManyNodes { .. } | C::TooManyCells { .. } => R::ResourceExhausted,
         C::NoSuccessor { .. }
-        | C::NoSuccessorWithin { .. }
-        | C::NobodyThere { .. }
-        | C::NobodyToLead { .. } => R::NoSuccessor,
-        C::NoOtherCell { .. } | C::SiteWhole { .. } => R::WrongState,
-        C::MachineDefect { .. } => R::MachineDefect,
+        | C::NoSuccessorWithinResidency { .. }
+        | C::NoAvailableNode { .. }
+        | C::NoEligibleLeader { .. } => R::NoSuccessor,
+        C::NoOtherCell { .. } | C::NothingToReplace { .. } => R::WrongState,
+        C::MachineDefect { .. } => R::StateMachineFault,
         _ => R::FieldInvalid,
     };
-    let mut said = refusal(reason, refused.to_string(), retry);
-    for (key, value) in values(refused) {
-        said.metadata.insert(key.to_owned(), value);
+    let mut reported = refusal(reason, refused.to_string(), retry);
+    for (key, value) in refusal_metadata(refused) {
+        reported.metadata.insert(key.to_owned(), value);
     }
-    said
+    reported
 }
 
 /// Returns the values in a refusal's message as machine-readable metadata.
-fn values(refused: &ControlRefusal) -> Vec<(&'static str, String)> {
+fn refusal_metadata(refused: &ControlRefusal) -> Vec<(&'static str, String)> {
     use ControlRefusal as C;
     match refused {
-        C::PlanVersionDiffers { expected, current } => vec![
+        C::ConfigVersionMismatch { expected, current } => vec![
             ("expected", expected.to_string()),
             ("version", current.to_string()),
         ],
-        C::LayoutVersionDiffers { staged, .. } => vec![("version", staged.to_string())],
-        C::VotesUneven { .. }
+        C::LayoutVersionMismatch { staged, .. } => vec![("version", staged.to_string())],
+        C::InvalidVoterSiteCount { .. }
         | C::NoNodeAt { .. }
         | C::HomeWithoutMember { .. }
         | C::OutsideResidency { .. } => {
@@ -193,7 +193,7 @@ fn values(refused: &ControlRefusal) -> Vec<(&'static str, String)> {
             vec![("field", (*field).to_owned()), ("limit", limit.to_string())]
         }
         C::RequestIdReused { request_id } => vec![("requestId", request_id.to_string())],
-        C::ProfileDiffers { cluster, node } => {
+        C::ProfileMismatch { cluster, node } => {
             vec![("cluster", cluster.to_string()), ("node", node.to_string())]
         }
         C::NodeNameInUse { name, node } => {
@@ -203,13 +203,13 @@ fn values(refused: &ControlRefusal) -> Vec<(&'static str, String)> {
         C::NoSuccessor { node, group } => {
             vec![("node", node.to_string()), ("group", group.clone())]
         }
-        C::NoSuccessorWithin { node, cell, .. } => {
+        C::NoSuccessorWithinResidency { node, cell, .. } => {
             vec![("node", node.to_string()), ("group", cell.clone())]
         }
-        C::NobodyThere { site } | C::SiteWhole { site } => vec![("site", site.to_string())],
-        C::PlanMisplaced { .. } => vec![("field", "residency".to_owned())],
-        C::NobodyToLead { group } => vec![("group", group.clone())],
-        C::NotASuccessor { successor, .. } => vec![
+        C::NoAvailableNode { site } | C::NothingToReplace { site } => vec![("site", site.to_string())],
+        C::ConfigViolatesResidency { .. } => vec![("field", "residency".to_owned())],
+        C::NoEligibleLeader { group } => vec![("group", group.clone())],
+        C::InvalidSuccessor { successor, .. } => vec![
             ("field", "successor".to_owned()),
             ("successor", successor.to_string()),
         ],

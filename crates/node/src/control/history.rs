@@ -5,29 +5,29 @@
 //! target version has since been evicted from the history. The `topology` crate stores the history,
 //! and the `handler` module applies configurations.
 
-use domain::control::ControlParts;
-use domain::control::reply::{ControlDone, RequestPlace};
-use domain::control::state::StoredPlan;
+use domain::control::ControlState;
+use domain::control::reply::{ControlOutcome, RequestScope};
+use domain::control::state::StoredRoutingConfig;
 use domain::ids::RequestId;
 use pb::api::v1::{
-    ApplyFloorPlanRequest, FloorPlanVersion, ListFloorPlansResponse, Refusal,
-    RevertFloorPlanRequest, RevertFloorPlanResponse,
+    ApplyRoutingConfigRequest, RoutingConfigVersion, ListRoutingConfigsResponse, Refusal,
+    RevertRoutingConfigRequest, RevertRoutingConfigResponse,
 };
 use tokio::time::Instant;
 
 use super::codec;
-use super::owner::{ControlOwner, staff};
-use crate::refuse;
+use super::handler::{ControlHandler, author_or_default};
+use crate::errors;
 
 /// Maximum number of change summary lines listed per version.
-const CHANGES_SHOWN: usize = 8;
+const MAX_CHANGES_LISTED: usize = 8;
 
-impl ControlOwner {
+impl ControlHandler {
     /// Lists the retained routing configuration versions, newest first.
-    pub(super) async fn versions(&self) -> Result<ListFloorPlansResponse, Refusal> {
-        self.barrier().await?;
+    pub(super) async fn versions(&self) -> Result<ListRoutingConfigsResponse, Refusal> {
+        self.read_barrier().await?;
         let parts = self.proposer.state().latest();
-        Ok(ListFloorPlansResponse {
+        Ok(ListRoutingConfigsResponse {
             versions: versions(&parts),
             wall_ms: self.proposer.wall_ms(),
         })
@@ -36,76 +36,76 @@ impl ControlOwner {
     /// Applies the content of an earlier routing configuration version as a new version.
     pub(super) async fn revert(
         &self,
-        request: RevertFloorPlanRequest,
+        request: RevertRoutingConfigRequest,
         deadline: Instant,
-    ) -> Result<RevertFloorPlanResponse, Refusal> {
-        self.barrier().await?;
+    ) -> Result<RevertRoutingConfigResponse, Refusal> {
+        self.read_barrier().await?;
         let parts = self.proposer.state().latest();
-        let wanted = |stored: &&std::sync::Arc<StoredPlan>| stored.version.0 == request.to_version;
-        let Some(stored) = parts.plans.iter().find(wanted) else {
+        let wanted = |stored: &&std::sync::Arc<StoredRoutingConfig>| stored.version.0 == request.to_version;
+        let Some(stored) = parts.routing_configs.iter().find(wanted) else {
             // This may be a retry: reverting to the oldest retained version evicts that version.
-            return match remembered(&parts, &request) {
-                Some(version) => Ok(RevertFloorPlanResponse {
+            return match previous_result(&parts, &request) {
+                Some(version) => Ok(RevertRoutingConfigResponse {
                     version,
-                    ..RevertFloorPlanResponse::default()
+                    ..RevertRoutingConfigResponse::default()
                 }),
-                None => Err(refuse::field_invalid("to_version", "is not in the retained version history")),
+                None => Err(errors::field_invalid("to_version", "is not in the retained version history")),
             };
         };
-        let apply = ApplyFloorPlanRequest {
+        let apply = ApplyRoutingConfigRequest {
             request_id: request.request_id,
-            toml: codec::print_floor(&stored.plan),
+            toml: codec::render_routing_config(&stored.plan),
             expected_version: request.expected_version,
             dry_run: false,
-            staff: request.staff,
+            requested_by: request.requested_by,
         };
-        let applied = self.apply_plan(apply, deadline).await?;
-        Ok(RevertFloorPlanResponse {
+        let applied = self.apply_routing_config(apply, deadline).await?;
+        Ok(RevertRoutingConfigResponse {
             version: applied.version,
             changes: applied.changes,
-            adopted: applied.adopted,
-            behind: applied.behind,
-            faults: applied.faults,
+            adopted_cells: applied.adopted_cells,
+            pending_cells: applied.pending_cells,
+            errors: applied.errors,
         })
     }
 }
 
 /// Returns the version created by an earlier request with the same request ID and author, if any.
-fn remembered(parts: &ControlParts, request: &RevertFloorPlanRequest) -> Option<u64> {
-    let rows = &parts.requests.get(&RequestPlace::Plan)?.rows;
-    let by = staff(&request.staff);
+fn previous_result(parts: &ControlState, request: &RevertRoutingConfigRequest) -> Option<u64> {
+    let rows = &parts.requests.get(&RequestScope::RoutingConfig)?.records;
+    let by = author_or_default(&request.requested_by);
     let id = RequestId::new(&request.request_id).ok()?;
     let row = rows
         .iter()
         .find(|row| row.request_id == id && row.principal == by)?;
-    match row.done {
-        ControlDone::PlanApplied { version, .. } => Some(version.0),
+    match row.outcome {
+        ControlOutcome::RoutingConfigApplied { version, .. } => Some(version.0),
         _ => None,
     }
 }
 
-fn versions(parts: &ControlParts) -> Vec<FloorPlanVersion> {
-    let before = std::iter::once(None).chain(parts.plans.iter().map(Some));
-    let told = parts.plans.iter().zip(before).map(|(stored, before)| {
+fn versions(parts: &ControlState) -> Vec<RoutingConfigVersion> {
+    let before = std::iter::once(None).chain(parts.routing_configs.iter().map(Some));
+    let listed = parts.routing_configs.iter().zip(before).map(|(stored, before)| {
         let mut changes = match before {
-            Some(before) => api::plan_changes::between(Some(&before.plan), &stored.plan),
+            Some(before) => api::config_diff::summarize(Some(&before.plan), &stored.plan),
             None => Vec::new(),
         };
-        let left_out = changes.len().saturating_sub(CHANGES_SHOWN);
-        changes.truncate(CHANGES_SHOWN);
-        FloorPlanVersion {
+        let omitted = changes.len().saturating_sub(MAX_CHANGES_LISTED);
+        changes.truncate(MAX_CHANGES_LISTED);
+        RoutingConfigVersion {
             version: stored.version.0,
             applied_wall_ms: stored.wall_ms,
-            staff: stored.by.to_string(),
+            applied_by: stored.by.to_string(),
             queues: count(stored.plan.queues.len()),
             agents: count(stored.plan.agents.len()),
             changes,
-            changes_left_out: count(left_out),
+            changes_omitted: count(omitted),
         }
     });
-    let mut told: Vec<FloorPlanVersion> = told.collect();
-    told.reverse();
-    told
+    let mut listed: Vec<RoutingConfigVersion> = listed.collect();
+    listed.reverse();
+    listed
 }
 
 fn count(length: usize) -> u32 {
@@ -116,23 +116,23 @@ fn count(length: usize) -> u32 {
 mod tests {
     use std::sync::Arc;
 
-    use domain::control::requests::{RequestRow, Requests};
-    use domain::ids::{CellTime, PlanVersion, StaffId};
-    use domain::plan::FloorPlan;
+    use domain::control::idempotency::{ControlRequestRecord, ControlRequestTable};
+    use domain::ids::{CellTimeChecker, RoutingConfigVersion, StaffId};
+    use domain::routing_config::RoutingConfig;
 
     use super::*;
 
-    fn stored(version: u64, plan: FloorPlan) -> Arc<StoredPlan> {
-        Arc::new(StoredPlan {
-            version: PlanVersion(version),
+    fn stored(version: u64, plan: RoutingConfig) -> Arc<StoredRoutingConfig> {
+        Arc::new(StoredRoutingConfig {
+            version: RoutingConfigVersion(version),
             wall_ms: version * 1_000,
             by: StaffId::new("lin").unwrap(),
             plan: Arc::new(plan),
         })
     }
 
-    fn sample() -> FloorPlan {
-        codec::parse_floor(codec::sample_floor()).unwrap()
+    fn sample() -> RoutingConfig {
+        codec::parse_routing_config(codec::sample_routing_config()).unwrap()
     }
 
     #[test]
@@ -142,56 +142,56 @@ mod tests {
             .agents
             .values_mut()
             .for_each(|agent| agent.capacity += 1);
-        let parts = ControlParts {
-            plans: vec![stored(7, sample()), stored(8, later), stored(9, sample())],
-            ..ControlParts::default()
+        let parts = ControlState {
+            routing_configs: vec![stored(7, sample()), stored(8, later), stored(9, sample())],
+            ..ControlState::default()
         };
-        let told = versions(&parts);
-        let numbers: Vec<u64> = told.iter().map(|version| version.version).collect();
+        let listed = versions(&parts);
+        let numbers: Vec<u64> = listed.iter().map(|version| version.version).collect();
         assert_eq!(numbers, [9, 8, 7]);
         assert_eq!(
-            (told[0].staff.as_str(), told[0].applied_wall_ms),
+            (listed[0].applied_by.as_str(), listed[0].applied_wall_ms),
             ("lin", 9_000)
         );
         let agents = sample().agents.len();
-        assert_eq!(told[1].changes.len(), CHANGES_SHOWN);
-        assert_eq!(told[1].changes_left_out as usize, agents - CHANGES_SHOWN);
+        assert_eq!(listed[1].changes.len(), MAX_CHANGES_LISTED);
+        assert_eq!(listed[1].changes_omitted as usize, agents - MAX_CHANGES_LISTED);
         assert!(
-            told[1].changes[0].contains(": capacity "),
+            listed[1].changes[0].contains(": capacity "),
             "{:?}",
-            told[1].changes
+            listed[1].changes
         );
         assert!(
-            told[2].changes.is_empty(),
+            listed[2].changes.is_empty(),
             "the preceding version is no longer retained"
         );
     }
 
     #[test]
     fn retry_is_matched_by_request_id_and_author() {
-        let mut parts = ControlParts::default();
-        let row = RequestRow {
+        let mut parts = ControlState::default();
+        let row = ControlRequestRecord {
             principal: "lin".to_owned(),
             request_id: RequestId::new("r-1").unwrap(),
             fingerprint: 1,
-            at: CellTime(5),
-            done: ControlDone::PlanApplied {
-                version: PlanVersion(17),
+            at: CellTimeChecker(5),
+            outcome: ControlOutcome::RoutingConfigApplied {
+                version: RoutingConfigVersion(17),
                 unchanged: false,
             },
         };
-        let rows = Requests { rows: vec![row] };
-        parts.requests.insert(RequestPlace::Plan, rows);
-        let ask = |id: &str, staff: &str| {
-            let request = RevertFloorPlanRequest {
+        let rows = ControlRequestTable { records: vec![row] };
+        parts.requests.insert(RequestScope::RoutingConfig, rows);
+        let lookup = |id: &str, staff: &str| {
+            let request = RevertRoutingConfigRequest {
                 request_id: id.to_owned(),
-                staff: staff.to_owned(),
-                ..RevertFloorPlanRequest::default()
+                requested_by: staff.to_owned(),
+                ..RevertRoutingConfigRequest::default()
             };
-            remembered(&parts, &request)
+            previous_result(&parts, &request)
         };
-        assert_eq!(ask("r-1", "lin"), Some(17));
-        assert_eq!(ask("r-2", "lin"), None);
-        assert_eq!(ask("r-1", "ana"), None);
+        assert_eq!(lookup("r-1", "lin"), Some(17));
+        assert_eq!(lookup("r-2", "lin"), None);
+        assert_eq!(lookup("r-1", "ana"), None);
     }
 }

@@ -9,33 +9,33 @@ use std::collections::BTreeSet;
 
 use domain::control::command::{ApplyLayout, LayoutChange, StageLayout};
 use domain::control::layout::{Layout, with_staged};
-use domain::control::placement::wanted_members;
-use domain::control::{ControlCommand, ControlDone, ControlParts};
+use domain::control::placement::desired_members;
+use domain::control::{ControlCommand, ControlOutcome, ControlState};
 use domain::ids::{CellId, RequestId, SiteId, StaffId};
 use pb::api::v1::stage_layout_request::Change;
 use pb::api::v1::{
-    ApplyLayoutRequest, ApplyLayoutResponse, CellLayout, CellVotes, GetLayoutResponse,
+    ApplyLayoutRequest, ApplyLayoutResponse, CellLayout, CellVoterSites, GetLayoutResponse,
     LayoutVersion, Refusal, StageLayoutRequest, StageLayoutResponse,
 };
 
 use super::convert;
-use super::owner::{ControlOwner, staff};
-use crate::refuse::{self, field_invalid};
+use super::handler::{ControlHandler, author_or_default};
+use crate::errors::{self, field_invalid};
 
-impl ControlOwner {
+impl ControlHandler {
     pub(super) async fn layout(&self) -> Result<GetLayoutResponse, Refusal> {
-        self.barrier().await?;
+        self.read_barrier().await?;
         let parts = self.proposer.state().latest();
         let after = with_staged(&parts);
         let layouts = &parts.layouts;
         let cells = parts.cells.iter().map(|(id, cell)| CellLayout {
             cell: cell.name.clone(),
             home: cell.home.to_string(),
-            sites: words(cell.members.keys()),
-            wanted: words(wanted_members(&parts, *id).keys()),
-            after: after
+            sites: site_names(cell.members.keys()),
+            target_sites: site_names(desired_members(&parts, *id).keys()),
+            staged_sites: after
                 .as_ref()
-                .map_or_else(Vec::new, |after| words(wanted_members(after, *id).keys())),
+                .map_or_else(Vec::new, |after| site_names(desired_members(after, *id).keys())),
         });
         let history = layouts.applied.iter().rev();
         Ok(GetLayoutResponse {
@@ -51,7 +51,7 @@ impl ControlOwner {
         &self,
         request: &StageLayoutRequest,
     ) -> Result<StageLayoutResponse, Refusal> {
-        self.barrier().await?;
+        self.read_barrier().await?;
         let parts = self.proposer.state().latest();
         let change = match &request.change {
             Some(Change::Assign(votes)) => LayoutChange::Assign {
@@ -63,13 +63,13 @@ impl ControlOwner {
             None => return Err(field_invalid("change", "is required")),
         };
         let stage = ControlCommand::StageLayout(StageLayout {
-            request_id: RequestId::new(&request.request_id).map_err(convert::bad("request_id"))?,
-            by: StaffId::new(staff(&request.staff)).map_err(convert::bad("staff"))?,
+            request_id: RequestId::new(&request.request_id).map_err(convert::invalid_field("request_id"))?,
+            by: StaffId::new(author_or_default(&request.requested_by)).map_err(convert::invalid_field("staff"))?,
             change,
         });
-        match self.order(stage).await? {
-            ControlDone::Layout { version } => Ok(StageLayoutResponse { version }),
-            _ => Err(refuse::internal(
+        match self.submit(stage).await? {
+            ControlOutcome::Layout { version } => Ok(StageLayoutResponse { version }),
+            _ => Err(errors::internal(
                 "unexpected reply to a layout command",
             )),
         }
@@ -79,9 +79,9 @@ impl ControlOwner {
         &self,
         request: &ApplyLayoutRequest,
     ) -> Result<ApplyLayoutResponse, Refusal> {
-        self.order(ControlCommand::ApplyLayout(ApplyLayout {
-            request_id: RequestId::new(&request.request_id).map_err(convert::bad("request_id"))?,
-            by: StaffId::new(staff(&request.staff)).map_err(convert::bad("staff"))?,
+        self.submit(ControlCommand::ApplyLayout(ApplyLayout {
+            request_id: RequestId::new(&request.request_id).map_err(convert::invalid_field("request_id"))?,
+            by: StaffId::new(author_or_default(&request.requested_by)).map_err(convert::invalid_field("staff"))?,
             version: request.version,
         }))
         .await?;
@@ -89,26 +89,26 @@ impl ControlOwner {
     }
 }
 
-fn words<'a>(sites: impl Iterator<Item = &'a SiteId>) -> Vec<String> {
+fn site_names<'a>(sites: impl Iterator<Item = &'a SiteId>) -> Vec<String> {
     sites.map(ToString::to_string).collect()
 }
 
-fn version(parts: &ControlParts, layout: &Layout) -> LayoutVersion {
-    let votes = layout.votes.iter().filter_map(|(id, sites)| {
-        Some(CellVotes {
+fn version(parts: &ControlState, layout: &Layout) -> LayoutVersion {
+    let votes = layout.voter_sites.iter().filter_map(|(id, sites)| {
+        Some(CellVoterSites {
             cell: parts.cells.get(id)?.name.clone(),
-            sites: words(sites.iter()),
+            sites: site_names(sites.iter()),
         })
     });
     LayoutVersion {
         version: layout.version,
-        staff: layout.by.to_string(),
+        applied_by: layout.by.to_string(),
         applied_wall_ms: layout.wall_ms,
-        votes: votes.collect(),
+        voter_sites: votes.collect(),
     }
 }
 
-fn cell(parts: &ControlParts, name: &str) -> Result<CellId, Refusal> {
+fn cell(parts: &ControlState, name: &str) -> Result<CellId, Refusal> {
     let mut cells = parts.cells.iter();
     let found = cells.find(|(_, cell)| cell.name == name);
     found.map(|(id, _)| *id).ok_or_else(|| {
@@ -121,5 +121,5 @@ fn sites(names: &[String]) -> Result<BTreeSet<SiteId>, Refusal> {
     let sites = names.iter().map(|name| SiteId::new(name));
     sites
         .collect::<Result<_, _>>()
-        .map_err(convert::bad("sites"))
+        .map_err(convert::invalid_field("sites"))
 }

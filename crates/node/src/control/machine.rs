@@ -9,39 +9,39 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use domain::control::reply::ControlReply;
-use domain::control::{Control, ControlParts};
+use domain::control::{ControlStateMachine, ControlState};
 use domain::ids::LogIndex;
-use ports::{Frozen, Machine, Position, RestoreError};
+use ports::{SnapshotView, StateMachine, LogPosition, RestoreError};
 use tokio::sync::watch;
 
 use super::clock::ControlClock;
 use super::codec;
-use super::{PlanWatch, StateWatch};
+use super::{RoutingConfigWatch, ControlStateWatch};
 
 /// The state machine of the control group.
 pub(crate) struct ControlMachine {
-    control: Control,
+    control: ControlStateMachine,
     clock: Arc<ControlClock>,
-    state: watch::Sender<Arc<ControlParts>>,
-    plan: watch::Sender<Option<domain::plan::VersionedPlan>>,
+    state: watch::Sender<Arc<ControlState>>,
+    routing_config: watch::Sender<Option<domain::routing_config::VersionedRoutingConfig>>,
 }
 
 /// Creates an empty control state machine, with watches on its state and on the active routing
 /// configuration.
-pub(crate) fn control_machine() -> (ControlMachine, StateWatch, PlanWatch) {
+pub(crate) fn control_machine() -> (ControlMachine, ControlStateWatch, RoutingConfigWatch) {
     let (state, states) = watch::channel(Arc::default());
-    let (plan, plans) = watch::channel(None);
+    let (routing_config, plans) = watch::channel(None);
     let clock = Arc::<ControlClock>::default();
-    let states = StateWatch {
+    let states = ControlStateWatch {
         states,
         clock: Arc::clone(&clock),
     };
     (
         ControlMachine {
-            control: Control::new(),
+            control: ControlStateMachine::new(),
             clock,
             state,
-            plan,
+            routing_config,
         },
         states,
         plans,
@@ -51,9 +51,9 @@ pub(crate) fn control_machine() -> (ControlMachine, StateWatch, PlanWatch) {
 impl ControlMachine {
     fn publish(&self) {
         self.state
-            .send_replace(Arc::new(self.control.parts().clone()));
-        let newest = self.control.plan();
-        self.plan.send_if_modified(|plan| {
+            .send_replace(Arc::new(self.control.state().clone()));
+        let newest = self.control.routing_config();
+        self.routing_config.send_if_modified(|plan| {
             let changed =
                 plan.as_ref().map(|plan| plan.version) != newest.as_ref().map(|plan| plan.version);
             if changed {
@@ -64,19 +64,19 @@ impl ControlMachine {
     }
 }
 
-impl Machine for ControlMachine {
+impl StateMachine for ControlMachine {
     type Reply = ControlReply;
 
-    fn apply(&mut self, at: Position, payload: &[u8]) -> ControlReply {
+    fn apply(&mut self, at: LogPosition, payload: &[u8]) -> ControlReply {
         match codec::decode_entry(payload) {
             Ok(entry) => {
-                self.clock.heard(at.term, entry.at);
+                self.clock.observe_entry(at.term, entry.at);
                 self.control.apply(LogIndex(at.index), &entry).reply
             }
             // The entry is corrupt or was written by a newer release, so this replica must halt
             // (design rule 2).
             Err(error) => {
-                let stop = conversation::unreadable(&format!("log entry {}", at.index), &error);
+                let stop = conversation::decode_failure(&format!("log entry {}", at.index), &error);
                 resume_unwind(Box::new(stop))
             }
         }
@@ -86,12 +86,12 @@ impl Machine for ControlMachine {
         self.publish();
     }
 
-    fn freeze(&mut self) -> Box<dyn Frozen> {
-        Box::new(Chunks(codec::chunks(self.control.parts().clone())))
+    fn freeze(&mut self) -> Box<dyn SnapshotView> {
+        Box::new(Chunks(codec::chunks(self.control.state().clone())))
     }
 
     fn reset(&mut self) {
-        self.control = Control::new();
+        self.control = ControlStateMachine::new();
         self.publish();
     }
 
@@ -104,7 +104,7 @@ impl Machine for ControlMachine {
 
 struct Chunks<I>(I);
 
-impl<I: Iterator<Item = Vec<u8>> + Send> Frozen for Chunks<I> {
+impl<I: Iterator<Item = Vec<u8>> + Send> SnapshotView for Chunks<I> {
     fn next_chunk(&mut self) -> Option<Vec<u8>> {
         self.0.next()
     }
@@ -115,7 +115,7 @@ mod tests {
     use std::panic::{AssertUnwindSafe, catch_unwind};
 
     use domain::cell::version::NEWEST_VERSION;
-    use ports::{Cure, MustStop};
+    use ports::{HaltRemedy, HaltRequest};
 
     use super::*;
 
@@ -125,10 +125,10 @@ mod tests {
         // Encodes only the format and a state machine version. A command that this release does not
         // know decodes as absent.
         let newer = [8, 1, 32, NEWEST_VERSION.0 as u8 + 1];
-        let at = Position { index: 1, term: 1 };
+        let at = LogPosition { index: 1, term: 1 };
         let stopped = catch_unwind(AssertUnwindSafe(|| machine.apply(at, &newer)));
-        let stop = stopped.unwrap_err().downcast::<MustStop>().unwrap();
-        assert_eq!(stop.cure, Cure::Upgrade);
+        let stop = stopped.unwrap_err().downcast::<HaltRequest>().unwrap();
+        assert_eq!(stop.remedy, HaltRemedy::Upgrade);
         let reason = stop.reason;
         assert!(reason.contains("install the program"), "{reason}");
     }

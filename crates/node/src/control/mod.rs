@@ -8,12 +8,12 @@
 mod clock;
 mod codec;
 mod convert;
-mod give_up;
+mod abandon;
 mod history;
 mod layout;
 mod machine;
-mod order;
-pub(crate) mod owner;
+mod drain_requests;
+pub(crate) mod handler;
 mod pauses;
 mod propose;
 pub(crate) mod reconcile;
@@ -27,13 +27,13 @@ pub(crate) mod step_test;
 
 use std::sync::Arc;
 
-use domain::control::ControlParts;
-use domain::plan::VersionedPlan;
+use domain::control::ControlState;
+use domain::routing_config::VersionedRoutingConfig;
 use tokio::sync::watch;
 use tokio::sync::watch::error::RecvError;
 
 use clock::ControlClock;
-pub(crate) use codec::sample_floor;
+pub(crate) use codec::sample_routing_config;
 pub(crate) use convert::{node_view, wrong_cluster};
 pub(crate) use machine::{ControlMachine, control_machine};
 pub(crate) use propose::Proposer;
@@ -43,19 +43,19 @@ pub(crate) use propose::Proposer;
 /// Reads return a snapshot of the state and never a lock guard. A reader that held a guard and read
 /// again while a writer was waiting would deadlock, and block every other thread too.
 #[derive(Clone)]
-pub(crate) struct StateWatch {
-    states: watch::Receiver<Arc<ControlParts>>,
+pub(crate) struct ControlStateWatch {
+    states: watch::Receiver<Arc<ControlState>>,
     clock: Arc<ControlClock>,
 }
 
-impl StateWatch {
+impl ControlStateWatch {
     /// Returns the latest state.
-    pub(crate) fn latest(&self) -> Arc<ControlParts> {
+    pub(crate) fn latest(&self) -> Arc<ControlState> {
         Arc::clone(&self.states.borrow())
     }
 
     /// Returns the latest state and marks it as seen, so that `changed` waits for a newer one.
-    pub(crate) fn seen(&mut self) -> Arc<ControlParts> {
+    pub(crate) fn latest_and_mark_seen(&mut self) -> Arc<ControlState> {
         Arc::clone(&self.states.borrow_and_update())
     }
 
@@ -68,30 +68,30 @@ impl StateWatch {
     /// stopped.
     pub(crate) async fn wait_for(
         &mut self,
-        mut wanted: impl FnMut(&ControlParts) -> bool,
-    ) -> Result<Arc<ControlParts>, RecvError> {
+        mut wanted: impl FnMut(&ControlState) -> bool,
+    ) -> Result<Arc<ControlState>, RecvError> {
         let found = self.states.wait_for(|parts| wanted(parts)).await?;
         Ok(Arc::clone(&found))
     }
 }
 
 /// Caches a value derived from the control state, so that it is computed once per state.
-pub(crate) struct Derived<T> {
-    last: Option<(Arc<ControlParts>, T)>,
+pub(crate) struct DerivedCache<T> {
+    last: Option<(Arc<ControlState>, T)>,
 }
 
-impl<T> Default for Derived<T> {
+impl<T> Default for DerivedCache<T> {
     fn default() -> Self {
         Self { last: None }
     }
 }
 
-impl<T: Clone> Derived<T> {
+impl<T: Clone> DerivedCache<T> {
     /// Returns `derive(state)`, reusing the cached value if the state is unchanged.
-    pub(crate) fn of(
+    pub(crate) fn get_or_compute(
         &mut self,
-        state: &Arc<ControlParts>,
-        derive: impl FnOnce(&ControlParts) -> T,
+        state: &Arc<ControlState>,
+        derive: impl FnOnce(&ControlState) -> T,
     ) -> T {
         // Pointer equality is sufficient: the cached `Arc` keeps the allocation alive, so no other
         // state can have its address.
@@ -108,8 +108,8 @@ impl<T: Clone> Derived<T> {
 
 /// Lets tests supply states directly, without a replica.
 #[cfg(test)]
-impl From<watch::Receiver<Arc<ControlParts>>> for StateWatch {
-    fn from(states: watch::Receiver<Arc<ControlParts>>) -> Self {
+impl From<watch::Receiver<Arc<ControlState>>> for ControlStateWatch {
+    fn from(states: watch::Receiver<Arc<ControlState>>) -> Self {
         Self {
             states,
             clock: Arc::default(),
@@ -118,7 +118,7 @@ impl From<watch::Receiver<Arc<ControlParts>>> for StateWatch {
 }
 
 /// Watches the active routing configuration of the local control replica.
-pub(crate) type PlanWatch = watch::Receiver<Option<VersionedPlan>>;
+pub(crate) type RoutingConfigWatch = watch::Receiver<Option<VersionedRoutingConfig>>;
 
 /// The Raft group ID of the control group.
 pub(crate) const CONTROL_GROUP: u32 = 0;
@@ -132,11 +132,11 @@ mod tests {
     /// This test would deadlock if the reader held a lock guard.
     #[test]
     fn holding_a_state_does_not_block_publishing_a_newer_one() {
-        let (newest, states) = watch::channel(Arc::<ControlParts>::default());
-        let states = StateWatch::from(states);
+        let (newest, states) = watch::channel(Arc::<ControlState>::default());
+        let states = ControlStateWatch::from(states);
         let before = states.latest();
 
-        let after = ControlParts {
+        let after = ControlState {
             wall_ms: 1,
             ..Default::default()
         };
@@ -149,14 +149,14 @@ mod tests {
     #[test]
     fn derived_value_is_recomputed_only_when_the_state_changes() {
         let at = |wall_ms| {
-            Arc::new(ControlParts {
+            Arc::new(ControlState {
                 wall_ms,
                 ..Default::default()
             })
         };
-        let (mut derived, mut times) = (Derived::default(), 0);
-        let wall_ms = |state: &Arc<ControlParts>| {
-            let found = derived.of(state, |state| {
+        let (mut derived, mut times) = (DerivedCache::default(), 0);
+        let wall_ms = |state: &Arc<ControlState>| {
+            let found = derived.get_or_compute(state, |state| {
                 times += 1;
                 state.wall_ms
             });

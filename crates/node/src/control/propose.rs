@@ -6,20 +6,20 @@
 
 use std::sync::Arc;
 
-use domain::control::reply::{ControlDone, ControlReply};
-use domain::control::version::Outdated;
+use domain::control::reply::{ControlOutcome, ControlReply};
+use domain::control::version::UpgradeRequired;
 use domain::control::{ControlCommand, ControlEntry, ControlRefusal};
-use domain::ids::CellTime;
+use domain::ids::CellTimeChecker;
 use ports::{Group, ProposeError};
 use runtime::Env;
 
-use super::{StateWatch, codec};
+use super::{ControlStateWatch, codec};
 
 /// Proposes control commands while this node is the leader. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Proposer {
     group: Arc<dyn Group<ControlReply>>,
-    state: StateWatch,
+    state: ControlStateWatch,
     env: Env,
 }
 
@@ -30,13 +30,13 @@ pub(crate) enum ControlError {
     #[error(transparent)]
     Refused(#[from] ControlRefusal),
     #[error(transparent)]
-    Outdated(#[from] Outdated),
+    Outdated(#[from] UpgradeRequired),
     #[error(transparent)]
     Propose(#[from] ProposeError),
 }
 
 impl Proposer {
-    pub(crate) fn new(group: Arc<dyn Group<ControlReply>>, state: StateWatch, env: Env) -> Self {
+    pub(crate) fn new(group: Arc<dyn Group<ControlReply>>, state: ControlStateWatch, env: Env) -> Self {
         Self { group, state, env }
     }
 
@@ -44,7 +44,7 @@ impl Proposer {
         &self.group
     }
 
-    pub(crate) fn state(&self) -> &StateWatch {
+    pub(crate) fn state(&self) -> &ControlStateWatch {
         &self.state
     }
 
@@ -54,7 +54,7 @@ impl Proposer {
     }
 
     /// Returns the current control time. Valid only on the leader.
-    pub(crate) fn now(&self) -> CellTime {
+    pub(crate) fn now(&self) -> CellTimeChecker {
         self.stamp(self.group.leadership().borrow().term)
     }
 
@@ -62,7 +62,7 @@ impl Proposer {
     pub(crate) async fn propose(
         &self,
         command: ControlCommand,
-    ) -> Result<ControlDone, ControlError> {
+    ) -> Result<ControlOutcome, ControlError> {
         let leadership = *self.group.leadership().borrow();
         if !leadership.is_self {
             return Err(ProposeError::NotLeader {
@@ -83,7 +83,7 @@ impl Proposer {
         Ok(committed.reply?)
     }
 
-    fn stamp(&self, term: u64) -> CellTime {
+    fn stamp(&self, term: u64) -> CellTimeChecker {
         self.state.clock.stamp(term, self.state.latest().now)
     }
 }

@@ -7,42 +7,42 @@
 use std::collections::BTreeSet;
 
 use domain::control::command::ReplaceSite;
-use domain::control::{ControlCommand, ControlParts};
+use domain::control::{ControlCommand, ControlState};
 use domain::ids::{NodeId, RequestId, SiteId, StaffId};
 use pb::api::v1::{Refusal, ReplaceSiteRequest, ReplaceSiteResponse};
 
 use super::convert;
-use super::order::site;
-use super::owner::{ControlOwner, staff};
-use super::remove::passed_on;
+use super::drain_requests::site;
+use super::handler::{ControlHandler, author_or_default};
+use super::remove::voter_replacements;
 
-impl ControlOwner {
+impl ControlHandler {
     pub(super) async fn replace_site(
         &self,
         request: &ReplaceSiteRequest,
     ) -> Result<ReplaceSiteResponse, Refusal> {
-        self.barrier().await?;
+        self.read_barrier().await?;
         let before = self.proposer.state().latest();
         let lost = site(&before, &request.site)?;
         let successor = match request.successor.as_str() {
             "" => lost.clone(),
             name => site(&before, name)?,
         };
-        let mut nodes: BTreeSet<NodeId> = nodes_of(&before, &lost).map(|(id, _)| id).collect();
+        let mut nodes: BTreeSet<NodeId> = site_nodes(&before, &lost).map(|(id, _)| id).collect();
         if successor == lost {
-            let heard = self.cells.heard().await;
-            nodes.retain(|node| !heard.contains(node));
+            let reachable = self.cells.reachable_nodes().await;
+            nodes.retain(|node| !reachable.contains(node));
         }
-        self.order(ControlCommand::ReplaceSite(ReplaceSite {
-            request_id: RequestId::new(&request.request_id).map_err(convert::bad("request_id"))?,
-            by: StaffId::new(staff(&request.staff)).map_err(convert::bad("staff"))?,
+        self.submit(ControlCommand::ReplaceSite(ReplaceSite {
+            request_id: RequestId::new(&request.request_id).map_err(convert::invalid_field("request_id"))?,
+            by: StaffId::new(author_or_default(&request.requested_by)).map_err(convert::invalid_field("staff"))?,
             site: lost.clone(),
             nodes,
             successor,
         }))
         .await?;
         let after = self.proposer.state().latest();
-        let leaving = nodes_of(&after, &lost).filter(|(_, leaves)| *leaves);
+        let leaving = site_nodes(&after, &lost).filter(|(_, is_leaving)| *is_leaving);
         let moved = before.cells.iter().filter(|(id, cell)| {
             let now = after.cells.get(*id);
             cell.home == lost && now.is_some_and(|now| now.home != lost)
@@ -51,18 +51,18 @@ impl ControlOwner {
             nodes: leaving
                 .filter_map(|(id, _)| Some(after.nodes.get(&id)?.name.to_string()))
                 .collect(),
-            votes: passed_on(&before, &after),
+            replacements: voter_replacements(&before, &after),
             cells: moved.map(|(_, cell)| cell.name.clone()).collect(),
         })
     }
 }
 
 /// Returns the nodes of a site, each with a flag that is true if it is being decommissioned.
-fn nodes_of<'p>(
-    parts: &'p ControlParts,
+fn site_nodes<'p>(
+    parts: &'p ControlState,
     site: &'p SiteId,
 ) -> impl Iterator<Item = (NodeId, bool)> + 'p {
-    let nodes = parts.living_nodes();
+    let nodes = parts.member_nodes();
     let nodes = nodes.filter(move |(_, node)| node.site == *site);
-    nodes.map(|(id, node)| (id, !node.stays()))
+    nodes.map(|(id, node)| (id, !node.is_active()))
 }

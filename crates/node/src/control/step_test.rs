@@ -3,18 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use domain::control::command::{
-    Addresses, ClusterId, ControlCommand, CreateCell, Found, Join, PlaceCell, Profile, RemoveNode,
-    SiteProfile,
+    NodeAddresses, ClusterId, ControlCommand, CreateCell, BootstrapCluster, Join, PlaceCell, TimingProfile, RemoveNode,
+    SiteDescriptor,
 };
-use domain::control::{Control, ControlEntry, SiteState};
+use domain::control::{ControlStateMachine, ControlEntry, SiteState};
 use domain::ids::{
-    CellId, CellTime, LogIndex, MachineVersion, NodeId, NodeName, RequestId, SiteId, StaffId,
+    CellId, CellTimeChecker, LogIndex, MachineVersion, NodeId, NodeName, RequestId, SiteId, StaffId,
 };
 
-use super::step::{Action, NewCell, Seen, next};
+use super::step::{ReconcileAction, NewCell, ControlObservation, next};
 
-pub(crate) struct Cluster {
-    pub(crate) control: Control,
+pub(crate) struct TestCluster {
+    pub(crate) control: ControlStateMachine,
     index: u64,
 }
 
@@ -22,40 +22,40 @@ fn site(name: &str) -> SiteId {
     SiteId::new(name).unwrap()
 }
 
-fn profile_of(name: &str) -> SiteProfile {
-    SiteProfile {
+fn profile_of(name: &str) -> SiteDescriptor {
+    SiteDescriptor {
         site: site(name),
         time_zone: "UTC".to_owned(),
     }
 }
 
-fn addresses() -> Addresses {
-    Addresses {
+fn addresses() -> NodeAddresses {
+    NodeAddresses {
         peer: "127.0.0.1:1".to_owned(),
         api: "127.0.0.1:2".to_owned(),
     }
 }
 
-impl Cluster {
-    pub(crate) fn founded_at(name: &str) -> Self {
-        Self::founded(name, true)
+impl TestCluster {
+    pub(crate) fn bootstrapped_at(name: &str) -> Self {
+        Self::bootstrapped(name, true)
     }
 
-    fn founded(name: &str, one_cell: bool) -> Self {
+    fn bootstrapped(name: &str, one_cell: bool) -> Self {
         let mut cluster = Self {
-            control: Control::new(),
+            control: ControlStateMachine::new(),
             index: 0,
         };
-        cluster.apply(ControlCommand::Found(Found {
+        cluster.apply(ControlCommand::Found(BootstrapCluster {
             cluster: ClusterId::new("c").unwrap(),
             cluster_name: "test".to_owned(),
-            profile: Profile::Lan,
+            profile: TimingProfile::Lan,
             one_cell,
             node: NodeName::new(&format!("{name}-n1")).unwrap(),
             site: profile_of(name),
             addresses: addresses(),
-            program: "1".to_owned(),
-            machine: MachineVersion(1),
+            software_version: "1".to_owned(),
+            machine_version: MachineVersion(1),
         }));
         cluster
     }
@@ -66,15 +66,15 @@ impl Cluster {
             node: NodeName::new(node).unwrap(),
             site: profile_of(at),
             addresses: addresses(),
-            profile: Profile::Lan,
-            program: "1".to_owned(),
-            machine: MachineVersion(1),
+            profile: TimingProfile::Lan,
+            software_version: "1".to_owned(),
+            machine_version: MachineVersion(1),
         }));
         self
     }
 
-    pub(crate) fn of_three_sites() -> Self {
-        Self::founded_at("sha")
+    pub(crate) fn with_three_sites() -> Self {
+        Self::bootstrapped_at("sha")
             .joined("fra", "fra-n1")
             .joined("iad", "iad-n1")
     }
@@ -93,7 +93,7 @@ impl Cluster {
     pub(crate) fn apply(&mut self, command: ControlCommand) {
         self.index += 1;
         let entry = ControlEntry {
-            at: CellTime(self.index),
+            at: CellTimeChecker(self.index),
             wall_ms: 0,
             command,
         };
@@ -103,8 +103,8 @@ impl Cluster {
             .unwrap();
     }
 
-    fn next(&self, seen: &Seen) -> Option<Action> {
-        next(self.control.parts(), seen)
+    fn next(&self, observation: &ControlObservation) -> Option<ReconcileAction> {
+        next(self.control.state(), observation)
     }
 }
 
@@ -115,74 +115,74 @@ fn three() -> BTreeMap<SiteId, NodeId> {
         .collect()
 }
 
-fn seen(voters: &[u64], learners: &[u64]) -> Seen {
+fn observation(voters: &[u64], learners: &[u64]) -> ControlObservation {
     let set = |ids: &[u64]| ids.iter().copied().collect::<BTreeSet<u64>>();
-    Seen {
+    ControlObservation {
         voters: set(voters),
         learners: set(learners),
-        ..Seen::default()
+        ..ControlObservation::default()
     }
 }
 
 #[test]
 fn only_the_bootstrap_node_bootstraps_and_applies_the_initial_config() {
-    let empty = Control::new();
-    let founder = Seen {
-        founding: true,
-        ..seen(&[1], &[])
+    let empty = ControlStateMachine::new();
+    let bootstrap_node = ControlObservation {
+        bootstrapping: true,
+        ..observation(&[1], &[])
     };
-    assert_eq!(next(empty.parts(), &founder), Some(Action::Found));
-    assert_eq!(next(empty.parts(), &seen(&[1], &[])), None);
+    assert_eq!(next(empty.state(), &bootstrap_node), Some(ReconcileAction::Bootstrap));
+    assert_eq!(next(empty.state(), &observation(&[1], &[])), None);
     assert_eq!(
-        Cluster::founded_at("sha").next(&founder),
-        Some(Action::FirstPlan)
+        TestCluster::bootstrapped_at("sha").next(&bootstrap_node),
+        Some(ReconcileAction::ApplyInitialRoutingConfig)
     );
-    assert_eq!(Cluster::founded_at("sha").next(&seen(&[1], &[])), None);
+    assert_eq!(TestCluster::bootstrapped_at("sha").next(&observation(&[1], &[])), None);
 }
 
 #[test]
 fn joined_node_becomes_a_learner_unless_in_backoff() {
-    let cluster = Cluster::of_three_sites();
+    let cluster = TestCluster::with_three_sites();
     assert_eq!(
-        cluster.next(&seen(&[1], &[])),
-        Some(Action::AddLearner(NodeId(2)))
+        cluster.next(&observation(&[1], &[])),
+        Some(ReconcileAction::AddLearner(NodeId(2)))
     );
-    let rested = Seen {
-        resting: BTreeSet::from([2]),
-        ..seen(&[1], &[])
+    let in_backoff = ControlObservation {
+        in_backoff: BTreeSet::from([2]),
+        ..observation(&[1], &[])
     };
-    assert_eq!(cluster.next(&rested), Some(Action::AddLearner(NodeId(3))));
+    assert_eq!(cluster.next(&in_backoff), Some(ReconcileAction::AddLearner(NodeId(3))));
 }
 
 #[test]
 fn two_sites_keep_one_voter() {
-    let cluster = Cluster::founded_at("sha").joined("fra", "fra-n1");
-    assert_eq!(cluster.next(&seen(&[1], &[2])), None);
+    let cluster = TestCluster::bootstrapped_at("sha").joined("fra", "fra-n1");
+    assert_eq!(cluster.next(&observation(&[1], &[2])), None);
 }
 
 #[test]
 fn three_sites_get_one_voter_each_before_the_cell_is_created() {
-    let cluster = Cluster::of_three_sites();
+    let cluster = TestCluster::with_three_sites();
     assert_eq!(
-        cluster.next(&seen(&[1], &[2, 3])),
-        Some(Action::SetVoters(BTreeSet::from([1, 2, 3])))
+        cluster.next(&observation(&[1], &[2, 3])),
+        Some(ReconcileAction::SetVoters(BTreeSet::from([1, 2, 3])))
     );
-    let create = Action::CreateCell(NewCell {
+    let create = ReconcileAction::CreateCell(NewCell {
         name: "main".to_owned(),
         home: site("sha"),
         members: three(),
     });
-    assert_eq!(cluster.next(&seen(&[1, 2, 3], &[])), Some(create));
+    assert_eq!(cluster.next(&observation(&[1, 2, 3], &[])), Some(create));
 }
 
 #[test]
 fn every_site_gets_its_own_cell() {
-    let mut cluster = Cluster::founded("sha", false)
+    let mut cluster = TestCluster::bootstrapped("sha", false)
         .joined("fra", "fra-n1")
         .joined("iad", "iad-n1");
     for home in ["sha", "fra", "iad"] {
-        let action = cluster.next(&seen(&[1, 2, 3], &[]));
-        let Some(Action::CreateCell(cell)) = action else {
+        let action = cluster.next(&observation(&[1, 2, 3], &[]));
+        let Some(ReconcileAction::CreateCell(cell)) = action else {
             panic!("expected a cell to be created for {home}, got {action:?}");
         };
         assert_eq!(cell.name, format!("{home}-c1"));
@@ -195,73 +195,73 @@ fn every_site_gets_its_own_cell() {
             members: cell.members,
         }));
     }
-    assert_eq!(cluster.next(&seen(&[1, 2, 3], &[])), None);
+    assert_eq!(cluster.next(&observation(&[1, 2, 3], &[])), None);
 }
 
 #[test]
 fn unresponsive_node_is_not_promoted_to_voter() {
-    let cluster = Cluster::of_three_sites();
-    let rested = Seen {
-        resting: BTreeSet::from([3]),
-        ..seen(&[1], &[2, 3])
+    let cluster = TestCluster::with_three_sites();
+    let in_backoff = ControlObservation {
+        in_backoff: BTreeSet::from([3]),
+        ..observation(&[1], &[2, 3])
     };
-    assert_eq!(cluster.next(&rested), None);
-    let silent = Seen {
-        silent: BTreeSet::from([3]),
-        ..seen(&[1], &[2, 3])
+    assert_eq!(cluster.next(&in_backoff), None);
+    let silent = ControlObservation {
+        lagging: BTreeSet::from([3]),
+        ..observation(&[1], &[2, 3])
     };
     assert_eq!(cluster.next(&silent), None);
 }
 
 #[test]
 fn cell_is_marked_running_once_every_member_replicates() {
-    let cluster = Cluster::of_three_sites().with_main_cell();
-    assert_eq!(cluster.next(&seen(&[1, 2, 3], &[])), None);
-    let complete = Seen {
-        complete: BTreeSet::from([CellId(1)]),
-        ..seen(&[1, 2, 3], &[])
+    let cluster = TestCluster::with_three_sites().with_main_cell();
+    assert_eq!(cluster.next(&observation(&[1, 2, 3], &[])), None);
+    let complete = ControlObservation {
+        ready_cells: BTreeSet::from([CellId(1)]),
+        ..observation(&[1, 2, 3], &[])
     };
     assert_eq!(
         cluster.next(&complete),
-        Some(Action::CellRunning(CellId(1)))
+        Some(ReconcileAction::CellRunning(CellId(1)))
     );
 }
 
 #[test]
 fn a_second_node_of_a_site_stays_a_learner() {
-    let cluster = Cluster::of_three_sites()
+    let cluster = TestCluster::with_three_sites()
         .with_main_cell()
         .joined("fra", "fra-n2");
     assert_eq!(
-        cluster.next(&seen(&[1, 2, 3], &[])),
-        Some(Action::AddLearner(NodeId(4)))
+        cluster.next(&observation(&[1, 2, 3], &[])),
+        Some(ReconcileAction::AddLearner(NodeId(4)))
     );
-    assert_eq!(cluster.next(&seen(&[1, 2, 3], &[4])), None);
+    assert_eq!(cluster.next(&observation(&[1, 2, 3], &[4])), None);
 }
 
 #[test]
 fn additional_cell_voters_are_recorded_after_promotion() {
-    let mut cluster = Cluster::of_three_sites()
+    let mut cluster = TestCluster::with_three_sites()
         .with_main_cell()
         .joined("fra", "fra-n2")
         .joined("sha", "sha-n2");
     cluster.apply(ControlCommand::CellRunning { cell: CellId(1) });
-    let voting = |nodes: &[u64]| Seen {
+    let voting = |nodes: &[u64]| ControlObservation {
         cell_voters: BTreeMap::from([(CellId(1), nodes.iter().copied().collect())]),
-        ..seen(&[1, 2, 3], &[4, 5])
+        ..observation(&[1, 2, 3], &[4, 5])
     };
     assert_eq!(cluster.next(&voting(&[1, 2, 3])), None);
-    let placed = Action::PlaceCell(PlaceCell {
+    let placed = ReconcileAction::PlaceCell(PlaceCell {
         cell: CellId(1),
         members: three(),
-        deputies: [(site("fra"), NodeId(4)), (site("sha"), NodeId(5))].into(),
+        secondary_voters: [(site("fra"), NodeId(4)), (site("sha"), NodeId(5))].into(),
     });
     assert_eq!(cluster.next(&voting(&[1, 2, 3, 4, 5])), Some(placed));
 }
 
 #[test]
 fn removed_node_leaves_the_group_even_if_unresponsive() {
-    let mut cluster = Cluster::of_three_sites()
+    let mut cluster = TestCluster::with_three_sites()
         .with_main_cell()
         .joined("fra", "fra-n2");
     cluster.apply(ControlCommand::RemoveNode(RemoveNode {
@@ -269,27 +269,27 @@ fn removed_node_leaves_the_group_even_if_unresponsive() {
         by: StaffId::new("test").unwrap(),
         node: NodeId(4),
     }));
-    let dead = Seen {
-        silent: BTreeSet::from([4]),
-        ..seen(&[1, 2, 3], &[4])
+    let dead = ControlObservation {
+        lagging: BTreeSet::from([4]),
+        ..observation(&[1, 2, 3], &[4])
     };
-    assert_eq!(cluster.next(&dead), Some(Action::RemoveLearner(NodeId(4))));
+    assert_eq!(cluster.next(&dead), Some(ReconcileAction::RemoveLearner(NodeId(4))));
 }
 
 #[test]
 fn late_site_gets_a_cell_only_when_three_sites_are_up() {
-    let mut cluster = Cluster::of_three_sites().with_main_cell();
+    let mut cluster = TestCluster::with_three_sites().with_main_cell();
     cluster.apply(ControlCommand::CellRunning { cell: CellId(1) });
-    let mut parts = cluster.control.parts().clone();
+    let mut parts = cluster.control.state().clone();
     parts.cluster.as_mut().unwrap().one_cell = false;
-    cluster.control = Control::from_parts(parts);
-    let declare = |state| ControlCommand::DeclareSite {
+    cluster.control = ControlStateMachine::from_state(parts);
+    let declare = |state| ControlCommand::SetSiteState {
         site: site("iad"),
         state,
     };
     cluster.apply(declare(SiteState::Down));
-    assert_eq!(cluster.next(&seen(&[1, 2, 3], &[])), None);
+    assert_eq!(cluster.next(&observation(&[1, 2, 3], &[])), None);
     cluster.apply(declare(SiteState::Up));
-    let action = cluster.next(&seen(&[1, 2, 3], &[]));
-    assert!(matches!(action, Some(Action::CreateCell(cell)) if cell.members == three()));
+    let action = cluster.next(&observation(&[1, 2, 3], &[]));
+    assert!(matches!(action, Some(ReconcileAction::CreateCell(cell)) if cell.members == three()));
 }

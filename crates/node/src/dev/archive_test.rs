@@ -6,21 +6,21 @@ use std::time::Duration;
 
 use client::api::{
     CloseRequest, CustomerAttribute, ErrorReason, GetReportRequest,
-    ListEarlierConversationsRequest, OpenRequest, ReportBy, SearchArchiveRequest, SendRequest,
+    ListEarlierConversationsRequest, OpenRequest, ReportDimension, SearchArchiveRequest, SendRequest,
 };
-use client::{Client, Event};
+use client::{Client, ConversationEvent};
 use domain::ids::{CellId, ConversationId};
 use runtime::{DiskFile, Env, memory};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::talk_test::{WAIT, client_of, formed_with, opened, patient, texts};
-use super::{Dev, DevOptions};
+use super::talk_test::{WAIT, client_of, formed_with, open_conversation, slow_heartbeat_options, texts};
+use super::{DevCluster, DevOptions};
 use crate::archive::CellArchive;
 
 /// Time until a closed conversation is sealed, plus a margin for archiving.
-pub(crate) const RESTED: Duration = Duration::from_secs(660);
+pub(crate) const SEAL_WAIT: Duration = Duration::from_secs(660);
 
-pub(crate) fn archives(dev: &Dev) -> Vec<CellArchive> {
+pub(crate) fn archives(dev: &DevCluster) -> Vec<CellArchive> {
     let of = |node: &crate::start::Node| {
         let cell = node.cells().get(CellId(1)).expect("the node has a replica of the cell");
         cell.archive.clone()
@@ -28,56 +28,56 @@ pub(crate) fn archives(dev: &Dev) -> Vec<CellArchive> {
     dev.nodes().iter().map(of).collect()
 }
 
-pub(crate) fn has(archive: &CellArchive, id: ConversationId) -> bool {
+pub(crate) fn is_in_state(archive: &CellArchive, id: ConversationId) -> bool {
     let view = &archive.shared.view;
     view.with(|cell, _| cell.conversation(id).is_some())
 }
 
 /// Interval between closing conversations, so that they are evicted one at a time.
-const APART: Duration = Duration::from_secs(60);
+const CLOSE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Closes one conversation per text at intervals, then waits until the first is due for eviction.
 /// Returns their IDs.
-pub(crate) async fn ended_apart<const N: usize>(client: &Client, texts: [&str; N]) -> Vec<String> {
+pub(crate) async fn close_at_intervals<const N: usize>(client: &Client, texts: [&str; N]) -> Vec<String> {
     let begun = Instant::now();
     let mut ids = Vec::new();
     for text in texts {
-        let id = opened(client).await;
-        ended(client, &message(&id, text, text)).await;
+        let id = open_conversation(client).await;
+        send_and_close(client, &message(&id, text, text)).await;
         ids.push(id);
-        sleep(APART).await;
+        sleep(CLOSE_INTERVAL).await;
     }
-    sleep_until(begun + RESTED).await;
+    sleep_until(begun + SEAL_WAIT).await;
     ids
 }
 
 /// Waits until every replica has evicted the conversation.
-pub(crate) async fn left(dev: &Dev, id: &str) -> ConversationId {
+pub(crate) async fn evicted(dev: &DevCluster, id: &str) -> ConversationId {
     let id: ConversationId = id.parse().unwrap();
     let gone = async {
-        while archives(dev).iter().any(|archive| has(archive, id)) {
+        while archives(dev).iter().any(|archive| is_in_state(archive, id)) {
             sleep(Duration::from_secs(1)).await;
         }
     };
-    timeout(APART + WAIT, gone)
+    timeout(CLOSE_INTERVAL + WAIT, gone)
         .await
         .expect("every replica evicts the conversation");
     id
 }
 
 /// Waits until an archive contains every evicted conversation.
-pub(crate) async fn whole(archive: &CellArchive) {
-    let whole = async {
+pub(crate) async fn until_complete(archive: &CellArchive) {
+    let until_complete = async {
         while !archive.is_complete() {
             sleep(Duration::from_secs(1)).await;
         }
     };
-    timeout(WAIT, whole)
+    timeout(WAIT, until_complete)
         .await
         .expect("missing records are repaired");
 }
 
-pub(crate) async fn ended(client: &Client, first: &SendRequest) -> u64 {
+pub(crate) async fn send_and_close(client: &Client, first: &SendRequest) -> u64 {
     let sent = client.customer().send(first.clone()).await.unwrap();
     let close = CloseRequest {
         conversation_id: first.conversation_id.clone(),
@@ -98,12 +98,12 @@ pub(crate) fn message(conversation: &str, request_id: &str, text: &str) -> SendR
 }
 
 /// Returns a client that only connects to one node.
-pub(crate) fn at(env: &Env, dev: &Dev, node: usize) -> Client {
+pub(crate) fn at(env: &Env, dev: &DevCluster, node: usize) -> Client {
     client_of(env, &dev.api_addresses()[node..=node])
 }
 
 /// Opens a conversation for a customer with the attribute `level=gold`.
-async fn opened_for_gold(client: &Client) -> String {
+async fn open_as_gold_customer(client: &Client) -> String {
     let level = CustomerAttribute {
         name: "level".to_owned(),
         value: "gold".to_owned(),
@@ -125,28 +125,28 @@ async fn archived_conversation_is_readable_searchable_and_repairable() {
     let env = memory::env(41);
     let level = "[attribute.level]\nvalues = [\"gold\"]\n";
     let options = DevOptions {
-        floor: Some(format!("{}\n{level}", wire::floor::SAMPLE)),
-        ..patient()
+        routing_config: Some(format!("{}\n{level}", wire::routing_toml::SAMPLE)),
+        ..slow_heartbeat_options()
     };
     let dev = formed_with(&env, options).await;
     let client = client_of(&env, &dev.api_addresses());
-    let id = opened_for_gold(&client).await;
+    let id = open_as_gold_customer(&client).await;
     let sent = message(&id, "the-message", "where is my order?");
-    let sequence = ended(&client, &sent).await;
-    is_found_all_the_while(&client, &id).await;
-    let left = left(&dev, &id).await;
-    counts_in_the_report_of_its_day(&env, &dev).await;
-    is_read_and_answers_copies(&env, &dev, (&id, &sent, sequence)).await;
-    is_linked_and_found(&env, &dev, &id).await;
-    is_found_where_it_is_damaged(&env, &dev, &id).await;
-    is_mended(&dev, left).await;
+    let sequence = send_and_close(&client, &sent).await;
+    assert_searchable_during_eviction(&client, &id).await;
+    let left = evicted(&dev, &id).await;
+    assert_counted_in_daily_report(&env, &dev).await;
+    assert_readable_and_idempotent(&env, &dev, (&id, &sent, sequence)).await;
+    assert_linked_and_searchable(&env, &dev, &id).await;
+    assert_corrupt_record_found_on_peer(&env, &dev, &id).await;
+    assert_repaired(&dev, left).await;
     dev.shutdown().await;
 }
 
 /// Asserts that every search finds the closed conversation exactly once while it moves to the
 /// archive.
-async fn is_found_all_the_while(client: &Client, id: &str) {
-    for _ in 0..RESTED.as_secs() / 5 {
+async fn assert_searchable_during_eviction(client: &Client, id: &str) {
+    for _ in 0..SEAL_WAIT.as_secs() / 5 {
         let found = client.supervisor();
         let found = found.search_archive(SearchArchiveRequest::default());
         let found = found.await.unwrap().conversations;
@@ -160,35 +160,35 @@ async fn is_found_all_the_while(client: &Client, id: &str) {
 }
 
 /// Asserts that every node's reports count the conversation once, on the day that it closed.
-async fn counts_in_the_report_of_its_day(env: &Env, dev: &Dev) {
+async fn assert_counted_in_daily_report(env: &Env, dev: &DevCluster) {
     for node in 0..3 {
         let supervisor = at(env, dev, node).supervisor();
-        let report = async |by: ReportBy, name: &str| {
-            let asked = supervisor.get_report(GetReportRequest {
-                by: by.into(),
+        let report = async |by: ReportDimension, name: &str| {
+            let call = supervisor.get_report(GetReportRequest {
+                group_by: by.into(),
                 name: name.to_owned(),
                 ..GetReportRequest::default()
             });
-            asked.await.map(|answer| answer.rows)
+            call.await.map(|answer| answer.rows)
         };
-        for by in [ReportBy::Site, ReportBy::Channel] {
+        for by in [ReportDimension::Site, ReportDimension::Channel] {
             let rows = report(by, "").await.unwrap();
             assert_eq!(rows.iter().map(|row| row.ended).sum::<u64>(), 1, "{by:?}");
         }
-        assert_eq!(report(ReportBy::Agent, "").await, Ok(Vec::new()));
-        let rows = report(ReportBy::Attribute, "").await.unwrap();
+        assert_eq!(report(ReportDimension::Agent, "").await, Ok(Vec::new()));
+        let rows = report(ReportDimension::Attribute, "").await.unwrap();
         let [gold] = &rows[..] else {
             panic!("{rows:?}")
         };
         assert_eq!((&*gold.name, gold.ended), ("level=gold", 1));
-        let all = report(ReportBy::Queue, "").await.unwrap();
+        let all = report(ReportDimension::Queue, "").await.unwrap();
         let [total] = &all[..] else { panic!("{all:?}") };
         assert_eq!((total.ended, total.answered), (1, 0));
-        let days = report(ReportBy::Queue, &total.name).await.unwrap();
+        let days = report(ReportDimension::Queue, &total.name).await.unwrap();
         let [day] = &days[..] else { panic!("{days:?}") };
         let today = env.clock.now_ms() / 86_400_000 * 86_400_000;
         assert_eq!((day.day_wall_ms, day.ended), (today, 1));
-        let refused = report(ReportBy::Queue, "no-such-queue").await;
+        let refused = report(ReportDimension::Queue, "no-such-queue").await;
         let refused = refused.expect_err("the queue does not exist");
         assert_eq!(refused.reason, ErrorReason::QueueNotFound);
     }
@@ -208,14 +208,14 @@ const IN_LAST_BLOCK: u64 = 40;
 
 /// Opens the segment files of the archive at a site.
 pub(crate) async fn segments(archive: &CellArchive, at: usize) -> Vec<Arc<dyn DiskFile>> {
-    let disk = &archive.shared.of.env.disk;
+    let disk = &archive.shared.node_archive.env.disk;
     let dir = std::path::Path::new("/memory").join(super::SITES[at].0);
     let dir = dir.join("archive/1");
     let mut segments = Vec::new();
     for name in disk.list(&dir).await.unwrap() {
-        let open = runtime::Open {
-            create: runtime::Create::Never,
-            lane: runtime::DiskLane::Bulk,
+        let open = runtime::OpenFileOptions {
+            create: runtime::CreateMode::Never,
+            queue: runtime::DiskQueue::Bulk,
         };
         segments.push(disk.open(&dir.join(name), open).await.unwrap());
     }
@@ -239,7 +239,7 @@ pub(crate) async fn damage(archive: &CellArchive, at: usize, block: Block) {
 
 /// Asserts that a record that is corrupt on the searching node is found on a peer and repaired from
 /// it.
-async fn is_found_where_it_is_damaged(env: &Env, dev: &Dev, id: &str) {
+async fn assert_corrupt_record_found_on_peer(env: &Env, dev: &DevCluster, id: &str) {
     let leader = dev
         .nodes()
         .iter()
@@ -253,18 +253,18 @@ async fn is_found_where_it_is_damaged(env: &Env, dev: &Dev, id: &str) {
     assert_eq!((found.conversations.len(), found.damaged), (1, 0));
     assert_eq!(found.conversations[0].conversation_id, id);
     let id: ConversationId = id.parse().unwrap();
-    let mended = async {
-        while archive.shared.of.store.get(1, id.index.0).await.is_err() {
+    let repaired = async {
+        while archive.shared.node_archive.store.get(1, id.index.0).await.is_err() {
             sleep(Duration::from_secs(1)).await;
         }
     };
-    timeout(WAIT, mended).await.expect("the record is fetched from a peer");
+    timeout(WAIT, repaired).await.expect("the record is fetched from a peer");
 }
 
 /// Asserts that every node serves the transcript and answers retried requests idempotently.
-async fn is_read_and_answers_copies(
+async fn assert_readable_and_idempotent(
     env: &Env,
-    dev: &Dev,
+    dev: &DevCluster,
     (id, sent, sequence): (&str, &SendRequest, u64),
 ) {
     for node in 0..3 {
@@ -282,16 +282,16 @@ async fn is_read_and_answers_copies(
         assert_eq!(refused.reason, ErrorReason::RequestIdReused);
     }
     let client = at(env, dev, 0);
-    let mut attached = client.customer().attach(id, 0);
+    let mut attached = client.customer().stream_conversation(id, 0);
     let first = timeout(WAIT, attached.next()).await.expect("the stream responds");
-    assert!(first.is_some_and(|event| !matches!(event, Event::Ended(_))));
+    assert!(first.is_some_and(|event| !matches!(event, ConversationEvent::Ended(_))));
 }
 
 /// Asserts that a returning customer is linked to their archived conversation, and that every node
 /// finds it.
-async fn is_linked_and_found(env: &Env, dev: &Dev, id: &str) {
+async fn assert_linked_and_searchable(env: &Env, dev: &DevCluster, id: &str) {
     let client = client_of(env, &dev.api_addresses());
-    let next = opened(&client).await;
+    let next = open_conversation(&client).await;
     assert_ne!(next, id);
     let request = ListEarlierConversationsRequest {
         conversation_id: next,
@@ -319,12 +319,12 @@ async fn is_linked_and_found(env: &Env, dev: &Dev, id: &str) {
 }
 
 /// Asserts that a missing or wrong record in one archive is repaired from a peer.
-async fn is_mended(dev: &Dev, left: ConversationId) {
+async fn assert_repaired(dev: &DevCluster, evicted: ConversationId) {
     for archive in archives(dev) {
-        let store = &archive.shared.of.store;
-        let record = store.get(1, left.index.0).await.unwrap();
+        let store = &archive.shared.node_archive.store;
+        let record = store.get(1, evicted.index.0).await.unwrap();
         let mut record = record.expect("every archive has the record");
-        let at = record.sealing();
+        let at = record.seal_position();
         // The first archive loses the record. The others get different content under its ID.
         store.discard(1, at, at).await.unwrap();
         record.blob = wire::archive::encode(&{
@@ -333,15 +333,15 @@ async fn is_mended(dev: &Dev, left: ConversationId) {
             other
         })
         .into();
-        let is_first = archive.shared.of.node == 1;
+        let is_first = archive.shared.node_archive.node == 1;
         if !is_first {
             store.append(vec![record]).await.unwrap();
         }
-        archive.doubt();
-        whole(&archive).await;
-        let mended = store.get(1, left.index.0).await.unwrap();
-        let mended = mended.expect("the record was repaired");
-        let read = wire::archive::decode(&mended.blob).unwrap();
+        archive.invalidate();
+        until_complete(&archive).await;
+        let repaired = store.get(1, evicted.index.0).await.unwrap();
+        let repaired = repaired.expect("the record was repaired");
+        let read = wire::archive::decode(&repaired.blob).unwrap();
         assert_eq!(read.handled_ms, 0);
     }
 }
@@ -349,10 +349,10 @@ async fn is_mended(dev: &Dev, left: ConversationId) {
 #[tokio::test(start_paused = true)]
 async fn conversation_is_not_evicted_while_only_one_site_has_archived_it() {
     let env = memory::env(44);
-    let dev = formed_with(&env, patient()).await;
+    let dev = formed_with(&env, slow_heartbeat_options()).await;
     let client = client_of(&env, &dev.api_addresses());
-    let id = opened(&client).await;
-    ended(&client, &message(&id, "the-message", "bye")).await;
+    let id = open_conversation(&client).await;
+    send_and_close(&client, &message(&id, "the-message", "bye")).await;
     let id: ConversationId = id.parse().unwrap();
     let leader = dev
         .nodes()
@@ -362,10 +362,10 @@ async fn conversation_is_not_evicted_while_only_one_site_has_archived_it() {
     // The other nodes keep running, but their archives no longer accept writes.
     for (at, archive) in archives(&dev).iter().enumerate() {
         if at != leader {
-            archive.shared.of.store.close().await;
+            archive.shared.node_archive.store.close().await;
         }
     }
-    sleep(RESTED).await;
+    sleep(SEAL_WAIT).await;
     sleep(WAIT).await;
     let archive = &archives(&dev)[leader];
     assert!(
@@ -374,6 +374,6 @@ async fn conversation_is_not_evicted_while_only_one_site_has_archived_it() {
             .view
             .with(|cell, _| { cell.conversation(id).is_some_and(|found| found.is_sealed()) })
     );
-    assert!(has(archive, id), "the conversation is sealed but not evicted");
+    assert!(is_in_state(archive, id), "the conversation is sealed but not evicted");
     dev.shutdown().await;
 }

@@ -12,7 +12,7 @@ use client::api::{
     CloseRequest, ListQueuesRequest, OpenRequest, PauseQueueRequest, RateRequest,
     ResumeQueueRequest, SendRequest,
 };
-use client::{Client, Transfer};
+use client::{Client, TransferDestination};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use rpc::api::v1::conversation_service_client::ConversationServiceClient;
@@ -21,30 +21,30 @@ use tokio::time::timeout;
 use tonic::transport::{Endpoint, Uri};
 use tonic::{Code, Request};
 
-pub(crate) use self::canaries::sung;
-use self::canaries::{CANARIES, forms};
+pub(crate) use self::canaries::find_canaries;
+use self::canaries::{CANARIES, encodings};
 use super::DevOptions;
-use super::proof_test::{chained, halted};
+use super::divergence_test::{wait_for_hash_chain, halted};
 use super::talk_test::{
-    by_role, client_of, desks, formed, formed_with, opened, opened_as, read_until, taken,
+    addresses_leader_last, client_of, desks, formed, formed_with, open_conversation, open_conversation_as, read_until, accept_by_any,
 };
 use crate::config::{Config, LogFormat};
-use crate::hands::Process;
-use crate::log::{Place, subscriber};
+use crate::admin::ProcessHandles;
+use crate::log::{LogContext, subscriber};
 
 /// The most verbose log filter. It also names the dependencies that are filtered out by default.
-const EVERYTHING: &str = "trace,openraft=trace,h2=trace,hyper=trace,hyper_util=trace,rustls=trace,tonic=trace,tower=trace";
+const TRACE_ALL: &str = "trace,openraft=trace,h2=trace,hyper=trace,hyper_util=trace,rustls=trace,tonic=trace,tower=trace";
 
 #[derive(Clone, Default)]
-pub(super) struct Memory(Arc<Mutex<Vec<u8>>>);
+pub(super) struct LogBuffer(Arc<Mutex<Vec<u8>>>);
 
-impl Memory {
+impl LogBuffer {
     pub(super) fn text(&self) -> String {
         String::from_utf8_lossy(&self.0.lock()).into_owned()
     }
 }
 
-impl io::Write for Memory {
+impl io::Write for LogBuffer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.lock().extend_from_slice(bytes);
         Ok(bytes.len())
@@ -56,14 +56,14 @@ impl io::Write for Memory {
 }
 
 /// Captures everything that is logged on this thread until the guard is dropped.
-fn listening(level: &str, format: LogFormat) -> (Memory, tracing::subscriber::DefaultGuard) {
-    let memory = Memory::default();
+fn capture_logs(level: &str, format: LogFormat) -> (LogBuffer, tracing::subscriber::DefaultGuard) {
+    let memory = LogBuffer::default();
     let out = memory.clone();
     let mut config = Config::default();
     config.log.level = level.to_owned();
     config.log.format = format;
     let (subscriber, _) =
-        subscriber(&config, Place::default(), false, move || out.clone()).unwrap();
+        subscriber(&config, LogContext::default(), false, move || out.clone()).unwrap();
     (memory, tracing::subscriber::set_default(subscriber))
 }
 
@@ -73,8 +73,8 @@ pub(crate) async fn dialogue(env: &Env, customers: &Client, agents: &Client) {
         key,
         name,
         first,
-        asks,
-        says,
+        question,
+        reply,
         note,
         reason,
         comment,
@@ -92,15 +92,15 @@ pub(crate) async fn dialogue(env: &Env, customers: &Client, agents: &Client) {
     };
     let id = customers.customer().open(open).await.unwrap();
     let id = id.conversation_id;
-    let mut conversation = customers.customer().attach(&id, 0);
-    let (desk, epoch) = taken(desks, env, &id).await;
-    desk.reply(&id, epoch, says).await.unwrap();
-    read_until(&mut conversation, says).await;
-    conversation.send(asks).await.unwrap();
+    let mut conversation = customers.customer().stream_conversation(&id, 0);
+    let (desk, epoch) = accept_by_any(desks, env, &id).await;
+    desk.reply(&id, epoch, reply).await.unwrap();
+    read_until(&mut conversation, reply).await;
+    conversation.send(question).await.unwrap();
     desk.note(&id, epoch, note).await.unwrap();
     let long = refused.repeat(64 * 1024 / refused.len() + 1);
     assert!(conversation.send(&long).await.is_err(), "the message is too long");
-    let elsewhere = Transfer::Queue("no-such-queue".to_owned());
+    let elsewhere = TransferDestination::Queue("no-such-queue".to_owned());
     assert!(desk.transfer(&id, epoch, elsewhere, note).await.is_err());
     let stale = desk.reply(&id, epoch + 7, refused).await;
     assert!(stale.is_err(), "the owner epoch is stale");
@@ -121,17 +121,17 @@ pub(crate) async fn dialogue(env: &Env, customers: &Client, agents: &Client) {
     };
     // The result of the second close does not matter, only that its reason is not logged.
     let _ = customer.close(again).await;
-    supervised(agents, (note, reason)).await;
+    run_supervisor_actions(agents, (note, reason)).await;
 }
 
 /// Runs accepted and refused supervisor actions whose reasons contain canaries.
-async fn supervised(client: &Client, (first, second): (&str, &str)) {
+async fn run_supervisor_actions(client: &Client, (first, second): (&str, &str)) {
     let supervisor = client.supervisor();
     let listed = supervisor.list_queues(ListQueuesRequest {}).await.unwrap();
     let queue = listed.queues[0].queue.clone();
     let pause = PauseQueueRequest {
         queue: queue.clone(),
-        staff: "mia".to_owned(),
+        supervisor: "mia".to_owned(),
         reason: first.to_owned(),
         ..PauseQueueRequest::default()
     };
@@ -139,7 +139,7 @@ async fn supervised(client: &Client, (first, second): (&str, &str)) {
     supervisor.pause_queue(pause).await.unwrap_err();
     let resume = ResumeQueueRequest {
         queue,
-        staff: "mia".to_owned(),
+        supervisor: "mia".to_owned(),
         reason: second.to_owned(),
         ..ResumeQueueRequest::default()
     };
@@ -147,7 +147,7 @@ async fn supervised(client: &Client, (first, second): (&str, &str)) {
 }
 
 /// Makes a call that carries a canary token and is refused.
-async fn with_a_token(env: &Env, address: &str) {
+async fn call_with_token(env: &Env, address: &str) {
     let (network, address) = (env.network.clone(), address.to_owned());
     let connector = tower::service_fn(move |_: Uri| {
         let (network, address) = (network.clone(), address.clone());
@@ -170,30 +170,30 @@ async fn with_a_token(env: &Env, address: &str) {
 #[test]
 fn canary_is_detected_in_every_encoding() {
     for canary in CANARIES {
-        for form in forms(canary) {
-            let said = format!("one line\nfield={form} more");
-            assert!(!sung(&said).is_empty(), "{form}");
+        for form in encodings(canary) {
+            let log_text = format!("one line\nfield={form} more");
+            assert!(!find_canaries(&log_text).is_empty(), "{form}");
         }
     }
-    assert!(sung("Body(key 0, 21 bytes)").is_empty());
+    assert!(find_canaries("Body(key 0, 21 bytes)").is_empty());
 }
 
 #[tokio::test(start_paused = true)]
 async fn trace_logging_contains_no_message_text_or_tokens() {
     for (seed, format) in [(31, LogFormat::Json), (32, LogFormat::Text)] {
-        let (memory, _listening) = listening(EVERYTHING, format);
+        let (memory, _guard) = capture_logs(TRACE_ALL, format);
         let env = memory::env(seed);
         let dev = formed(&env, false).await;
-        let (order, _) = by_role(&dev).await;
+        let (order, _) = addresses_leader_last(&dev).await;
         let (customers, agents) = (client_of(&env, &order[..1]), client_of(&env, &order[1..2]));
         dialogue(&env, &customers, &agents).await;
-        with_a_token(&env, &order[0]).await;
+        call_with_token(&env, &order[0]).await;
         timeout(Duration::from_secs(60), dev.shutdown())
             .await
             .expect("the nodes shut down");
-        let said = memory.text();
-        assert!(said.contains("the node is ready"), "the log must not be empty");
-        let found = sung(&said);
+        let log_text = memory.text();
+        assert!(log_text.contains("the node is ready"), "the log must not be empty");
+        let found = find_canaries(&log_text);
         assert!(found.is_empty(), "{found:#?}");
     }
 }
@@ -201,16 +201,16 @@ async fn trace_logging_contains_no_message_text_or_tokens() {
 #[tokio::test(start_paused = true)]
 async fn panic_message_is_absent_from_logs_status_and_support_bundle() {
     domain::cell::arm_defects();
-    let memory = Memory::default();
+    let memory = LogBuffer::default();
     let out = memory.clone();
     let mut config = Config::default();
-    config.log.level = EVERYTHING.to_owned();
+    config.log.level = TRACE_ALL.to_owned();
     config.log.format = LogFormat::Json;
     let (subscriber, logs) =
-        subscriber(&config, Place::default(), false, move || out.clone()).unwrap();
-    let _listening = tracing::subscriber::set_default(subscriber);
+        subscriber(&config, LogContext::default(), false, move || out.clone()).unwrap();
+    let _guard = tracing::subscriber::set_default(subscriber);
     let env = memory::env(34);
-    let process = Process {
+    let process = ProcessHandles {
         logs: Some(logs),
         settings: None,
     };
@@ -219,21 +219,21 @@ async fn panic_message_is_absent_from_logs_status_and_support_bundle() {
         ..DevOptions::default()
     };
     let dev = formed_with(&env, options).await;
-    chained(&dev).await;
+    wait_for_hash_chain(&dev).await;
     let client = client_of(&env, &dev.api_addresses());
-    let id = opened(&client).await;
-    let loud = |defect: &str| SendRequest {
+    let id = open_conversation(&client).await;
+    let panicking_message = |defect: &str| SendRequest {
         conversation_id: id.clone(),
         text: format!("\u{2620} {defect} {}", CANARIES[2]),
         ..SendRequest::default()
     };
-    let refused = client.customer().send(loud("decide")).await.unwrap_err();
-    assert_eq!(refused.reason_name(), "MACHINE_DEFECT", "{refused:?}");
-    assert!(sung(&refused.message).is_empty(), "{refused:?}");
-    let other = opened_as(&client, "bob").await;
+    let refused = client.customer().send(panicking_message("decide")).await.unwrap_err();
+    assert_eq!(refused.reason_name(), "STATE_MACHINE_FAULT", "{refused:?}");
+    assert!(find_canaries(&refused.message).is_empty(), "{refused:?}");
+    let other = open_conversation_as(&client, "bob").await;
     let evolve = SendRequest {
         conversation_id: other,
-        ..loud("evolve")
+        ..panicking_message("evolve")
     };
     let customer = client.customer();
     let sending = timeout(Duration::from_millis(500), customer.send(evolve));
@@ -245,11 +245,11 @@ async fn panic_message_is_absent_from_logs_status_and_support_bundle() {
     assert!(halt.reason.contains("panicked in apply"), "{}", halt.reason);
     let operator = client.operator();
     let status = operator.get_status(Default::default()).await.unwrap();
-    let found = sung(&format!("{status:?}"));
+    let found = find_canaries(&format!("{status:?}"));
     assert!(found.is_empty(), "{found:#?}");
-    let part = operator.get_node_report(Default::default()).await.unwrap();
+    let part = operator.get_support_bundle(Default::default()).await.unwrap();
     for file in &part.files {
-        let found = sung(&String::from_utf8_lossy(&file.content));
+        let found = find_canaries(&String::from_utf8_lossy(&file.content));
         assert!(found.is_empty(), "{}: {found:#?}", file.name);
     }
     let log = part
@@ -262,26 +262,26 @@ async fn panic_message_is_absent_from_logs_status_and_support_bundle() {
     timeout(Duration::from_secs(60), dev.shutdown())
         .await
         .expect("the nodes shut down");
-    let found = sung(&memory.text());
+    let found = find_canaries(&memory.text());
     assert!(found.is_empty(), "{found:#?}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn log_lines_identify_their_node() {
-    let (memory, _listening) = listening("info", LogFormat::Json);
+    let (memory, _guard) = capture_logs("info", LogFormat::Json);
     let env = memory::env(33);
     let dev = formed(&env, false).await;
     dev.shutdown().await;
-    let said = memory.text();
+    let log_text = memory.text();
     for node in dev.nodes() {
         let identity = node.identity();
         let ours = format!(
             "\"message\":\"the node is ready\",\"site\":\"{}\",\"node\":\"{}\"",
             identity.site, identity.node_name
         );
-        assert_eq!(said.matches(&ours).count(), 1, "{ours}\n{said}");
+        assert_eq!(log_text.matches(&ours).count(), 1, "{ours}\n{log_text}");
     }
-    let cells = said
+    let cells = log_text
         .lines()
         .filter(|line| line.contains("\"cell\":\"main\""));
     assert!(cells.count() >= 3, "each replica logs a line that names its cell");

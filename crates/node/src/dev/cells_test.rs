@@ -4,15 +4,15 @@
 use std::time::Duration;
 
 use client::api::{OpenRequest, SendRequest};
-use client::{AgentDesk, Client, DeskEvent, DeskLogin};
+use client::{AgentSession, Client, AgentSessionEvent, AgentLogin};
 use runtime::{Env, memory};
 use tokio::time::timeout;
 
 use super::dev_test::status_until;
-use super::talk_test::{WAIT, client_of, formed_with, opened, opened_as, read_until, taken, texts};
-use super::{Dev, DevOptions, SITES};
+use super::talk_test::{WAIT, client_of, formed_with, open_conversation, open_conversation_as, read_until, accept_by_any, texts};
+use super::{DevCluster, DevOptions, SITES};
 
-pub(crate) async fn with_a_cell_each(env: &Env) -> Dev {
+pub(crate) async fn start_with_cell_per_site(env: &Env) -> DevCluster {
     let options = DevOptions {
         one_cell: false,
         ..DevOptions::default()
@@ -29,8 +29,8 @@ pub(crate) async fn with_a_cell_each(env: &Env) -> Dev {
     dev
 }
 
-fn desk_of(client: &Client, agent: &str) -> AgentDesk {
-    client.agent().desk(DeskLogin {
+fn sign_in(client: &Client, agent: &str) -> AgentSession {
+    client.agent().start_session(AgentLogin {
         agent: agent.to_owned(),
         device_id: String::new(),
         session: 0,
@@ -39,9 +39,9 @@ fn desk_of(client: &Client, agent: &str) -> AgentDesk {
 }
 
 /// Reads agent session events until one matches `wanted`.
-async fn until(desk: &mut AgentDesk, wanted: impl Fn(&DeskEvent) -> bool) -> DeskEvent {
+async fn wait_for_event(session: &mut AgentSession, wanted: impl Fn(&AgentSessionEvent) -> bool) -> AgentSessionEvent {
     let reading = async {
-        while let Some(event) = desk.next().await {
+        while let Some(event) = session.next().await {
             if wanted(&event) {
                 return event;
             }
@@ -60,7 +60,7 @@ async fn cells_are_created_without_waiting_for_other_cells_leaders() {
     };
     let dev = formed_with(&env, options).await;
     let all = async {
-        while dev.nodes()[0].inside().control().cells.len() < SITES.len() {
+        while dev.nodes()[0].inspector().control().cells.len() < SITES.len() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
@@ -74,7 +74,7 @@ async fn cells_are_created_without_waiting_for_other_cells_leaders() {
 #[tokio::test(start_paused = true)]
 async fn remote_agent_serves_whole_conversation() {
     let env = memory::env(51);
-    let dev = with_a_cell_each(&env).await;
+    let dev = start_with_cell_per_site(&env).await;
     let addresses = dev.api_addresses();
     // The agent's home is Frankfurt, but she connects through Shanghai. The customer's home is
     // Virginia.
@@ -82,28 +82,28 @@ async fn remote_agent_serves_whole_conversation() {
         client_of(&env, &addresses[..1]),
         client_of(&env, &addresses[1..2]),
     );
-    let desk = desk_of(&agents, "anna-becker");
-    let id = opened(&customers).await;
-    let mut conversation = customers.customer().attach(&id, 0);
-    let (mut desk, epoch) = taken(vec![desk], &env, &id).await;
-    desk.reply(&id, epoch, "how can I help?").await.unwrap();
+    let session = sign_in(&agents, "anna-becker");
+    let id = open_conversation(&customers).await;
+    let mut conversation = customers.customer().stream_conversation(&id, 0);
+    let (mut session, epoch) = accept_by_any(vec![session], &env, &id).await;
+    session.reply(&id, epoch, "how can I help?").await.unwrap();
     read_until(&mut conversation, "how can I help?").await;
     conversation.send("where is my parcel?").await.unwrap();
-    until(
-        &mut desk,
-        |event| matches!(event, DeskEvent::Item { conversation_id, .. } if *conversation_id == id),
+    wait_for_event(
+        &mut session,
+        |event| matches!(event, AgentSessionEvent::Item { conversation_id, .. } if *conversation_id == id),
     )
     .await;
-    desk.close(&id, epoch, "found").await.unwrap();
-    desk.finish_wrap_up(&id, epoch).await.unwrap();
-    until(
-        &mut desk,
-        |event| matches!(event, DeskEvent::Gone(gone) if gone.conversation_id == id),
+    session.close(&id, epoch, "found").await.unwrap();
+    session.finish_wrap_up(&id, epoch).await.unwrap();
+    wait_for_event(
+        &mut session,
+        |event| matches!(event, AgentSessionEvent::Removed(gone) if gone.conversation_id == id),
     )
     .await;
-    until(
-        &mut desk,
-        |event| matches!(event, DeskEvent::Agent(agent) if agent.used == 0),
+    wait_for_event(
+        &mut session,
+        |event| matches!(event, AgentSessionEvent::Agent(agent) if agent.used_units == 0),
     )
     .await;
     let readers = client_of(&env, &addresses[2..]);
@@ -115,7 +115,7 @@ async fn remote_agent_serves_whole_conversation() {
 }
 
 /// Opens an English conversation about flights on the given channel account.
-pub(super) async fn about_flights(client: &Client, account: &str) -> String {
+pub(super) async fn open_about_flights(client: &Client, account: &str) -> String {
     let request = OpenRequest {
         account: account.to_owned(),
         customer: format!("traveller-{account}"),
@@ -131,31 +131,31 @@ pub(super) async fn about_flights(client: &Client, account: &str) -> String {
 #[tokio::test(start_paused = true)]
 async fn agent_capacity_is_enforced_across_cells() {
     let env = memory::env(52);
-    let dev = with_a_cell_each(&env).await;
+    let dev = start_with_cell_per_site(&env).await;
     let client = client_of(&env, &dev.api_addresses());
     let mut ids = Vec::new();
     for account in ["web-cn", "web-de", "web-us"] {
-        ids.push(about_flights(&client, account).await);
+        ids.push(open_about_flights(&client, account).await);
     }
     // This agent is a trainee with a capacity of two chats.
-    let mut desk = desk_of(&client, "tobias-lang");
+    let mut session = sign_in(&client, "tobias-lang");
     let (mut held, mut most) = (Vec::new(), 0);
     let mut finished = Vec::new();
     while finished.len() < ids.len() {
-        match until(&mut desk, |_| true).await {
-            DeskEvent::Offer(offer) => drop(desk.accept(&offer).await.unwrap()),
-            DeskEvent::Agent(agent) => {
-                most = most.max(agent.used);
-                assert_eq!(agent.used, 25 * agent.conversations);
+        match wait_for_event(&mut session, |_| true).await {
+            AgentSessionEvent::Offer(offer) => drop(session.accept(&offer).await.unwrap()),
+            AgentSessionEvent::Agent(agent) => {
+                most = most.max(agent.used_units);
+                assert_eq!(agent.used_units, 25 * agent.conversations);
             }
-            DeskEvent::Held(conversation) => {
+            AgentSessionEvent::Assigned(conversation) => {
                 held.push(conversation.conversation.unwrap());
                 let is_last = finished.len() + held.len() == ids.len();
                 let done = held.len() - usize::from(!is_last);
                 for summary in held.drain(..done) {
                     let (id, epoch) = (summary.conversation_id, summary.owner_epoch);
-                    desk.close(&id, epoch, "done").await.unwrap();
-                    desk.finish_wrap_up(&id, epoch).await.unwrap();
+                    session.close(&id, epoch, "done").await.unwrap();
+                    session.finish_wrap_up(&id, epoch).await.unwrap();
                     finished.push(id);
                 }
             }
@@ -173,16 +173,16 @@ async fn agent_capacity_is_enforced_across_cells() {
 async fn conversation_survives_loss_of_customer_or_agent_site() {
     for lost in [1, 2] {
         let env = memory::env(53);
-        let dev = with_a_cell_each(&env).await;
+        let dev = start_with_cell_per_site(&env).await;
         let client = client_of(&env, &dev.api_addresses()[..1]);
-        let desk = desk_of(&client, "anna-becker");
-        let id = opened_as(&client, "joe").await;
-        let mut conversation = client.customer().attach(&id, 0);
-        let (desk, epoch) = taken(vec![desk], &env, &id).await;
-        desk.reply(&id, epoch, "before").await.unwrap();
+        let session = sign_in(&client, "anna-becker");
+        let id = open_conversation_as(&client, "joe").await;
+        let mut conversation = client.customer().stream_conversation(&id, 0);
+        let (session, epoch) = accept_by_any(vec![session], &env, &id).await;
+        session.reply(&id, epoch, "before").await.unwrap();
         read_until(&mut conversation, "before").await;
         dev.nodes()[lost].kill().await;
-        timeout(WAIT, desk.reply(&id, epoch, "after"))
+        timeout(WAIT, session.reply(&id, epoch, "after"))
             .await
             .expect("the reply is acknowledged")
             .unwrap();
@@ -204,14 +204,14 @@ async fn conversation_survives_loss_of_customer_or_agent_site() {
 #[tokio::test(start_paused = true)]
 async fn conversation_on_hold_is_reassigned_when_remote_agent_signs_out() {
     let env = memory::env(54);
-    let dev = with_a_cell_each(&env).await;
+    let dev = start_with_cell_per_site(&env).await;
     let client = client_of(&env, &dev.api_addresses());
-    let id = opened(&client).await;
-    let (desk, epoch) = taken(vec![desk_of(&client, "anna-becker")], &env, &id).await;
-    desk.hold(&id, epoch).await.unwrap();
-    desk.log_out().await.unwrap();
-    let (desk, epoch) = taken(vec![desk_of(&client, "noah-bennett")], &env, &id).await;
-    desk.reply(&id, epoch, "here I am").await.unwrap();
+    let id = open_conversation(&client).await;
+    let (session, epoch) = accept_by_any(vec![sign_in(&client, "anna-becker")], &env, &id).await;
+    session.hold(&id, epoch).await.unwrap();
+    session.log_out().await.unwrap();
+    let (session, epoch) = accept_by_any(vec![sign_in(&client, "noah-bennett")], &env, &id).await;
+    session.reply(&id, epoch, "here I am").await.unwrap();
     assert_eq!(texts(&client, &id).await, ["hello", "here I am"]);
     dev.shutdown().await;
 }
@@ -219,16 +219,16 @@ async fn conversation_on_hold_is_reassigned_when_remote_agent_signs_out() {
 #[tokio::test(start_paused = true)]
 async fn conversation_is_reassigned_when_remote_agent_cell_is_unresponsive() {
     let env = memory::env(55);
-    let dev = with_a_cell_each(&env).await;
+    let dev = start_with_cell_per_site(&env).await;
     let client = client_of(&env, &dev.api_addresses());
-    let id = opened(&client).await;
-    let (desk, epoch) = taken(vec![desk_of(&client, "anna-becker")], &env, &id).await;
-    desk.reply(&id, epoch, "let me see").await.unwrap();
+    let id = open_conversation(&client).await;
+    let (session, epoch) = accept_by_any(vec![sign_in(&client, "anna-becker")], &env, &id).await;
+    session.reply(&id, epoch, "let me see").await.unwrap();
 
     domain::cell::arm_defects();
     // This message halts every replica of the Frankfurt cell, which is Anna's home cell.
     let poison = SendRequest {
-        conversation_id: about_flights(&client, "web-de").await,
+        conversation_id: open_about_flights(&client, "web-de").await,
         text: "\u{2620} evolve".to_owned(),
         ..SendRequest::default()
     };
@@ -237,8 +237,8 @@ async fn conversation_is_reassigned_when_remote_agent_cell_is_unresponsive() {
     assert!(!matches!(sent, Ok(Ok(_))), "no replica can have applied the entry");
 
     tokio::time::sleep(WAIT).await;
-    let (desk, epoch) = taken(vec![desk_of(&client, "noah-bennett")], &env, &id).await;
-    desk.reply(&id, epoch, "here I am").await.unwrap();
+    let (session, epoch) = accept_by_any(vec![sign_in(&client, "noah-bennett")], &env, &id).await;
+    session.reply(&id, epoch, "here I am").await.unwrap();
     assert_eq!(
         texts(&client, &id).await,
         ["hello", "let me see", "here I am"]

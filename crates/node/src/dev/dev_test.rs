@@ -3,23 +3,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use pb::api::v1::watch_floor_response::Response as Told;
+use pb::api::v1::watch_realtime_stats_response::Response as Told;
 use pb::api::v1::{
-    FloorView, GetStatusRequest, GetStatusResponse, Health, ListAgentsRequest, WatchFloorRequest,
-    WatchFloorResponse,
+    RealtimeStats, GetStatusRequest, GetStatusResponse, Health, ListAgentsRequest, WatchRealtimeStatsRequest,
+    WatchRealtimeStatsResponse,
 };
 use rpc::api::v1::cluster_service_client::ClusterServiceClient;
-use rpc::api::v1::floor_service_client::FloorServiceClient;
+use rpc::api::v1::supervisor_service_client::SupervisorServiceClient;
 use runtime::memory::MemoryDisk;
 use runtime::{Env, memory};
 use tokio::time::{Instant, timeout};
 use tonic::Streaming;
 
-use super::{Dev, DevOptions, config, dev};
-use crate::doors::link;
+use super::{DevCluster, DevOptions, config, dev};
+use crate::forward::link;
 use crate::start::{Node, run};
 
-pub(super) async fn formed(env: &Env) -> Dev {
+pub(super) async fn formed(env: &Env) -> DevCluster {
     let options = DevOptions {
         port: 0,
         ..DevOptions::default()
@@ -62,11 +62,11 @@ pub(super) async fn status_until(
 /// Returns true if the cluster is healthy and the reported cell has adopted the routing
 /// configuration.
 fn is_ok(status: &GetStatusResponse) -> bool {
-    let has_plan = status
-        .floor
+    let has_routing_config = status
+        .stats
         .as_ref()
         .is_some_and(|floor| !floor.queues.is_empty());
-    status.health() == Health::Ok && has_plan
+    status.health() == Health::Ok && has_routing_config
 }
 
 #[tokio::test(start_paused = true)]
@@ -87,9 +87,9 @@ async fn three_nodes_form_cluster_that_tolerates_one_site_failure() {
                 group.members.iter().filter(|member| member.voter).count(),
                 3
             );
-            assert_eq!((group.survives_nodes, group.survives_sites), (1, 1));
+            assert_eq!((group.tolerated_node_failures, group.tolerated_site_failures), (1, 1));
         }
-        assert_eq!(status.plan_version, 1);
+        assert_eq!(status.routing_config_version, 1);
         assert_eq!(status.problems, Vec::<String>::new());
     }
     dev.shutdown().await;
@@ -100,11 +100,11 @@ async fn every_node_lists_agents_of_all_sites_once_all_cells_run() {
     for seed in 1..=4 {
         let env = memory::env(seed);
         let dev = formed(&env).await;
-        let whole = timeout(Duration::from_secs(20), dev.whole());
+        let whole = timeout(Duration::from_secs(20), dev.all_cells_running());
         whole.await.expect("all cells are running");
         for address in dev.api_addresses() {
             let channel = link::connect(env.network.clone(), address, None).await;
-            let mut floor = FloorServiceClient::new(channel.unwrap());
+            let mut floor = SupervisorServiceClient::new(channel.unwrap());
             let listed = floor.list_agents(ListAgentsRequest::default()).await;
             assert_eq!(listed.unwrap().into_inner().agents.len(), 40, "{seed}");
         }
@@ -130,7 +130,7 @@ async fn status_names_failed_node_and_others_keep_serving() {
         "{:?}",
         status.problems
     );
-    assert!(status.groups.iter().all(|group| group.survives_sites == 0));
+    assert!(status.groups.iter().all(|group| group.tolerated_site_failures == 0));
     dev.nodes()[1].kill().await;
     dev.nodes()[2].kill().await;
 }
@@ -166,12 +166,12 @@ async fn drain_transfers_leadership_within_deadline() {
 }
 
 /// Adds a second node at the first site. It has no replica of the cell.
-pub(super) async fn joined(env: &Env, dev: &Dev) -> Node {
-    joined_at(env, dev, (0, "sha-n2")).await
+pub(super) async fn join_second_node(env: &Env, dev: &DevCluster) -> Node {
+    join_node_at(env, dev, (0, "sha-n2")).await
 }
 
 /// Adds a node with the given name at the site with index `at`.
-pub(super) async fn joined_at(env: &Env, dev: &Dev, (at, name): (usize, &str)) -> Node {
+pub(super) async fn join_node_at(env: &Env, dev: &DevCluster, (at, name): (usize, &str)) -> Node {
     let options = DevOptions {
         port: 0,
         ..DevOptions::default()
@@ -191,10 +191,10 @@ pub(super) async fn joined_at(env: &Env, dev: &Dev, (at, name): (usize, &str)) -
     node
 }
 
-async fn view(floor: &mut Streaming<WatchFloorResponse>) -> FloorView {
-    let told = timeout(Duration::from_secs(10), floor.message()).await;
-    match told.expect("an update arrives in time").unwrap().unwrap().response {
-        Some(Told::Floor(view)) => view,
+async fn view(floor: &mut Streaming<WatchRealtimeStatsResponse>) -> RealtimeStats {
+    let message = timeout(Duration::from_secs(10), floor.message()).await;
+    match message.expect("an update arrives in time").unwrap().unwrap().response {
+        Some(Told::Stats(view)) => view,
         other => panic!("expected a stats update, got {other:?}"),
     }
 }
@@ -203,20 +203,20 @@ async fn view(floor: &mut Streaming<WatchFloorResponse>) -> FloorView {
 async fn node_without_replica_serves_realtime_stats_from_any_surviving_replica() {
     let env = memory::env(4);
     let dev = formed(&env).await;
-    let fourth = joined(&env, &dev).await;
+    let fourth = join_second_node(&env, &dev).await;
     let own = status_until(&env, &fourth, is_ok).await;
     let expected = status_until(&env, &dev.nodes()[0], is_ok).await;
-    let (own, expected) = (own.floor.unwrap(), expected.floor.unwrap());
+    let (own, expected) = (own.stats.unwrap(), expected.stats.unwrap());
     assert!(!own.queues.is_empty() && own.applied_index > 0, "{own:?}");
     assert_eq!(own.queues.len(), expected.queues.len());
     let api = fourth.addresses().api.to_string();
     let channel = link::connect(env.network.clone(), api, None).await;
-    let request = WatchFloorRequest {
-        every_ms: 250,
-        ..WatchFloorRequest::default()
+    let request = WatchRealtimeStatsRequest {
+        interval_ms: 250,
+        ..WatchRealtimeStatsRequest::default()
     };
-    let mut service = FloorServiceClient::new(channel.unwrap());
-    let mut floor = service.watch_floor(request).await.unwrap().into_inner();
+    let mut service = SupervisorServiceClient::new(channel.unwrap());
+    let mut floor = service.watch_realtime_stats(request).await.unwrap().into_inner();
     let first = view(&mut floor).await;
     assert_eq!(first.endpoints.len(), 3);
     assert_eq!(first.queues.len(), expected.queues.len());
@@ -235,10 +235,10 @@ async fn node_without_replica_serves_realtime_stats_from_any_surviving_replica()
                 .message()
                 .await
                 .unwrap()
-                .and_then(|told| told.response)
+                .and_then(|message| message.response)
             {
                 Some(Told::Ended(ended)) => return ended,
-                Some(Told::Floor(_)) => {}
+                Some(Told::Stats(_)) => {}
                 None => panic!("the stream closed without a reason"),
             }
         }

@@ -1,15 +1,15 @@
 //! Tests of drills, in which a site is isolated on purpose.
 
-use pb::api::v1::{EndDrillRequest, GetStatusResponse, Health, SiteState, WithdrawSiteRequest};
+use pb::api::v1::{EndDrillRequest, GetStatusResponse, Health, SiteState, StartDrillRequest};
 use runtime::{Env, memory};
 use tokio::time::{Duration, timeout};
 
-use super::Dev;
-use super::cells_test::with_a_cell_each;
+use super::DevCluster;
+use super::cells_test::start_with_cell_per_site;
 use super::dev_test::{status, status_until};
-use super::sites_test::state;
+use super::sites_test::site_state;
 use super::stubs_test::Stubs;
-use super::talk_test::{WAIT, client_of, opened, texts};
+use super::talk_test::{WAIT, client_of, open_conversation, texts};
 
 fn leader(status: &GetStatusResponse, cell: &str) -> String {
     let mut groups = status.groups.iter();
@@ -19,20 +19,20 @@ fn leader(status: &GetStatusResponse, cell: &str) -> String {
 
 /// Starts a cluster and, from the first site, starts a drill that isolates Frankfurt for the
 /// maximum of eight minutes.
-async fn withdrawn(env: &Env) -> (Dev, Stubs) {
-    let dev = with_a_cell_each(env).await;
+async fn start_cluster_in_drill(env: &Env) -> (DevCluster, Stubs) {
+    let dev = start_with_cell_per_site(env).await;
     let near = &dev.nodes()[0];
-    let well = |status: &GetStatusResponse| status.health() == Health::Ok;
-    status_until(env, near, well).await;
+    let is_healthy = |status: &GetStatusResponse| status.health() == Health::Ok;
+    status_until(env, near, is_healthy).await;
     let mut operator = Stubs::at(env, near).await;
-    let withdraw = WithdrawSiteRequest {
+    let withdraw = StartDrillRequest {
         site: "fra".to_owned(),
-        for_ms: 480_000,
-        staff: "mia".to_owned(),
+        duration_ms: 480_000,
+        requested_by: "mia".to_owned(),
     };
-    operator.cluster.withdraw_site(withdraw).await.unwrap();
-    let is_away = |status: &GetStatusResponse| state(status, "fra") == SiteState::Down;
-    status_until(env, near, is_away).await;
+    operator.cluster.start_drill(withdraw).await.unwrap();
+    let is_agent_absent = |status: &GetStatusResponse| site_state(status, "fra") == SiteState::Down;
+    status_until(env, near, is_agent_absent).await;
     (dev, operator)
 }
 
@@ -40,13 +40,13 @@ async fn withdrawn(env: &Env) -> (Dev, Stubs) {
 fn ended_early(status: &GetStatusResponse) -> Option<&str> {
     let mut nodes = status.nodes.iter();
     let there = nodes.find(|node| node.site == "fra" && node.reachable)?;
-    Some(&there.drill.as_ref()?.ended_early)
+    Some(&there.drill.as_ref()?.early_end_reason)
 }
 
 #[tokio::test(start_paused = true)]
 async fn drill_ends_when_another_site_really_fails() {
     let env = memory::env(96);
-    let (dev, _operator) = withdrawn(&env).await;
+    let (dev, _operator) = start_cluster_in_drill(&env).await;
     dev.nodes()[2].kill().await;
     let serves = |status: &GetStatusResponse| {
         let mut leaders = status.groups.iter().map(|group| &group.leader);
@@ -63,11 +63,11 @@ async fn drill_ends_when_another_site_really_fails() {
 #[tokio::test(start_paused = true)]
 async fn operator_can_end_drill_from_any_other_node() {
     let env = memory::env(97);
-    let (dev, _operator) = withdrawn(&env).await;
+    let (dev, _operator) = start_cluster_in_drill(&env).await;
     let mut other = Stubs::at(&env, &dev.nodes()[2]).await;
     let end = EndDrillRequest {
         site: "fra".to_owned(),
-        staff: "mia".to_owned(),
+        requested_by: "mia".to_owned(),
     };
     other.cluster.end_drill(end.clone()).await.unwrap();
     let is_back = |status: &GetStatusResponse| ended_early(status).is_some();
@@ -84,38 +84,38 @@ async fn operator_can_end_drill_from_any_other_node() {
 #[tokio::test(start_paused = true)]
 async fn drilled_site_fails_over_and_returns_automatically() {
     let env = memory::env(95);
-    let dev = with_a_cell_each(&env).await;
+    let dev = start_with_cell_per_site(&env).await;
     let near = &dev.nodes()[0];
     let mut addresses = dev.api_addresses();
     addresses.rotate_left(1);
     let customers = client_of(&env, &addresses);
-    let id = opened(&customers).await;
-    let well = |status: &GetStatusResponse| status.health() == Health::Ok;
-    let healthy = status_until(&env, near, well).await;
+    let id = open_conversation(&customers).await;
+    let is_healthy = |status: &GetStatusResponse| status.health() == Health::Ok;
+    let healthy = status_until(&env, near, is_healthy).await;
     let groups = healthy.groups.iter();
     let homes = groups.filter(|group| id.starts_with(&format!("c{}-", group.cell)));
     assert_eq!(homes.count(), 1, "the ID {id} must start with its cell number");
 
     let mut operator = Stubs::at(&env, near).await;
-    let withdraw = WithdrawSiteRequest {
+    let withdraw = StartDrillRequest {
         site: "fra".to_owned(),
-        for_ms: 60_000,
-        staff: "op".to_owned(),
+        duration_ms: 60_000,
+        requested_by: "op".to_owned(),
     };
-    let asked = operator.cluster.withdraw_site(withdraw).await.unwrap();
-    assert_eq!(asked.into_inner().nodes, ["fra-n1"]);
+    let started = operator.cluster.start_drill(withdraw).await.unwrap();
+    assert_eq!(started.into_inner().nodes, ["fra-n1"]);
     let others_lead = |status: &GetStatusResponse| {
         let leader = leader(status, "fra-c1");
-        state(status, "fra") == SiteState::Down && !leader.is_empty() && leader != "fra-n1"
+        site_state(status, "fra") == SiteState::Down && !leader.is_empty() && leader != "fra-n1"
     };
     status_until(&env, near, others_lead).await;
-    let conversation = customers.customer().attach(&id, 0);
-    let said = conversation.send("is anybody there?");
-    timeout(WAIT, said).await.expect("the message is acknowledged").unwrap();
+    let conversation = customers.customer().stream_conversation(&id, 0);
+    let sending = conversation.send("is anybody there?");
+    timeout(WAIT, sending).await.expect("the message is acknowledged").unwrap();
 
     let is_back = |status: &GetStatusResponse| {
         let mut nodes = status.nodes.iter();
-        nodes.all(|node| node.reachable) && state(status, "fra") == SiteState::Up
+        nodes.all(|node| node.reachable) && site_state(status, "fra") == SiteState::Up
     };
     // Wait for the one-minute drill, plus the 30 s for which the site must be healthy.
     tokio::time::sleep(Duration::from_secs(90)).await;

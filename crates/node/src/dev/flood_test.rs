@@ -6,13 +6,13 @@
 
 use std::time::Duration;
 
-use pb::api::v1::{AttachRequest, GetTranscriptRequest, OpenRequest, SendRequest, attach_request};
+use pb::api::v1::{StreamConversationRequest, GetTranscriptRequest, OpenRequest, SendRequest, stream_conversation_request};
 use runtime::memory;
 use tokio::time::{Instant, timeout};
 
 use super::DevOptions;
-use super::stubs_test::{Attached, Stubs, opening};
-use super::talk_test::{by_role, formed_with};
+use super::stubs_test::{ConversationStream, Stubs, opening};
+use super::talk_test::{addresses_leader_last, formed_with};
 
 /// Number of messages that the flooding client tries to send.
 const FLOOD: usize = 40_000;
@@ -23,32 +23,32 @@ const TEXT_BYTES: usize = 1_024;
 /// Each stored message sends at least 1 KiB back (the response and the echo), so 64 fill the
 /// client's receive window. By then, 128 more are being proposed and 960 (1 MiB) are in the node's
 /// receive window. The two queues in between, of 256 and 1,024 messages, are counted as full.
-const TAKEN_MAX: usize = 64 + 128 + 960 + 256 + 1_024;
+const ACCEPTED_MAX: usize = 64 + 128 + 960 + 256 + 1_024;
 /// The client counts as blocked when a send does not complete within this time.
-const STOPPED: Duration = Duration::from_secs(30);
+const BLOCKED_AFTER: Duration = Duration::from_secs(30);
 /// Maximum time for serving another client during the flood.
 const OTHERS_WAIT: Duration = Duration::from_secs(1);
 
 #[tokio::test(start_paused = true)]
 async fn flooding_client_is_blocked_and_others_are_served() {
     let env = memory::env(75);
-    let floor = include_str!("reasons_test/floor.toml");
+    let routing_config = include_str!("reasons_test/floor.toml");
     // Disable the customer rate limit, which is the harder case.
-    let floor = floor.replace("customer_commands_max = 40", "customer_commands_max = 0");
+    let routing_config = routing_config.replace("customer_commands_max = 40", "customer_commands_max = 0");
     let options = DevOptions {
-        floor: Some(floor),
+        routing_config: Some(routing_config),
         ..DevOptions::default()
     };
     let dev = formed_with(&env, options).await;
-    let (_, leader) = by_role(&dev).await;
+    let (_, leader) = addresses_leader_last(&dev).await;
     // Test on the leader and on a node that forwards to it.
     for at in [leader, (leader + 1) % 3] {
         let mut node = Stubs::at(&env, &dev.nodes()[at]).await;
-        let id = node.opened(&format!("flood-{at}")).await;
+        let id = node.open_conversation(&format!("flood-{at}")).await;
         let flooder = Stubs::at(&env, &dev.nodes()[at]).await;
-        let stream = Attached::begin(flooder.channel, &id, 0).await.unwrap();
-        let taken = flood(&stream, &id).await;
-        assert!(taken <= TAKEN_MAX, "{taken} messages were accepted");
+        let stream = ConversationStream::begin(flooder.channel, &id, 0).await.unwrap();
+        let accepted = flood(&stream, &id).await;
+        assert!(accepted <= ACCEPTED_MAX, "{accepted} messages were accepted");
         let others = Instant::now();
         let request = OpenRequest {
             request_id: node.id(),
@@ -75,17 +75,17 @@ async fn flooding_client_is_blocked_and_others_are_served() {
 }
 
 /// Sends until the stream blocks. Returns the number of messages that were accepted.
-async fn flood(stream: &Attached, id: &str) -> usize {
+async fn flood(stream: &ConversationStream, id: &str) -> usize {
     let text = "x".repeat(TEXT_BYTES);
     for number in 0..FLOOD {
-        let request = Some(attach_request::Request::Send(SendRequest {
+        let request = Some(stream_conversation_request::Request::Send(SendRequest {
             conversation_id: id.to_owned(),
             request_id: format!("flood-{number}"),
             text: text.clone(),
             ..SendRequest::default()
         }));
-        let sending = stream.up.send(AttachRequest { request });
-        if timeout(STOPPED, sending).await.is_err() {
+        let sending = stream.up.send(StreamConversationRequest { request });
+        if timeout(BLOCKED_AFTER, sending).await.is_err() {
             return number;
         }
     }

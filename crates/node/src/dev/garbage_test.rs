@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::stream;
 use http::{HeaderMap, Request};
 use http_body_util::{BodyExt, Full};
-use pb::api::v1::{AttachBegin, AttachRequest, ErrorReason, attach_request};
+use pb::api::v1::{ConversationStreamStart, StreamConversationRequest, ErrorReason, stream_conversation_request};
 use prost::Message as _;
 use runtime::{BoxConn, Env, memory};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -21,48 +21,48 @@ use tonic::{Code, Status};
 use tonic_types::StatusExt;
 use tower::{Service, ServiceExt};
 
-use super::stubs_test::{Raw, Stubs};
+use super::stubs_test::{RawClient, Stubs};
 use super::talk_test::formed_with;
-use super::{Dev, DevOptions};
+use super::{DevCluster, DevOptions};
 
 /// The HTTP/2 connection preface, followed by an empty SETTINGS frame.
-const BEGUN: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00";
+const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00";
 /// The longest time that an idle connection stays open: the handshake, a keepalive ping and the
 /// wait for its response.
-const SILENCE: Duration = limits::SERVER_KEEPALIVE_EVERY
+const IDLE_TIMEOUT: Duration = limits::SERVER_KEEPALIVE_INTERVAL
     .saturating_add(limits::SERVER_KEEPALIVE_WAIT)
     .saturating_add(limits::SERVER_HANDSHAKE_WAIT);
 const SEND: &str = "/antiphon.api.v1.ConversationService/Send";
-const ATTACH: &str = "/antiphon.api.v1.ConversationService/Attach";
-const WATCH: &str = "/antiphon.api.v1.FloorService/WatchFloor";
+const ATTACH: &str = "/antiphon.api.v1.ConversationService/StreamConversation";
+const WATCH: &str = "/antiphon.api.v1.SupervisorService/WatchRealtimeStats";
 
-async fn floor(env: &Env) -> Dev {
+async fn start_cluster(env: &Env) -> DevCluster {
     let options = DevOptions {
-        floor: Some(include_str!("reasons_test/floor.toml").to_owned()),
+        routing_config: Some(include_str!("reasons_test/floor.toml").to_owned()),
         ..DevOptions::default()
     };
     formed_with(env, options).await
 }
 
-async fn dial(env: &Env, dev: &Dev) -> BoxConn {
+async fn dial(env: &Env, dev: &DevCluster) -> BoxConn {
     let api = dev.nodes()[0].addresses().api.to_string();
     env.network.dial(&api).await.unwrap()
 }
 
 /// Sends `bytes` on a new connection and reads until the node closes it.
-async fn said(env: &Env, dev: &Dev, bytes: &[u8]) -> Vec<u8> {
+async fn send_raw(env: &Env, dev: &DevCluster, bytes: &[u8]) -> Vec<u8> {
     let mut connection = dial(env, dev).await;
     // The node may close the connection during the write, which is also a valid response.
     let _ = connection.write_all(bytes).await;
-    let mut heard = Vec::new();
-    let hearing = connection.read_to_end(&mut heard);
-    let ended = timeout(SILENCE + Duration::from_secs(1), hearing).await;
+    let mut received = Vec::new();
+    let reading = connection.read_to_end(&mut received);
+    let ended = timeout(IDLE_TIMEOUT + Duration::from_secs(1), reading).await;
     assert!(
         ended.is_ok(),
         "{:?} keeps the connection open",
         Bytes::copy_from_slice(bytes)
     );
-    heard
+    received
 }
 
 /// Builds an HTTP/2 frame whose header declares `length`, regardless of the payload's actual size.
@@ -77,35 +77,35 @@ fn frame(length: u32, kind: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
 #[tokio::test(start_paused = true)]
 async fn invalid_http2_is_answered_or_closed_and_node_keeps_serving() {
     let env = memory::env(72);
-    let dev = floor(&env).await;
-    let begun = |more: Vec<u8>| [BEGUN, &more].concat();
-    let mut sayings = vec![
+    let dev = start_cluster(&env).await;
+    let after_preface = |more: Vec<u8>| [PREFACE, &more].concat();
+    let mut inputs = vec![
         Vec::new(),
         vec![0xff; 4_096],
         b"GET / HTTP/1.0\r\n\r\n".to_vec(),
-        BEGUN[..20].to_vec(),
-        begun(vec![0xee; 64]),
+        PREFACE[..20].to_vec(),
+        after_preface(vec![0xee; 64]),
         // A 16 MiB frame although the limit is 16 KiB, a truncated frame, and a frame on a stream
         // that was never opened.
-        begun(frame(0x00ff_ffff, 0, 1, &[0; 100])),
-        begun(frame(400, 1, 1, &[0x82; 7])),
-        begun(frame(4, 0, 9, &[0; 4])),
+        after_preface(frame(0x00ff_ffff, 0, 1, &[0; 100])),
+        after_preface(frame(400, 1, 1, &[0x82; 7])),
+        after_preface(frame(4, 0, 9, &[0; 4])),
         // Invalid HPACK headers, a window update of zero, and a SETTINGS frame with an invalid
         // length.
-        begun(frame(6, 1, 1, &[0xff; 6])),
-        begun(frame(4, 8, 0, &[0; 4])),
-        begun(frame(5, 4, 0, &[0; 5])),
+        after_preface(frame(6, 1, 1, &[0xff; 6])),
+        after_preface(frame(4, 8, 0, &[0; 4])),
+        after_preface(frame(5, 4, 0, &[0; 5])),
     ];
     for length in [1, 17, 300, 5_000] {
         let random = (0..length).map(|_| env.random.next_u64().to_le_bytes()[0]);
-        sayings.push(random.collect());
+        inputs.push(random.collect());
         let random = (0..length).map(|_| env.random.next_u64().to_le_bytes()[0]);
-        sayings.push(begun(random.collect()));
+        inputs.push(after_preface(random.collect()));
     }
-    for saying in sayings {
-        said(&env, &dev, &saying).await;
+    for input in inputs {
+        send_raw(&env, &dev, &input).await;
     }
-    Stubs::at(&env, &dev.nodes()[0]).await.opened("ann").await;
+    Stubs::at(&env, &dev.nodes()[0]).await.open_conversation("ann").await;
     dev.shutdown().await;
 }
 
@@ -119,7 +119,7 @@ fn reason(status: &Status) -> ErrorReason {
 
 /// Posts a raw body to a method. Returns the response headers, merged with the trailers, and the
 /// body.
-async fn posted(node: &Stubs, path: &str, kind: &str, body: &[u8]) -> (HeaderMap, Vec<u8>) {
+async fn post_raw(node: &Stubs, path: &str, kind: &str, body: &[u8]) -> (HeaderMap, Vec<u8>) {
     let request = Request::post(format!("http://node{path}"))
         .header("content-type", kind)
         .header("te", "trailers")
@@ -138,9 +138,9 @@ async fn posted(node: &Stubs, path: &str, kind: &str, body: &[u8]) -> (HeaderMap
 async fn malformed_grpc_frames_and_messages_are_refused_with_reason() {
     use ErrorReason as R;
     let env = memory::env(73);
-    let dev = floor(&env).await;
+    let dev = start_cluster(&env).await;
     let mut node = Stubs::at(&env, &dev.nodes()[0]).await;
-    let id = node.opened("ann").await;
+    let id = node.open_conversation("ann").await;
     let cases: [(&[u8], R); 7] = [
         (&[], R::MessageMalformed),
         (&[0, 0, 0, 0, 3, 0xff, 0xff, 0xff], R::MessageMalformed),
@@ -153,24 +153,24 @@ async fn malformed_grpc_frames_and_messages_are_refused_with_reason() {
         (&[0, 0xff, 0xff, 0xff, 0xff], R::MessageTooLarge),
     ];
     for (body, expected) in cases {
-        let (headers, _) = posted(&node, SEND, "application/grpc", body).await;
+        let (headers, _) = post_raw(&node, SEND, "application/grpc", body).await;
         let status = Status::from_header_map(&headers).unwrap();
         assert_eq!(reason(&status), expected, "{body:?}");
         assert_eq!(status.code(), Code::InvalidArgument, "{body:?}");
-        let (headers, _) = posted(&node, WATCH, "application/grpc", body).await;
+        let (headers, _) = post_raw(&node, WATCH, "application/grpc", body).await;
         let status = Status::from_header_map(&headers).unwrap();
         // An empty watch request is valid, but it must still be sent as a message. An empty body is
         // malformed.
         assert_eq!(reason(&status), expected, "{body:?}");
     }
-    let begin = attach_request::Request::Begin(AttachBegin {
+    let begin = stream_conversation_request::Request::Start(ConversationStreamStart {
         conversation_id: id,
         cursor: 0,
         observe: true,
     });
     let request = Some(begin);
-    let begin = AttachRequest { request }.encode_to_vec();
-    let raw = Raw(node.channel.clone());
+    let begin = StreamConversationRequest { request }.encode_to_vec();
+    let raw = RawClient(node.channel.clone());
     for messages in [vec![vec![0xff; 9]], vec![begin, vec![0xff; 9]]] {
         let mut down = raw.stream(ATTACH, stream::iter(messages)).await.unwrap();
         let status = loop {
@@ -182,14 +182,14 @@ async fn malformed_grpc_frames_and_messages_are_refused_with_reason() {
         };
         assert_eq!(reason(&status), R::StreamProtocol);
     }
-    node.opened("bob").await;
+    node.open_conversation("bob").await;
     dev.shutdown().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn malformed_grpc_web_is_refused_with_reason() {
     let env = memory::env(74);
-    let dev = floor(&env).await;
+    let dev = start_cluster(&env).await;
     let mut node = Stubs::at(&env, &dev.nodes()[0]).await;
     let bodies: [(&str, &[u8]); 6] = [
         ("application/grpc-web+proto", &[]),
@@ -200,7 +200,7 @@ async fn malformed_grpc_web_is_refused_with_reason() {
         ("application/grpc-web-text", b"//////////8="),
     ];
     for (kind, body) in bodies {
-        let (headers, _) = posted(&node, SEND, kind, body).await;
+        let (headers, _) = post_raw(&node, SEND, kind, body).await;
         let status = Status::from_header_map(&headers).expect("the response has a gRPC status");
         assert_eq!(status.code(), Code::InvalidArgument, "{kind} {body:?}");
         let bad = [ErrorReason::MessageMalformed, ErrorReason::MessageTooLarge];
@@ -209,6 +209,6 @@ async fn malformed_grpc_web_is_refused_with_reason() {
             "{kind} {body:?}: {status:?}"
         );
     }
-    node.opened("ann").await;
+    node.open_conversation("ann").await;
     dev.shutdown().await;
 }

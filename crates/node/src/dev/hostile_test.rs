@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use futures::stream;
 use pb::api::v1::{
-    AttachResponse, ErrorReason, OpenRequest, Refusal, ResumeQueueRequest, WorkResponse,
-    attach_response, work_response,
+    StreamConversationResponse, ErrorReason, OpenRequest, Refusal, ResumeQueueRequest, AgentSessionResponse,
+    stream_conversation_response, agent_session_response,
 };
 use proptest::collection::vec;
 use proptest::prelude::{BoxedStrategy, Just, Strategy, any, prop_oneof};
@@ -28,8 +28,8 @@ use tonic::Status;
 use tonic_types::StatusExt;
 
 use super::DevOptions;
-use super::proof_test::cell;
-use super::stubs_test::{Raw, Stubs, opening};
+use super::divergence_test::cell;
+use super::stubs_test::{RawClient, Stubs, opening};
 use super::talk_test::formed_with;
 
 /// The protobuf package of the public API.
@@ -41,14 +41,14 @@ const STREAM_MAX: usize = 5;
 /// Maximum nesting depth of generated messages.
 const DEPTH_MAX: usize = 3;
 /// How long to read the responses of one stream.
-const LISTEN: Duration = Duration::from_secs(12);
+const READ_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// One method of the API.
 #[derive(Debug, Clone)]
 struct Method {
     path: String,
-    takes: String,
-    many: bool,
+    input_type: String,
+    is_client_streaming: bool,
     streams: bool,
 }
 
@@ -67,8 +67,8 @@ impl Schema {
             for service in &file.service {
                 methods.extend(service.method.iter().map(|method| Method {
                     path: format!("/{PUBLIC}.{}/{}", service.name(), method.name()),
-                    takes: method.input_type().to_owned(),
-                    many: method.client_streaming(),
+                    input_type: method.input_type().to_owned(),
+                    is_client_streaming: method.client_streaming(),
                     streams: method.client_streaming() || method.server_streaming(),
                 }));
             }
@@ -102,11 +102,11 @@ impl Schema {
         let number = u32::try_from(field.number()).unwrap();
         let one: BoxedStrategy<Vec<u8>> = match field.r#type() {
             Type::String => text(field.name(), known)
-                .prop_map(move |text| lengthy(number, text.as_bytes()))
+                .prop_map(move |text| length_delimited(number, text.as_bytes()))
                 .boxed(),
             Type::Message => self
                 .message(field.type_name(), known, depth + 1)
-                .prop_map(move |message| lengthy(number, &message))
+                .prop_map(move |message| length_delimited(number, &message))
                 .boxed(),
             _ => numbers()
                 .prop_map(move |value| varint(number, value))
@@ -124,7 +124,7 @@ impl Schema {
     }
 }
 
-fn lengthy(number: u32, bytes: &[u8]) -> Vec<u8> {
+fn length_delimited(number: u32, bytes: &[u8]) -> Vec<u8> {
     let mut encoded = Vec::new();
     encode_key(number, WireType::LengthDelimited, &mut encoded);
     encode_varint(bytes.len() as u64, &mut encoded);
@@ -157,11 +157,11 @@ fn text(field: &str, known: &[String]) -> BoxedStrategy<String> {
         "request_id" => fresh.boxed(),
         _ => known.boxed(),
     };
-    prop_oneof![6 => usual, 1 => odd(), 1 => random()].boxed()
+    prop_oneof![6 => usual, 1 => edge_case_text(), 1 => random()].boxed()
 }
 
 /// Generates strings at and beyond the limits of what is valid.
-fn odd() -> BoxedStrategy<String> {
+fn edge_case_text() -> BoxedStrategy<String> {
     let texts = [
         String::new(),
         " ".to_owned(),
@@ -200,8 +200,8 @@ type Case = (Method, Vec<Vec<u8>>);
 
 fn cases(schema: &Schema, known: &[String]) -> BoxedStrategy<Case> {
     let one = |method: &Method| {
-        let message = schema.message(&method.takes, known, 0);
-        let count = match method.many {
+        let message = schema.message(&method.input_type, known, 0);
+        let count = match method.is_client_streaming {
             true => 1..=STREAM_MAX,
             false => 1..=1,
         };
@@ -212,7 +212,7 @@ fn cases(schema: &Schema, known: &[String]) -> BoxedStrategy<Case> {
 }
 
 /// Checks that a status is one of the API's own refusals and not an internal error.
-fn is_sound(status: &Status) -> Result<(), String> {
+fn check_status(status: &Status) -> Result<(), String> {
     let details = status.get_error_details();
     let info = details.error_info().ok_or("the status has no error reason")?;
     if info.domain != "antiphon" {
@@ -220,32 +220,32 @@ fn is_sound(status: &Status) -> Result<(), String> {
     }
     let name = format!("ERROR_REASON_{}", info.reason);
     let reason = ErrorReason::from_str_name(&name);
-    is_sound_reason(reason.ok_or("the error reason is not in the schema")?)
+    check_reason(reason.ok_or("the error reason is not in the schema")?)
 }
 
-fn is_sound_reason(reason: ErrorReason) -> Result<(), String> {
+fn check_reason(reason: ErrorReason) -> Result<(), String> {
     use ErrorReason as R;
     match reason {
-        R::Internal | R::MachineDefect => Err("the reason is an internal error".to_owned()),
+        R::Internal | R::StateMachineFault => Err("the reason is an internal error".to_owned()),
         _ => Ok(()),
     }
 }
 
 /// Checks the refusal in a stream message, if it has one.
-fn is_sound_message(path: &str, message: &[u8]) -> Result<(), String> {
-    let sound = |refusal: Option<Refusal>| is_sound_reason(refusal.unwrap_or_default().reason());
+fn check_stream_message(path: &str, message: &[u8]) -> Result<(), String> {
+    let check_refusal = |refusal: Option<Refusal>| check_reason(refusal.unwrap_or_default().reason());
     if path.ends_with("/Attach") {
-        use attach_response::Response;
-        match AttachResponse::decode(message).unwrap().response {
-            Some(Response::Refused(refused)) => sound(refused.refusal),
-            Some(Response::Ended(ended)) => is_sound_reason(ended.reason()),
+        use stream_conversation_response::Response;
+        match StreamConversationResponse::decode(message).unwrap().response {
+            Some(Response::Refused(refused)) => check_refusal(refused.refusal),
+            Some(Response::Ended(ended)) => check_reason(ended.reason()),
             _ => Ok(()),
         }
     } else if path.ends_with("/Work") {
-        use work_response::Response;
-        match WorkResponse::decode(message).unwrap().response {
-            Some(Response::Refused(refused)) => sound(refused.refusal),
-            Some(Response::Ended(ended)) => is_sound_reason(ended.reason()),
+        use agent_session_response::Response;
+        match AgentSessionResponse::decode(message).unwrap().response {
+            Some(Response::Refused(refused)) => check_refusal(refused.refusal),
+            Some(Response::Ended(ended)) => check_reason(ended.reason()),
             _ => Ok(()),
         }
     } else {
@@ -253,36 +253,36 @@ fn is_sound_message(path: &str, message: &[u8]) -> Result<(), String> {
     }
 }
 
-async fn answered(raw: &Raw, (method, messages): Case) -> Result<(), String> {
+async fn run_case(raw: &RawClient, (method, messages): Case) -> Result<(), String> {
     if !method.streams {
         let message = messages.into_iter().next().unwrap_or_default();
         let answer = raw.call(&method.path, message).await;
-        return answer.map_or_else(|status| is_sound(&status), |_| Ok(()));
+        return answer.map_or_else(|status| check_status(&status), |_| Ok(()));
     }
     let opened = raw.stream(&method.path, stream::iter(messages)).await;
     let mut down = match opened {
         Ok(down) => down,
-        Err(status) => return is_sound(&status),
+        Err(status) => return check_status(&status),
     };
     let listening = async {
         loop {
             match down.message().await {
-                Ok(Some(message)) => is_sound_message(&method.path, &message)?,
+                Ok(Some(message)) => check_stream_message(&method.path, &message)?,
                 Ok(None) => return Ok(()),
-                Err(status) => return is_sound(&status),
+                Err(status) => return check_status(&status),
             }
         }
     };
     // A server-streaming call does not end by itself, so a timeout is a success.
-    timeout(LISTEN, listening).await.unwrap_or(Ok(()))
+    timeout(READ_TIMEOUT, listening).await.unwrap_or(Ok(()))
 }
 
 #[tokio::test(start_paused = true)]
 async fn random_requests_get_response_or_refusal_and_nodes_keep_serving() {
     let env = memory::env(71);
-    let floor = include_str!("reasons_test/floor.toml").to_owned();
+    let routing_config = include_str!("reasons_test/floor.toml").to_owned();
     let options = DevOptions {
-        floor: Some(floor),
+        routing_config: Some(routing_config),
         ..DevOptions::default()
     };
     let dev = formed_with(&env, options).await;
@@ -292,13 +292,13 @@ async fn random_requests_get_response_or_refusal_and_nodes_keep_serving() {
         .to_vec();
     known.extend(["sha-n1", "fra-n1", "mia", "o1-1-1", "o1-1-2", "phone"].map(str::to_owned));
     for customer in ["one", "two", "three"] {
-        known.push(node.opened(customer).await);
+        known.push(node.open_conversation(customer).await);
     }
     let raws = [0, 1].map(|at| Stubs::at(&env, &dev.nodes()[at]));
-    let raws: Vec<Raw> = futures::future::join_all(raws)
+    let raws: Vec<RawClient> = futures::future::join_all(raws)
         .await
         .into_iter()
-        .map(|stubs| Raw(stubs.channel))
+        .map(|stubs| RawClient(stubs.channel))
         .collect();
     let drawn = cases(&Schema::compiled(), &known);
     let rng = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
@@ -308,9 +308,9 @@ async fn random_requests_get_response_or_refusal_and_nodes_keep_serving() {
     for number in 0..CASES {
         let case = drawn.new_tree(&mut runner).unwrap().current();
         let raw = &raws[number % raws.len()];
-        if let Err(why) = answered(raw, case.clone()).await {
-            let told = format!("case {number}: {why}: {case:?}");
-            found.entry(case.0.path).or_insert(told);
+        if let Err(why) = run_case(raw, case.clone()).await {
+            let failure = format!("case {number}: {why}: {case:?}");
+            found.entry(case.0.path).or_insert(failure);
         }
     }
     assert!(found.is_empty(), "{found:#?}");
@@ -319,20 +319,20 @@ async fn random_requests_get_response_or_refusal_and_nodes_keep_serving() {
         assert_eq!(cell.view.actor_failures(), 0);
         assert_eq!(*cell.group.halted().borrow(), None);
     }
-    still_serves(&mut node).await;
+    assert_still_serving(&mut node).await;
     dev.shutdown().await;
 }
 
 /// Asserts that the node still opens conversations. A random request may have paused the queue, so
 /// resume it first.
-async fn still_serves(node: &mut Stubs) {
+async fn assert_still_serving(node: &mut Stubs) {
     let resume = ResumeQueueRequest {
         queue: "strict".to_owned(),
         request_id: node.id(),
-        staff: "lin".to_owned(),
+        supervisor: "lin".to_owned(),
         reason: "on again".to_owned(),
     };
-    let _ = node.floor.resume_queue(resume).await;
+    let _ = node.supervisor.resume_queue(resume).await;
     let request = OpenRequest {
         request_id: node.id(),
         queue: "strict".to_owned(),

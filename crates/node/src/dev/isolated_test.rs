@@ -6,24 +6,24 @@ use client::api::{
     CloseRequest, CustomerAttribute, ErrorReason, GetConversationRequest, OpenRequest,
     PauseQueueRequest, SendRequest,
 };
-use client::{Client, Conversation, Event};
+use client::{Client, Conversation, ConversationEvent};
 use domain::ids::CellId;
 use futures::future::join_all;
 use pb::api::v1::{
-    DropStoredMessageRequest, GetStatusResponse, Health, ListStoredMessagesRequest,
+    DropSpooledMessageRequest, GetStatusResponse, Health, ListSpooledMessagesRequest,
     RemoveNodeRequest, SiteState,
 };
 use runtime::{Env, memory};
 use tokio::time::{Duration, timeout};
 use tonic_types::StatusExt as _;
 
-use super::dev_test::{joined, joined_at, status_until};
-use super::late_site_test::{self, begun_elsewhere, cell_of, open, ready_for_a_fourth};
-use super::recover_test::serving;
-use super::sites_test::state;
+use super::dev_test::{join_second_node, join_node_at, status_until};
+use super::late_site_test::{self, open_in_other_cell, cell_of, open, start_for_fourth_site};
+use super::recover_test::start_and_wait_ready;
+use super::sites_test::site_state;
 use super::stubs_test::Stubs;
-use super::talk_test::{WAIT, client_of, is_formed, opened, texts};
-use super::{Dev, DevOptions, SITES, config, dev};
+use super::talk_test::{WAIT, client_of, wait_ready, open_conversation, texts};
+use super::{DevCluster, DevOptions, SITES, config, dev};
 use crate::start::Node;
 
 /// Returns options for three sites with persistent data and fixed ports, so that nodes can be
@@ -33,22 +33,22 @@ pub(super) fn options() -> DevOptions {
     DevOptions {
         data: Some(PathBuf::from("/cluster")),
         one_cell: false,
-        floor: Some(format!("{}\n{level}", wire::floor::SAMPLE)),
+        routing_config: Some(format!("{}\n{level}", wire::routing_toml::SAMPLE)),
         ..DevOptions::default()
     }
 }
 
 /// Starts a cluster with the sample routing configuration, whose test queue spools messages at an
 /// isolated site.
-pub(super) async fn formed(env: &Env) -> Dev {
+pub(super) async fn formed(env: &Env) -> DevCluster {
     let dev = dev(env.clone(), options()).await.unwrap();
-    is_formed(&dev).await;
+    wait_ready(&dev).await;
     dev
 }
 
 /// Restarts the nodes with the given indexes from their existing data.
-pub(super) async fn back<const N: usize>(env: &Env, places: [usize; N]) -> [Node; N] {
-    let nodes = places.map(|at| serving(env, config(&options(), at)));
+pub(super) async fn restart_nodes<const N: usize>(env: &Env, indexes: [usize; N]) -> [Node; N] {
+    let nodes = indexes.map(|at| start_and_wait_ready(env, config(&options(), at)));
     let nodes = join_all(nodes).await.into_iter().map(Result::unwrap);
     let nodes: Vec<Node> = nodes.collect();
     nodes
@@ -58,20 +58,20 @@ pub(super) async fn back<const N: usize>(env: &Env, places: [usize; N]) -> [Node
 
 /// Sends a message at an isolated site and asserts that it is spooled. Returns the stream and the
 /// request ID.
-async fn stored(client: &Client, id: &str, text: &str) -> (Conversation, String) {
-    let mut conversation = client.customer().attach(id, 0);
+async fn send_expecting_spool(client: &Client, id: &str, text: &str) -> (Conversation, String) {
+    let mut conversation = client.customer().stream_conversation(id, 0);
     let unsent = conversation.send(text).await.unwrap_err();
-    assert_eq!(unsent.error.reason, ErrorReason::StoredHere, "{unsent}");
+    assert_eq!(unsent.error.reason, ErrorReason::Spooled, "{unsent}");
     assert_eq!(unsent.error.metadata["site"], "sha");
-    let told = async {
+    let spooled_event = async {
         while let Some(event) = conversation.next().await {
-            if let Event::StoredAt { request_id, .. } = event {
+            if let ConversationEvent::Spooled { request_id, .. } = event {
                 return request_id;
             }
         }
         panic!("the stream has ended");
     };
-    let request_id = timeout(WAIT, told).await.expect("the spooled event arrives");
+    let request_id = timeout(WAIT, spooled_event).await.expect("the spooled event arrives");
     assert_eq!(request_id, unsent.draft.request_id);
     (conversation, request_id)
 }
@@ -84,29 +84,29 @@ async fn isolated_site_spools_message_and_delivers_it_once_after_recovery()
     let [sha, fra, iad] = dev.nodes() else {
         panic!("expected three nodes");
     };
-    let near = joined(&env, &dev).await;
+    let near = join_second_node(&env, &dev).await;
     let client = client_of(&env, &dev.api_addresses()[..1]);
-    let id = opened(&client).await;
+    let id = open_conversation(&client).await;
     fra.kill().await;
     iad.kill().await;
-    let cut = |status: &GetStatusResponse| state(status, "sha") == SiteState::Isolated;
-    status_until(&env, sha, cut).await;
-    let (mut conversation, request_id) = stored(&client, &id, "is anybody there?").await;
+    let is_isolated = |status: &GetStatusResponse| site_state(status, "sha") == SiteState::Isolated;
+    status_until(&env, sha, is_isolated).await;
+    let (mut conversation, request_id) = send_expecting_spool(&client, &id, "is anybody there?").await;
     let waits = |status: &GetStatusResponse| {
         let mut problems = status.problems.iter();
-        problems.any(|said| said.contains("1 customer message is spooled on this node"))
+        problems.any(|problem| problem.contains("1 customer message is spooled on this node"))
     };
     status_until(&env, sha, waits).await;
     assert_eq!(
-        near.inside().stored_messages(),
+        near.inspector().spooled_messages(),
         1,
         "the site's other node has a copy"
     );
 
-    let [fra, iad] = back(&env, [1, 2]).await;
+    let [fra, iad] = restart_nodes(&env, [1, 2]).await;
     let acked = async {
         while let Some(event) = conversation.next().await {
-            if let Event::Acked(sent) = event {
+            if let ConversationEvent::Acked(sent) = event {
                 return sent.request_id;
             }
         }
@@ -116,9 +116,9 @@ async fn isolated_site_spools_message_and_delivers_it_once_after_recovery()
         timeout(WAIT, acked).await.expect("the message is delivered"),
         request_id
     );
-    let well = |status: &GetStatusResponse| status.health() == Health::Ok;
-    status_until(&env, sha, well).await;
-    assert_eq!(near.inside().stored_messages(), 0);
+    let is_healthy = |status: &GetStatusResponse| status.health() == Health::Ok;
+    status_until(&env, sha, is_healthy).await;
+    assert_eq!(near.inspector().spooled_messages(), 0);
     assert_eq!(texts(&client, &id).await, ["hello", "is anybody there?"]);
     for node in [&fra, &iad, sha, &near] {
         node.kill().await;
@@ -126,9 +126,9 @@ async fn isolated_site_spools_message_and_delivers_it_once_after_recovery()
 }
 
 /// Sends a customer message through `node` at the isolated site and asserts that it is spooled.
-pub(super) async fn is_stored_by(env: &Env, node: &Node, conversation: &str) {
-    let cut = |status: &GetStatusResponse| state(status, "sha") == SiteState::Isolated;
-    status_until(env, node, cut).await;
+pub(super) async fn assert_spooled_by(env: &Env, node: &Node, conversation: &str) {
+    let is_isolated = |status: &GetStatusResponse| site_state(status, "sha") == SiteState::Isolated;
+    status_until(env, node, is_isolated).await;
     let mut customer = Stubs::at(env, node).await;
     let message = SendRequest {
         conversation_id: conversation.to_owned(),
@@ -138,26 +138,26 @@ pub(super) async fn is_stored_by(env: &Env, node: &Node, conversation: &str) {
     };
     let refused = customer.customers.send(message).await.unwrap_err();
     let info = refused.get_details_error_info().unwrap();
-    assert_eq!(info.reason, "STORED_HERE", "{refused:?}");
+    assert_eq!(info.reason, "SPOOLED", "{refused:?}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn node_without_replica_spools_through_local_node_with_replica() {
     let env = memory::env(104);
     let dev = formed(&env).await;
-    let near = joined(&env, &dev).await;
+    let near = join_second_node(&env, &dev).await;
     assert!(near.cells().all().is_empty(), "the site already has a voter");
     let client = client_of(&env, &dev.api_addresses());
-    let id = opened(&client).await;
+    let id = open_conversation(&client).await;
     dev.nodes()[1].kill().await;
     dev.nodes()[2].kill().await;
-    is_stored_by(&env, &near, &id).await;
+    assert_spooled_by(&env, &near, &id).await;
     for node in [&dev.nodes()[0], &near] {
-        assert_eq!(node.inside().stored_messages(), 1, "both nodes store the message");
+        assert_eq!(node.inspector().spooled_messages(), 1, "both nodes store the message");
     }
-    let [fra, iad] = back(&env, [1, 2]).await;
-    let well = |status: &GetStatusResponse| status.health() == Health::Ok;
-    status_until(&env, &near, well).await;
+    let [fra, iad] = restart_nodes(&env, [1, 2]).await;
+    let is_healthy = |status: &GetStatusResponse| status.health() == Health::Ok;
+    status_until(&env, &near, is_healthy).await;
     assert_eq!(texts(&client, &id).await, ["hello", "is anybody there?"]);
     for node in [&fra, &iad, &dev.nodes()[0], &near] {
         node.kill().await;
@@ -173,9 +173,9 @@ async fn former_replica_spools_through_local_voter()
         panic!("expected three nodes");
     };
     // The site's second node is only a voter while another site also has a second node.
-    let near = joined(&env, &dev).await;
-    let far = joined_at(&env, &dev, (1, "fra-n2")).await;
-    status_until(&env, sha, |_| near.cells().seated().len() == SITES.len()).await;
+    let near = join_second_node(&env, &dev).await;
+    let far = join_node_at(&env, &dev, (1, "fra-n2")).await;
+    status_until(&env, sha, |_| near.cells().voting_replicas().len() == SITES.len()).await;
     let mut operator = Stubs::at(&env, sha).await;
     let removed = RemoveNodeRequest {
         request_id: operator.id(),
@@ -189,11 +189,11 @@ async fn former_replica_spools_through_local_voter()
 
     // The node's former replicas never saw this conversation.
     let client = client_of(&env, &dev.api_addresses());
-    let id = opened(&client).await;
+    let id = open_conversation(&client).await;
     fra.kill().await;
     iad.kill().await;
-    is_stored_by(&env, &near, &id).await;
-    assert_eq!(sha.inside().stored_messages(), 1);
+    assert_spooled_by(&env, &near, &id).await;
+    assert_eq!(sha.inspector().spooled_messages(), 1);
     for node in [sha, &near] {
         node.kill().await;
     }
@@ -203,16 +203,16 @@ async fn former_replica_spools_through_local_voter()
 async fn message_for_unreachable_cell_is_spooled_while_other_cells_have_quorum()
  {
     let env = memory::env(105);
-    let dev = ready_for_a_fourth(&env).await;
+    let dev = start_for_fourth_site(&env).await;
     let client = client_of(&env, &dev.api_addresses());
     let before = open(&client, "joao", "hello").await;
-    let gru = late_site_test::joined(&env, &dev, "gru").await;
-    let there = timeout(WAIT, begun_elsewhere(&client, &before)).await;
+    let gru = late_site_test::join_site(&env, &dev, "gru").await;
+    let there = timeout(WAIT, open_in_other_cell(&client, &before)).await;
     let there = there.expect("the fourth site gets its own cell");
 
     // Kill two of this cell's three voters. Every other cell only loses one of three.
     let cell = CellId(cell_of(&there)[1..].parse().unwrap());
-    let members = dev.nodes()[0].inside().control().cells[&cell]
+    let members = dev.nodes()[0].inspector().control().cells[&cell]
         .members
         .clone();
     let votes = |node: &&Node| members.values().any(|id| id.0 == node.identity().node_id);
@@ -223,11 +223,11 @@ async fn message_for_unreachable_cell_is_spooled_while_other_cells_have_quorum()
     lost.kill().await;
     tokio::time::sleep(WAIT).await;
     let here = client_of(&env, &[near.addresses().api.to_string()]);
-    let heard = here.customer().attach(&before.conversation_id, 0);
-    heard.send("are you there?").await.unwrap();
-    let conversation = here.customer().attach(&there.conversation_id, 0);
+    let reachable = here.customer().stream_conversation(&before.conversation_id, 0);
+    reachable.send("are you there?").await.unwrap();
+    let conversation = here.customer().stream_conversation(&there.conversation_id, 0);
     let unsent = conversation.send("is anybody there?").await.unwrap_err();
-    assert_eq!(unsent.error.reason, ErrorReason::StoredHere, "{unsent}");
+    assert_eq!(unsent.error.reason, ErrorReason::Spooled, "{unsent}");
     for node in dev.nodes() {
         node.kill().await;
     }
@@ -256,18 +256,18 @@ async fn spooled_message_for_closed_conversation_opens_new_one() {
         dev.nodes()[at].kill().await;
     }
     // The customer disconnects, and the node fails before it can deliver the message.
-    drop(stored(&client, &id, "is anybody there?").await);
+    drop(send_expecting_spool(&client, &id, "is anybody there?").await);
     dev.nodes()[0].kill().await;
-    let [fra, iad] = back(&env, [1, 2]).await;
+    let [fra, iad] = restart_nodes(&env, [1, 2]).await;
     let others = client_of(&env, &dev.api_addresses()[1..]);
     let close = CloseRequest {
         conversation_id: id.clone(),
         ..CloseRequest::default()
     };
     others.customer().close(close).await.unwrap();
-    let [sha] = back(&env, [0]).await;
-    let well = |status: &GetStatusResponse| status.health() == Health::Ok;
-    status_until(&env, &sha, well).await;
+    let [sha] = restart_nodes(&env, [0]).await;
+    let is_healthy = |status: &GetStatusResponse| status.health() == Health::Ok;
+    status_until(&env, &sha, is_healthy).await;
     let again = OpenRequest {
         account: "web-us".to_owned(),
         customer: "ann".to_owned(),
@@ -291,16 +291,16 @@ async fn spooled_message_for_closed_conversation_opens_new_one() {
 }
 
 /// The messages that new customers send, in order.
-pub(super) const SAID: [&str; 3] = ["is anybody there?", "I need help", "thank you"];
+pub(super) const MESSAGES: [&str; 3] = ["is anybody there?", "I need help", "thank you"];
 
 /// Returns an open request with the `nth` message from `MESSAGES`.
-pub(super) fn saying(customer: &str, nth: usize) -> OpenRequest {
+pub(super) fn open_request(customer: &str, nth: usize) -> OpenRequest {
     OpenRequest {
         request_id: format!("{customer}-{nth}"),
         account: "web-us".to_owned(),
         customer: customer.to_owned(),
         language: "en".to_owned(),
-        text: SAID[nth].to_owned(),
+        text: MESSAGES[nth].to_owned(),
         ..OpenRequest::default()
     }
 }
@@ -314,35 +314,35 @@ async fn spooled_messages_of_new_customer_form_one_conversation_in_order()
     for at in [1, 2] {
         dev.nodes()[at].kill().await;
     }
-    let cut = |status: &GetStatusResponse| state(status, "sha") == SiteState::Isolated;
-    status_until(&env, &dev.nodes()[0], cut).await;
+    let is_isolated = |status: &GetStatusResponse| site_state(status, "sha") == SiteState::Isolated;
+    status_until(&env, &dev.nodes()[0], is_isolated).await;
     for (customer, nth) in [("joan", 0), ("joan", 1), ("lee", 0), ("lee", 1)] {
-        let refused = here.customers.open(saying(customer, nth)).await;
+        let refused = here.customers.open(open_request(customer, nth)).await;
         let refused = refused.unwrap_err();
         let info = refused.get_details_error_info().unwrap();
-        assert_eq!(info.reason, "STORED_HERE", "{refused:?}");
+        assert_eq!(info.reason, "SPOOLED", "{refused:?}");
     }
-    assert_eq!(dev.nodes()[0].inside().stored_messages(), 4);
+    assert_eq!(dev.nodes()[0].inspector().spooled_messages(), 4);
 
     // The node fails before it can deliver the messages. Meanwhile, one of the two customers
     // retries at another site.
     dev.nodes()[0].kill().await;
-    let [fra, iad] = back(&env, [1, 2]).await;
+    let [fra, iad] = restart_nodes(&env, [1, 2]).await;
     let led = |status: &GetStatusResponse| {
         let mut leaders = status.groups.iter().map(|group| &group.leader);
         !status.groups.is_empty() && leaders.all(|leader| !leader.is_empty())
     };
     status_until(&env, &fra, led).await;
     let others = client_of(&env, &dev.api_addresses()[1..]);
-    let begun = others.customer().open(saying("joan", 0)).await.unwrap();
+    let begun = others.customer().open(open_request("joan", 0)).await.unwrap();
     assert!(!begun.existing, "the other sites have not received the spooled messages");
-    let [sha] = back(&env, [0]).await;
-    let well = |status: &GetStatusResponse| status.health() == Health::Ok;
-    status_until(&env, &sha, well).await;
+    let [sha] = restart_nodes(&env, [0]).await;
+    let is_healthy = |status: &GetStatusResponse| status.health() == Health::Ok;
+    status_until(&env, &sha, is_healthy).await;
     for customer in ["joan", "lee"] {
-        let found = others.customer().open(saying(customer, 2)).await.unwrap();
+        let found = others.customer().open(open_request(customer, 2)).await.unwrap();
         assert!(found.existing, "{customer} has a conversation");
-        assert_eq!(texts(&others, &found.conversation_id).await, SAID);
+        assert_eq!(texts(&others, &found.conversation_id).await, MESSAGES);
         let is_joan_s = found.conversation_id == begun.conversation_id;
         assert_eq!(is_joan_s, customer == "joan");
     }
@@ -352,7 +352,7 @@ async fn spooled_messages_of_new_customer_form_one_conversation_in_order()
 }
 
 /// Configuration for a queue that was only open on one day in the past.
-const RELIC: &str = r#"
+const CLOSED_QUEUE: &str = r#"
 [hours.once]
 time_zone = "Europe/Berlin"
 open = ["2001-01-01 00:00-24:00"]
@@ -369,35 +369,35 @@ texts.closed = "We open again: {opens}"
 #[tokio::test(start_paused = true)]
 async fn isolated_site_refuses_closed_queue_instead_of_spooling() {
     let env = memory::env(109);
-    let floor = options().floor.map(|floor| format!("{floor}{RELIC}"));
-    let options = DevOptions { floor, ..options() };
+    let routing_config = options().routing_config.map(|routing_config| format!("{routing_config}{CLOSED_QUEUE}"));
+    let options = DevOptions { routing_config, ..options() };
     let dev = dev(env.clone(), options).await.unwrap();
-    is_formed(&dev).await;
+    wait_ready(&dev).await;
     let sha = &dev.nodes()[0];
     for at in [1, 2] {
         dev.nodes()[at].kill().await;
     }
-    let cut = |status: &GetStatusResponse| state(status, "sha") == SiteState::Isolated;
-    status_until(&env, sha, cut).await;
+    let is_isolated = |status: &GetStatusResponse| site_state(status, "sha") == SiteState::Isolated;
+    status_until(&env, sha, is_isolated).await;
     let mut here = Stubs::at(&env, sha).await;
     let opening = OpenRequest {
         queue: "relic".to_owned(),
-        ..saying("joan", 0)
+        ..open_request("joan", 0)
     };
     let refused = here.customers.open(opening).await.unwrap_err();
     let info = refused.get_details_error_info().unwrap();
     assert_eq!(info.reason, "QUEUE_CLOSED", "{refused:?}");
     assert_eq!(info.metadata["text"], "We open again: -");
-    assert_eq!(sha.inside().stored_messages(), 0);
+    assert_eq!(sha.inspector().spooled_messages(), 0);
     sha.kill().await;
 }
 
 /// Returns the last refusal reason of each message in a node's spool.
-pub(super) async fn why_refused(node: &mut Stubs) -> Vec<String> {
-    let request = ListStoredMessagesRequest::default();
-    let stored = node.cluster.list_stored_messages(request).await.unwrap();
-    let messages = stored.into_inner().messages.into_iter();
-    messages.map(|message| message.refused).collect()
+pub(super) async fn spool_refusal_reasons(node: &mut Stubs) -> Vec<String> {
+    let request = ListSpooledMessagesRequest::default();
+    let send_expecting_spool = node.cluster.list_spooled_messages(request).await.unwrap();
+    let messages = send_expecting_spool.into_inner().messages.into_iter();
+    messages.map(|message| message.last_refusal).collect()
 }
 
 #[tokio::test(start_paused = true)]
@@ -406,10 +406,10 @@ async fn refused_spooled_message_does_not_block_other_customers_and_can_be_dropp
     let dev = formed(&env).await;
     let sha = &dev.nodes()[0];
     let client = client_of(&env, &dev.api_addresses());
-    let id = opened(&client).await;
+    let id = open_conversation(&client).await;
     let pause = PauseQueueRequest {
         queue: "account-en".to_owned(),
-        staff: "sam".to_owned(),
+        supervisor: "sam".to_owned(),
         reason: "storm".to_owned(),
         ..PauseQueueRequest::default()
     };
@@ -417,44 +417,44 @@ async fn refused_spooled_message_does_not_block_other_customers_and_can_be_dropp
     for at in [1, 2] {
         dev.nodes()[at].kill().await;
     }
-    let cut = |status: &GetStatusResponse| state(status, "sha") == SiteState::Isolated;
-    status_until(&env, sha, cut).await;
+    let is_isolated = |status: &GetStatusResponse| site_state(status, "sha") == SiteState::Isolated;
+    status_until(&env, sha, is_isolated).await;
     let mut here = Stubs::at(&env, sha).await;
-    let refused = here.customers.open(saying("joan", 0)).await;
+    let refused = here.customers.open(open_request("joan", 0)).await;
     let refused = refused.unwrap_err().get_error_details();
-    assert_eq!(refused.error_info().unwrap().reason, "STORED_HERE");
+    assert_eq!(refused.error_info().unwrap().reason, "SPOOLED");
 
     // The paused queue refuses the spooled message. Soon afterward, the site is isolated again.
-    let others = back(&env, [1, 2]).await;
+    let others = restart_nodes(&env, [1, 2]).await;
     tokio::time::sleep(Duration::from_secs(5)).await;
-    assert_eq!(sha.inside().stored_messages(), 1);
-    assert_eq!(why_refused(&mut here).await, ["QUEUE_PAUSED"]);
+    assert_eq!(sha.inspector().spooled_messages(), 1);
+    assert_eq!(spool_refusal_reasons(&mut here).await, ["QUEUE_PAUSED"]);
     for node in &others {
         node.kill().await;
     }
-    is_stored_by(&env, sha, &id).await;
-    let others = back(&env, [1, 2]).await;
-    let is_through = async {
-        while sha.inside().stored_messages() > 1 {
+    assert_spooled_by(&env, sha, &id).await;
+    let others = restart_nodes(&env, [1, 2]).await;
+    let delivered = async {
+        while sha.inspector().spooled_messages() > 1 {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    let soon = timeout(Duration::from_secs(10), is_through).await;
+    let soon = timeout(Duration::from_secs(10), delivered).await;
     soon.expect("delivery does not wait for the other customer's message");
     assert_eq!(texts(&client, &id).await, ["hello", "is anybody there?"]);
 
     // An operator can drop the refused message from the spool.
-    let let_go = DropStoredMessageRequest {
+    let drop_request = DropSpooledMessageRequest {
         message_id: "joan-0".to_owned(),
         account: "web-us".to_owned(),
         customer: "joan".to_owned(),
-        ..DropStoredMessageRequest::default()
+        ..DropSpooledMessageRequest::default()
     };
     for dropped in [true, false] {
-        let answer = here.cluster.drop_stored_message(let_go.clone()).await;
+        let answer = here.cluster.drop_spooled_message(drop_request.clone()).await;
         assert_eq!(answer.unwrap().into_inner().dropped, dropped);
     }
-    assert_eq!(sha.inside().stored_messages(), 0);
+    assert_eq!(sha.inspector().spooled_messages(), 0);
     for node in others.iter().chain([sha]) {
         node.kill().await;
     }

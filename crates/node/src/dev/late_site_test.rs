@@ -4,23 +4,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::api::{OpenRequest, OpenResponse, PauseQueueRequest};
-use client::{AgentDesk, Client, DeskLogin};
+use client::{AgentSession, Client, AgentLogin};
 use domain::ids::{AgentId, CellId};
 use runtime::memory::MemoryDisk;
 use runtime::{Env, memory};
 use tokio::time::timeout;
 
-use super::recover_test::serving;
-use super::talk_test::{WAIT, client_of, formed_with, taken};
-use super::{Dev, DevOptions, config};
+use super::recover_test::start_and_wait_ready;
+use super::talk_test::{WAIT, client_of, formed_with, accept_by_any};
+use super::{DevCluster, DevOptions, config};
 use crate::start::Node;
 
 /// Returns the sample routing configuration with a fourth site, its channel account and its only
 /// agent.
-pub(super) fn floor() -> String {
+pub(super) fn four_site_config() -> String {
     format!(
         "{}{}",
-        wire::floor::SAMPLE,
+        wire::routing_toml::SAMPLE,
         r#"
 [site.gru]
 name = "São Paulo"
@@ -40,16 +40,16 @@ languages = { en = 5 }
     )
 }
 
-pub(super) async fn joined(env: &Env, dev: &Dev, site: &str) -> Node {
+pub(super) async fn join_site(env: &Env, dev: &DevCluster, site: &str) -> Node {
     let machine = Env {
         disk: Arc::new(MemoryDisk::default()),
         ..env.clone()
     };
-    joined_at(&machine, dev, site).await
+    join_site_on(&machine, dev, site).await
 }
 
 /// Starts a node at a new site, using the disk of `machine`.
-pub(super) async fn joined_at(machine: &Env, dev: &Dev, site: &str) -> Node {
+pub(super) async fn join_site_on(machine: &Env, dev: &DevCluster, site: &str) -> Node {
     let options = DevOptions {
         port: 0,
         ..DevOptions::default()
@@ -58,14 +58,14 @@ pub(super) async fn joined_at(machine: &Env, dev: &Dev, site: &str) -> Node {
     config.site.name = site.to_owned();
     config.node.name = format!("{site}-n1");
     config.cluster.join = vec![dev.nodes()[1].addresses().peer.to_string()];
-    serving(machine, config).await.unwrap()
+    start_and_wait_ready(machine, config).await.unwrap()
 }
 
 /// Starts three sites with one cell each and a routing configuration that includes a fourth site.
-pub(super) async fn ready_for_a_fourth(env: &Env) -> Dev {
+pub(super) async fn start_for_fourth_site(env: &Env) -> DevCluster {
     let options = DevOptions {
         one_cell: false,
-        floor: Some(floor()),
+        routing_config: Some(four_site_config()),
         ..DevOptions::default()
     };
     formed_with(env, options).await
@@ -75,7 +75,7 @@ pub(super) async fn ready_for_a_fourth(env: &Env) -> Dev {
 pub(super) async fn pause_city(client: &Client) {
     let pause = PauseQueueRequest {
         queue: "city-zh".to_owned(),
-        staff: "sam".to_owned(),
+        supervisor: "sam".to_owned(),
         reason: "storm".to_owned(),
         ..PauseQueueRequest::default()
     };
@@ -101,7 +101,7 @@ pub(super) fn cell_of(opened: &OpenResponse) -> &str {
 
 /// Opens conversations for new customers until one is in a different cell than `before`, and
 /// returns it.
-pub(super) async fn begun_elsewhere(client: &Client, before: &OpenResponse) -> OpenResponse {
+pub(super) async fn open_in_other_cell(client: &Client, before: &OpenResponse) -> OpenResponse {
     for number in 0.. {
         let opened = open(client, &format!("c{number}"), "hi").await;
         if cell_of(&opened) != cell_of(before) {
@@ -114,16 +114,16 @@ pub(super) async fn begun_elsewhere(client: &Client, before: &OpenResponse) -> O
 
 /// Returns true if the node's replica of `cell` shows the agent Rosa as signed in.
 fn has_session(node: &Node, cell: CellId) -> bool {
-    let rosa: AgentId = "rosa".parse().unwrap();
-    let session = node.inside().with_cell(cell, |cell, _| {
-        let record = cell.state().agent(&rosa);
+    let sign_in_rosa: AgentId = "rosa".parse().unwrap();
+    let session = node.inspector().with_cell(cell, |cell, _| {
+        let record = cell.state().agent(&sign_in_rosa);
         record.and_then(|record| record.session)
     });
     session.flatten().is_some()
 }
 
-pub(super) fn rosa(client: &Client) -> AgentDesk {
-    client.agent().desk(DeskLogin {
+pub(super) fn sign_in_rosa(client: &Client) -> AgentSession {
+    client.agent().start_session(AgentLogin {
         agent: "rosa".to_owned(),
         device_id: String::new(),
         session: 0,
@@ -134,20 +134,20 @@ pub(super) fn rosa(client: &Client) -> AgentDesk {
 #[tokio::test(start_paused = true)]
 async fn new_site_customers_and_agents_move_to_its_cell_and_open_conversations_stay() {
     let env = memory::env(61);
-    let dev = ready_for_a_fourth(&env).await;
+    let dev = start_for_fourth_site(&env).await;
     let client = client_of(&env, &dev.api_addresses());
     let before = open(&client, "joao", "hello").await;
-    let (desk, epoch) = taken(vec![rosa(&client)], &env, &before.conversation_id).await;
+    let (session, epoch) = accept_by_any(vec![sign_in_rosa(&client)], &env, &before.conversation_id).await;
 
     pause_city(&client).await;
 
-    let late = joined(&env, &dev, "gru").await;
-    let moved = timeout(WAIT, begun_elsewhere(&client, &before))
+    let late = join_site(&env, &dev, "gru").await;
+    let moved = timeout(WAIT, open_in_other_cell(&client, &before))
         .await
         .expect("new conversations open in the new cell");
 
     let own = CellId(cell_of(&moved)[1..].parse().unwrap());
-    let is_paused = late.inside().with_cell(own, |cell, _| {
+    let is_paused = late.inspector().with_cell(own, |cell, _| {
         let queue = cell.state().queue(&"city-zh".parse().unwrap());
         queue.unwrap().paused_by().is_some()
     });
@@ -162,15 +162,15 @@ async fn new_site_customers_and_agents_move_to_its_cell_and_open_conversations_s
     assert!(again.existing);
     // Rosa's current session continues. She only moves to the new cell after she signs out.
     let id = &before.conversation_id;
-    desk.reply(id, epoch, "of course").await.unwrap();
-    desk.close(id, epoch, "done").await.unwrap();
-    desk.finish_wrap_up(id, epoch).await.unwrap();
+    session.reply(id, epoch, "of course").await.unwrap();
+    session.close(id, epoch, "done").await.unwrap();
+    session.finish_wrap_up(id, epoch).await.unwrap();
     let next = open(&client, "joao", "one more thing").await;
     assert_eq!(cell_of(&next), cell_of(&moved), "the customer has no open conversation in the old cell");
-    desk.log_out().await.unwrap();
-    drop(desk);
+    session.log_out().await.unwrap();
+    drop(session);
     tokio::time::sleep(WAIT).await;
-    let _desk = rosa(&client);
+    let _desk = sign_in_rosa(&client);
     let is_there = async {
         while !has_session(&late, own) {
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -193,10 +193,10 @@ async fn cell_starts_although_control_leader_has_no_replica_of_it() {
     let dev = formed_with(&env, options).await;
     // The new cell's voters are at this site, Frankfurt and Virginia, while Shanghai leads the
     // control group.
-    let late = joined(&env, &dev, "bom").await;
+    let late = join_site(&env, &dev, "bom").await;
     let runs = async {
         loop {
-            let control = late.inside().control();
+            let control = late.inspector().control();
             let mut own = control
                 .cells
                 .values()

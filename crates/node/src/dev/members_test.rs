@@ -4,25 +4,25 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use domain::control::absent::ABSENT_AFTER_MS;
-use domain::control::sites::GIVEN_UP_AFTER_MS;
+use domain::control::absence::ABSENT_AFTER_MS;
+use domain::control::sites::EXTENDED_OUTAGE_AFTER_MS;
 use pb::api::v1::stage_layout_request::Change;
 use pb::api::v1::{
-    ApplyLayoutRequest, CellVotes, GetStatusResponse, GetTranscriptRequest, Health,
+    ApplyLayoutRequest, CellVoterSites, GetStatusResponse, GetTranscriptRequest, Health,
     RemoveNodeRequest, ReplaceSiteRequest, SiteState, StageLayoutRequest,
 };
 use runtime::{Env, memory};
 use tokio::time::{sleep, timeout};
 
-use super::archive_mend_test::{record, sealed};
-use super::archive_test::{archives, left, whole};
-use super::dev_test::{joined, joined_at, status, status_until};
+use super::archive_repair_test::{record, sealed_conversation};
+use super::archive_test::{archives, evicted, until_complete};
+use super::dev_test::{join_second_node, join_node_at, status, status_until};
 use super::reasons_test::formed;
-use super::sites_test::state;
+use super::sites_test::site_state;
 use super::stubs_test::Stubs;
-use super::talk_test::{WAIT, client_of, formed_with, opened, opened_as, patient, texts};
-use super::{Dev, DevOptions, late_site_test};
-use crate::archive::cap_test::{PRUNED, two_days, two_days_with, without_room};
+use super::talk_test::{WAIT, client_of, formed_with, open_conversation, open_conversation_as, slow_heartbeat_options, texts};
+use super::{DevCluster, DevOptions, late_site_test};
+use crate::archive::cap_test::{PRUNE_WAIT, two_days, two_days_with, tiny_archive_options};
 use crate::start::archive_options;
 
 /// Returns the names of a group's voters.
@@ -56,12 +56,12 @@ pub(super) fn remove(node: &mut Stubs) -> RemoveNodeRequest {
 async fn dead_node_is_replaced_by_new_node_without_data_loss() {
     let (env, dev) = formed(71).await;
     let mut near = Stubs::at(&env, &dev.nodes()[1]).await;
-    let ann = near.opened("ann").await;
+    let ann = near.open_conversation("ann").await;
     dev.nodes()[0].kill().await;
-    let new = joined(&env, &dev).await;
+    let new = join_second_node(&env, &dev).await;
     let request = remove(&mut near);
     let leaving = near.cluster.remove_node(request.clone()).await.unwrap();
-    let votes = leaving.into_inner().votes;
+    let votes = leaving.into_inner().replacements;
     let passed: Vec<_> = votes
         .iter()
         .map(|vote| (&*vote.group, &*vote.node))
@@ -81,7 +81,7 @@ async fn dead_node_is_replaced_by_new_node_without_data_loss() {
     };
     let transcript = other.customers.get_transcript(read).await.unwrap();
     assert!(!transcript.into_inner().items.is_empty());
-    other.opened("bob").await;
+    other.open_conversation("bob").await;
     new.kill().await;
     dev.nodes()[2].kill().await;
 }
@@ -89,12 +89,12 @@ async fn dead_node_is_replaced_by_new_node_without_data_loss() {
 #[tokio::test(start_paused = true)]
 async fn dead_node_is_replaced_after_peers_pruned_archive_for_space() {
     let (env, dev, _) = two_days(73).await;
-    sleep(PRUNED).await;
+    sleep(PRUNE_WAIT).await;
     let archive = &archives(&dev)[1];
-    let store = &archive.shared.of.store;
-    assert!(store.dropped_upto(1) > 0, "the oldest day was pruned");
+    let store = &archive.shared.node_archive.store;
+    assert!(store.evicted_upto(1) > 0, "the oldest day was pruned");
     dev.nodes()[0].kill().await;
-    let new = joined(&env, &dev).await;
+    let new = join_second_node(&env, &dev).await;
     let mut near = Stubs::at(&env, &dev.nodes()[1]).await;
     let request = remove(&mut near);
     near.cluster.remove_node(request).await.unwrap();
@@ -113,15 +113,15 @@ async fn dead_node_is_replaced_after_peers_pruned_archive_for_space() {
 #[tokio::test(start_paused = true)]
 async fn leadership_stays_at_home_site_when_one_of_its_two_nodes_fails() {
     let (env, dev) = formed(75).await;
-    let near = joined(&env, &dev).await;
-    let far = joined_at(&env, &dev, (1, "fra-n2")).await;
+    let near = join_second_node(&env, &dev).await;
+    let far = join_node_at(&env, &dev, (1, "fra-n2")).await;
     let main = |status: &GetStatusResponse| {
         let found = status.groups.iter().find(|group| group.group == "main");
         found.cloned().unwrap_or_default()
     };
     let is_safe = |status: &GetStatusResponse| {
         let main = main(status);
-        main.leader == "sha-n1" && (main.survives_nodes, main.survives_sites) == (2, 1)
+        main.leader == "sha-n1" && (main.tolerated_node_failures, main.tolerated_site_failures) == (2, 1)
     };
     status_until(&env, &dev.nodes()[1], is_safe).await;
     dev.nodes()[0].kill().await;
@@ -132,17 +132,17 @@ async fn leadership_stays_at_home_site_when_one_of_its_two_nodes_fails() {
     let after = status_until(&env, &dev.nodes()[1], is_led).await;
     assert_eq!(main(&after).leader, "sha-n2");
     let mut other = Stubs::at(&env, &far).await;
-    other.opened("bob").await;
+    other.open_conversation("bob").await;
     for node in [&near, &far, &dev.nodes()[1], &dev.nodes()[2]] {
         node.kill().await;
     }
 }
 
 /// Returns how many more node failures and site failures the only cell can tolerate.
-fn survived(status: &GetStatusResponse) -> (u32, u32) {
+fn failures_tolerated(status: &GetStatusResponse) -> (u32, u32) {
     let mut groups = status.groups.iter();
     let main = groups.find(|group| group.group == "main");
-    main.map_or((0, 0), |main| (main.survives_nodes, main.survives_sites))
+    main.map_or((0, 0), |main| (main.tolerated_node_failures, main.tolerated_site_failures))
 }
 
 #[tokio::test(start_paused = true)]
@@ -151,19 +151,19 @@ async fn cell_survives_dead_second_voter_then_loss_of_other_two_voter_site() {
     let [sha, fra, iad] = dev.nodes() else {
         panic!("expected three nodes");
     };
-    let near = joined(&env, &dev).await;
-    let far = joined_at(&env, &dev, (1, "fra-n2")).await;
-    status_until(&env, sha, |status| survived(status) == (2, 1)).await;
+    let near = join_second_node(&env, &dev).await;
+    let far = join_node_at(&env, &dev, (1, "fra-n2")).await;
+    status_until(&env, sha, |status| failures_tolerated(status) == (2, 1)).await;
     near.kill().await;
-    status_until(&env, sha, |status| survived(status) == (1, 0)).await;
+    status_until(&env, sha, |status| failures_tolerated(status) == (1, 0)).await;
     sleep(Duration::from_millis(ABSENT_AFTER_MS)).await;
-    let after = status_until(&env, sha, |status| survived(status) == (1, 1)).await;
+    let after = status_until(&env, sha, |status| failures_tolerated(status) == (1, 1)).await;
     assert!(votes_in_both(&after, ["sha-n1", "fra-n1", "iad-n1"]));
     for node in [fra, &far] {
         node.kill().await;
     }
     let mut here = Stubs::at(&env, sha).await;
-    here.opened("bob").await;
+    here.open_conversation("bob").await;
     for node in [sha, iad] {
         node.kill().await;
     }
@@ -181,25 +181,25 @@ fn votes_in_both(status: &GetStatusResponse, nodes: [&str; 3]) -> bool {
 async fn site_down_for_ten_minutes_loses_its_votes_to_another_site() {
     let env = memory::env(76);
     let options = DevOptions {
-        floor: Some(late_site_test::floor()),
-        ..patient()
+        routing_config: Some(late_site_test::four_site_config()),
+        ..slow_heartbeat_options()
     };
     let dev = formed_with(&env, options).await;
     let [sha, fra, iad] = dev.nodes() else {
         panic!("expected three nodes");
     };
-    let gru = late_site_test::joined(&env, &dev, "gru").await;
+    let gru = late_site_test::join_site(&env, &dev, "gru").await;
     let client = client_of(
         &env,
         &[sha, &gru].map(|node| node.addresses().api.to_string()),
     );
-    let id = opened(&client).await;
+    let id = open_conversation(&client).await;
     iad.kill().await;
-    let is_down = |status: &GetStatusResponse| state(status, "iad") == SiteState::Down;
+    let is_down = |status: &GetStatusResponse| site_state(status, "iad") == SiteState::Down;
     status_until(&env, sha, is_down).await;
 
     let margin = Duration::from_secs(10);
-    sleep(Duration::from_millis(GIVEN_UP_AFTER_MS) - margin).await;
+    sleep(Duration::from_millis(EXTENDED_OUTAGE_AFTER_MS) - margin).await;
     let before = status(&env, sha).await;
     let is_as_before = votes_in_both(&before, ["sha-n1", "fra-n1", "iad-n1"]);
     assert!(is_as_before, "votes must not move early, so that a returning site keeps its replicas");
@@ -211,14 +211,14 @@ async fn site_down_for_ten_minutes_loses_its_votes_to_another_site() {
     // The cluster now tolerates another site failure without losing data.
     fra.kill().await;
     assert_eq!(texts(&client, &id).await, ["hello"]);
-    opened_as(&client, "bob").await;
+    open_conversation_as(&client, "bob").await;
     for node in [sha, &gru] {
         node.kill().await;
     }
 }
 
 /// Longer than the time that a site must be healthy before leadership fails back to it.
-const HOMEWARD: Duration = Duration::from_secs(120);
+const FAILBACK_WAIT: Duration = Duration::from_secs(120);
 
 fn leads(status: &GetStatusResponse, group: &str, node: &str) -> bool {
     let mut groups = status.groups.iter();
@@ -232,9 +232,9 @@ async fn replace_site_restores_votes_and_leadership_on_new_node() {
         panic!("expected three nodes");
     };
     sha.kill().await;
-    let is_down = |status: &GetStatusResponse| state(status, "sha") == SiteState::Down;
+    let is_down = |status: &GetStatusResponse| site_state(status, "sha") == SiteState::Down;
     status_until(&env, fra, is_down).await;
-    let new = joined(&env, &dev).await;
+    let new = join_second_node(&env, &dev).await;
     let mut near = Stubs::at(&env, fra).await;
     let request = ReplaceSiteRequest {
         request_id: near.id(),
@@ -245,7 +245,7 @@ async fn replace_site_restores_votes_and_leadership_on_new_node() {
     assert_eq!(replaced.into_inner().nodes, ["sha-n1"]);
     status_until(&env, fra, is_replaced).await;
     // The site does not have to be resumed manually.
-    sleep(HOMEWARD).await;
+    sleep(FAILBACK_WAIT).await;
     status_until(&env, fra, |status| leads(status, "main", "sha-n2")).await;
     near.cluster
         .replace_site(request)
@@ -259,14 +259,14 @@ async fn replace_site_restores_votes_and_leadership_on_new_node() {
 #[tokio::test(start_paused = true)]
 async fn successor_site_permanently_takes_over_dead_site_cell_with_its_data() {
     let env = memory::env(79);
-    let dev = late_site_test::ready_for_a_fourth(&env).await;
+    let dev = late_site_test::start_for_fourth_site(&env).await;
     let [sha, fra, iad] = dev.nodes() else {
         panic!("expected three nodes");
     };
-    let gru = late_site_test::joined(&env, &dev, "gru").await;
+    let gru = late_site_test::join_site(&env, &dev, "gru").await;
     let all_run = async {
         loop {
-            let control = gru.inside().control();
+            let control = gru.inspector().control();
             if control.cells.values().filter(|cell| cell.running).count() == 4 {
                 return;
             }
@@ -276,7 +276,7 @@ async fn successor_site_permanently_takes_over_dead_site_cell_with_its_data() {
     timeout(WAIT, all_run).await.expect("each site has a cell");
     let addresses = [sha, &gru].map(|node| node.addresses().api.to_string());
     let client = client_of(&env, &addresses);
-    let id = opened(&client).await;
+    let id = open_conversation(&client).await;
 
     iad.kill().await;
     let mut near = Stubs::at(&env, sha).await;
@@ -288,15 +288,15 @@ async fn successor_site_permanently_takes_over_dead_site_cell_with_its_data() {
     };
     let replaced = near.cluster.replace_site(request).await.unwrap();
     assert_eq!(replaced.into_inner().cells, ["iad-c1"]);
-    sleep(HOMEWARD).await;
+    sleep(FAILBACK_WAIT).await;
     let is_replaced = |status: &GetStatusResponse| {
-        let is_out = status.nodes.iter().all(|node| node.node != "iad-n1");
-        is_out && leads(status, "iad-c1", "gru-n1") && status.health() == Health::Ok
+        let is_removed = status.nodes.iter().all(|node| node.node != "iad-n1");
+        is_removed && leads(status, "iad-c1", "gru-n1") && status.health() == Health::Ok
     };
     status_until(&env, sha, is_replaced).await;
     assert_eq!(texts(&client, &id).await, ["hello"]);
     let cell = |id: &str| id.split_once('-').map(|(cell, _)| cell.to_owned());
-    let next = opened_as(&client, "bob").await;
+    let next = open_conversation_as(&client, "bob").await;
     assert_eq!(cell(&next), cell(&id), "the dead site's customers still use the same cell");
     for node in [sha, fra, &gru] {
         node.kill().await;
@@ -306,14 +306,14 @@ async fn successor_site_permanently_takes_over_dead_site_cell_with_its_data() {
 #[tokio::test(start_paused = true)]
 async fn running_leader_can_be_removed() {
     let (env, dev) = formed(72).await;
-    let new = joined(&env, &dev).await;
+    let new = join_second_node(&env, &dev).await;
     let mut near = Stubs::at(&env, &dev.nodes()[0]).await;
-    near.opened("ann").await;
+    near.open_conversation("ann").await;
     let request = remove(&mut near);
     near.cluster.remove_node(request).await.unwrap();
     status_until(&env, &new, is_replaced).await;
     let mut other = Stubs::at(&env, &new).await;
-    other.opened("bob").await;
+    other.open_conversation("bob").await;
     new.kill().await;
     dev.shutdown().await;
 }
@@ -322,20 +322,20 @@ async fn running_leader_can_be_removed() {
 async fn former_member_deletes_its_archive_once_members_have_everything() {
     let env = memory::env(74);
     let options = DevOptions {
-        floor: Some(late_site_test::floor()),
-        ..patient()
+        routing_config: Some(late_site_test::four_site_config()),
+        ..slow_heartbeat_options()
     };
     let dev = formed_with(&env, options).await;
     let client = client_of(&env, &dev.api_addresses());
-    let id = left(&dev, &sealed(&client, "bye").await).await;
+    let id = evicted(&dev, &sealed_conversation(&client, "bye").await).await;
     let archives = archives(&dev);
     for archive in &archives {
-        whole(archive).await;
+        until_complete(archive).await;
     }
-    let late = late_site_test::joined(&env, &dev, "gru").await;
-    without_frankfurt(&env, &dev).await;
-    sleep(PRUNED).await;
-    let files = |at: usize| archives[at].shared.of.store.cells().contains(&1);
+    let late = late_site_test::join_site(&env, &dev, "gru").await;
+    move_vote_from_frankfurt(&env, &dev).await;
+    sleep(PRUNE_WAIT).await;
+    let files = |at: usize| archives[at].shared.node_archive.store.cells().contains(&1);
     assert_eq!([0, 1, 2].map(files), [true, false, true]);
     assert!(record(&archives[0], id).await.is_some());
     late.kill().await;
@@ -346,15 +346,15 @@ async fn former_member_deletes_its_archive_once_members_have_everything() {
 async fn former_member_keeps_records_that_most_members_pruned_for_space() {
     let (env, dev, [old, new]) = two_days_with(75, |config| match &*config.site.name {
         "fra" => archive_options(config),
-        _ => without_room(config),
+        _ => tiny_archive_options(config),
     })
     .await;
-    sleep(PRUNED).await;
+    sleep(PRUNE_WAIT).await;
     let archives = archives(&dev);
     assert!(record(&archives[0], old).await.is_none(), "the old record was pruned");
-    let late = late_site_test::joined(&env, &dev, "gru").await;
-    without_frankfurt(&env, &dev).await;
-    sleep(PRUNED).await;
+    let late = late_site_test::join_site(&env, &dev, "gru").await;
+    move_vote_from_frankfurt(&env, &dev).await;
+    sleep(PRUNE_WAIT).await;
     let left = &archives[1];
     assert!(record(left, old).await.is_some(), "only one member has the old record");
     assert!(record(left, new).await.is_none(), "all members have the new record");
@@ -363,9 +363,9 @@ async fn former_member_keeps_records_that_most_members_pruned_for_space() {
 }
 
 /// Moves the only cell's vote from Frankfurt to a fourth site.
-async fn without_frankfurt(env: &Env, dev: &Dev) {
+async fn move_vote_from_frankfurt(env: &Env, dev: &DevCluster) {
     let mut near = Stubs::at(env, &dev.nodes()[0]).await;
-    let votes = CellVotes {
+    let votes = CellVoterSites {
         cell: "main".to_owned(),
         sites: ["sha", "iad", "gru"].map(str::to_owned).to_vec(),
     };

@@ -8,7 +8,7 @@ mod wan;
 #[cfg(test)]
 mod archive_lost_test;
 #[cfg(test)]
-mod archive_mend_test;
+mod archive_repair_test;
 #[cfg(test)]
 pub(crate) mod archive_test;
 #[cfg(test)]
@@ -28,7 +28,7 @@ mod flood_test;
 #[cfg(test)]
 mod garbage_test;
 #[cfg(test)]
-mod give_up_test;
+mod abandon_cell_test;
 #[cfg(test)]
 mod hostile_test;
 #[cfg(test)]
@@ -38,7 +38,7 @@ mod late_site_test;
 #[cfg(test)]
 mod members_test;
 #[cfg(test)]
-pub(crate) mod proof_test;
+pub(crate) mod divergence_test;
 #[cfg(test)]
 mod reasons_test;
 #[cfg(test)]
@@ -50,7 +50,7 @@ mod sites_test;
 #[cfg(test)]
 mod skip_test;
 #[cfg(test)]
-mod stored_order_test;
+mod spool_order_test;
 #[cfg(test)]
 mod stubs_test;
 #[cfg(test)]
@@ -62,22 +62,22 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use domain::control::ControlParts;
+use domain::control::ControlState;
 use futures::future::{join_all, select_all, try_join_all};
 use runtime::Env;
 use runtime::memory::{MemoryDisk, MemoryIndexes};
 use store::archive::ArchiveOptions;
 use tracing::Instrument;
 
-use crate::Profile;
-use crate::config::{API_PORT, Config, IntakeConfig, Layered, TelemetryConfig};
+use crate::TimingProfile;
+use crate::config::{API_PORT, Config, IntakeConfig, LayeredConfig, TelemetryConfig};
 use crate::error::NodeError;
-use crate::found::{InitOptions, init};
-use crate::hands::Process;
-use crate::log::Place;
-use crate::start::{Node, archive_options, run_with};
+use crate::bootstrap::{InitOptions, init};
+use crate::admin::ProcessHandles;
+use crate::log::LogContext;
+use crate::start::{Node, archive_options, run_with_archive_options};
 
-pub use wan::{Links, one_way};
+pub use wan::{WanLinks, one_way};
 
 /// The name and region of each site, in the order of node IDs and ports.
 pub const SITES: [(&str, &str); 3] = [
@@ -106,9 +106,9 @@ pub struct DevOptions {
     /// Whether to simulate realistic round-trip times between the sites.
     pub wan: bool,
     /// The timing profile of all Raft groups, or `None` to choose one based on `wan`.
-    pub profile: Option<Profile>,
+    pub profile: Option<TimingProfile>,
     /// The routing configuration as TOML, or `None` for the sample configuration.
-    pub floor: Option<String>,
+    pub routing_config: Option<String>,
     /// Whether all sites share one cell. Otherwise, each site has its own.
     pub one_cell: bool,
     /// The browser origins that CORS allows.
@@ -118,7 +118,7 @@ pub struct DevOptions {
     /// Settings for the external hook that routes new conversations.
     pub intake: IntakeConfig,
     /// Process-level facilities for operators, such as the log, which all nodes share.
-    pub process: Process,
+    pub process: ProcessHandles,
 }
 
 impl Default for DevOptions {
@@ -128,12 +128,12 @@ impl Default for DevOptions {
             data: None,
             wan: false,
             profile: None,
-            floor: None,
+            routing_config: None,
             one_cell: true,
             origins: Vec::new(),
             telemetry: TelemetryConfig::default(),
             intake: IntakeConfig::default(),
-            process: Process::default(),
+            process: ProcessHandles::default(),
         }
     }
 }
@@ -141,12 +141,12 @@ impl Default for DevOptions {
 impl DevOptions {
     /// Returns the configured timing profile. The default is `global` with `wan` and `lan` without.
     #[must_use]
-    pub fn profile(&self) -> Profile {
+    pub fn profile(&self) -> TimingProfile {
         let fitting = || {
             if self.wan {
                 wan::profile()
             } else {
-                Profile::Lan
+                TimingProfile::Lan
             }
         };
         self.profile.unwrap_or_else(fitting)
@@ -155,11 +155,11 @@ impl DevOptions {
 
 /// A running three-node in-process cluster.
 #[derive(Clone)]
-pub struct Dev {
+pub struct DevCluster {
     nodes: Vec<Node>,
 }
 
-impl Dev {
+impl DevCluster {
     /// Returns the nodes, in the order of [`SITES`].
     #[must_use]
     pub fn nodes(&self) -> &[Node] {
@@ -189,10 +189,10 @@ impl Dev {
     ///
     /// A node is ready as soon as the first cell runs, but it cannot list the agents of the other
     /// cells until they run too.
-    pub async fn whole(&self) {
+    pub async fn all_cells_running(&self) {
         self.ready().await;
         for node in &self.nodes {
-            let all_run = |parts: &ControlParts| parts.cells.values().all(|cell| cell.running);
+            let all_run = |parts: &ControlState| parts.cells.values().all(|cell| cell.running);
             // A node failure is reported by `failure`.
             drop(node.control().wait_for(all_run).await);
         }
@@ -217,7 +217,7 @@ impl Dev {
 ///
 /// # Errors
 /// See [`NodeError`].
-pub async fn dev(env: Env, options: DevOptions) -> Result<Dev, NodeError> {
+pub async fn dev(env: Env, options: DevOptions) -> Result<DevCluster, NodeError> {
     dev_with(env, options, archive_options).await
 }
 
@@ -226,24 +226,24 @@ pub(crate) async fn dev_with(
     env: Env,
     options: DevOptions,
     archive: fn(&Config) -> ArchiveOptions,
-) -> Result<Dev, NodeError> {
-    let links = Links::new(options.wan);
+) -> Result<DevCluster, NodeError> {
+    let links = WanLinks::new(options.wan);
     let mut configs: Vec<Config> = (0..SITES.len()).map(|at| config(&options, at)).collect();
     let envs: Vec<Env> = configs
         .iter()
         .map(|config| node_env(&env, &options, &links, config))
         .collect();
-    let founder = InitOptions {
+    let init_options = InitOptions {
         profile: Some(options.profile()),
-        floor: options.floor.clone(),
+        routing_config: options.routing_config.clone(),
         one_cell: options.one_cell,
     };
-    match init(&configs[0], &envs[0], founder)
-        .instrument(envs[0].edge.place().clone())
+    match init(&configs[0], &envs[0], init_options)
+        .instrument(envs[0].edge.span().clone())
         .await
     {
         // Reuse the data directory from an earlier run.
-        Ok(_) | Err(NodeError::AlreadyInitialised { .. }) => {}
+        Ok(_) | Err(NodeError::AlreadyInitialized { .. }) => {}
         Err(error) => return Err(error),
     }
     let start = |config: Config, env| {
@@ -259,7 +259,7 @@ pub(crate) async fn dev_with(
         joining.push(start(config, env));
     }
     match try_join_all(joining).await {
-        Ok(others) => Ok(Dev {
+        Ok(others) => Ok(DevCluster {
             nodes: std::iter::once(first).chain(others).collect(),
         }),
         Err(error) => {
@@ -273,18 +273,18 @@ pub(crate) async fn dev_with(
 async fn start(
     config: Config,
     env: Env,
-    process: Process,
+    process: ProcessHandles,
     archive: ArchiveOptions,
 ) -> Result<Node, NodeError> {
-    let place = env.edge.place().clone();
-    let layered = Layered::of_program(config);
-    let running = run_with(layered, env, process, archive);
+    let place = env.edge.span().clone();
+    let layered = LayeredConfig::from_program(config);
+    let running = run_with_archive_options(layered, env, process, archive);
     running.instrument(place).await
 }
 
-fn node_env(env: &Env, options: &DevOptions, links: &Links, config: &Config) -> Env {
-    let place = Place::of(config);
-    let mut node = env.clone().within(&place.span());
+fn node_env(env: &Env, options: &DevOptions, links: &WanLinks, config: &Config) -> Env {
+    let place = LogContext::from_config(config);
+    let mut node = env.clone().with_span(&place.span());
     node.random = env.random.fork();
     if options.data.is_none() {
         node.disk = Arc::new(MemoryDisk::default());
@@ -316,7 +316,7 @@ fn config(options: &DevOptions, at: usize) -> Config {
     if options.data.is_none() {
         // Disable the journal, because in-memory data is lost when the process exits and would
         // never be read.
-        config.storage.journal_days = 0;
+        config.storage.journal_retention_days = 0;
     }
     config.drain.deadline_ms = DRAIN_MS;
     let port = |above: u16| match options.port {

@@ -8,12 +8,12 @@ use runtime::{Env, memory};
 use tokio::time::{Duration, timeout};
 
 use super::dev_test::status_until;
-use super::late_site_test::{begun_elsewhere, cell_of, floor, joined, open, rosa};
-use super::talk_test::{WAIT, client_of, formed_with, opened, opened_as, taken, texts};
+use super::late_site_test::{open_in_other_cell, cell_of, four_site_config, join_site, open, sign_in_rosa};
+use super::talk_test::{WAIT, client_of, formed_with, open_conversation, open_conversation_as, accept_by_any, texts};
 use super::{DevOptions, SITES, config};
 use crate::config::Config;
 use crate::start::{Node, run};
-use crate::{NodeError, RecoverError, recover, remains};
+use crate::{NodeError, RecoverError, recover, plan_recovery};
 
 fn options() -> DevOptions {
     DevOptions {
@@ -24,7 +24,7 @@ fn options() -> DevOptions {
     }
 }
 
-pub(super) async fn started(
+pub(super) async fn start_node(
     env: &Env,
     at: usize,
     data: &str,
@@ -33,11 +33,11 @@ pub(super) async fn started(
     let mut config = config(&options(), at);
     config.node.data_dir = format!("/cluster/{data}");
     config.cluster.join = join.to_vec();
-    serving(env, config).await
+    start_and_wait_ready(env, config).await
 }
 
 /// Starts a node and waits until it is ready to serve clients.
-pub(super) async fn serving(env: &Env, config: Config) -> Result<Node, NodeError> {
+pub(super) async fn start_and_wait_ready(env: &Env, config: Config) -> Result<Node, NodeError> {
     let env = Env {
         random: env.random.fork(),
         ..env.clone()
@@ -50,7 +50,7 @@ pub(super) async fn serving(env: &Env, config: Config) -> Result<Node, NodeError
 }
 
 /// Returns true if the cluster is healthy and every group has a voter at each site.
-fn is_whole(status: &GetStatusResponse) -> bool {
+fn is_fully_replicated(status: &GetStatusResponse) -> bool {
     let sites: BTreeSet<&str> = SITES.iter().map(|(site, _)| *site).collect();
     let votes = |group: &pb::api::v1::GroupView| {
         let voters = group.members.iter().filter(|member| member.voter);
@@ -65,35 +65,35 @@ async fn surviving_node_recovers_its_data_and_new_nodes_join() {
     let env = memory::env(97);
     let dev = formed_with(&env, options()).await;
     let customers = client_of(&env, &dev.api_addresses());
-    let id = opened(&customers).await;
-    let conversation = customers.customer().attach(&id, 0);
+    let id = open_conversation(&customers).await;
+    let conversation = customers.customer().stream_conversation(&id, 0);
     conversation.send("is anybody there?").await.unwrap();
-    let whole = |status: &GetStatusResponse| status.health() == Health::Ok;
-    status_until(&env, &dev.nodes()[0], whole).await;
+    let is_healthy = |status: &GetStatusResponse| status.health() == Health::Ok;
+    status_until(&env, &dev.nodes()[0], is_healthy).await;
     dev.shutdown().await;
 
     let left = recover(&config(&options(), 0), &env).await.unwrap();
-    assert_eq!(left.remains.node, "sha-n1");
-    assert_eq!(left.remains.groups.len(), 1 + SITES.len());
-    assert!(left.remains.lost.is_empty());
-    let node = started(&env, 0, "sha", &[]).await.unwrap();
+    assert_eq!(left.plan.node, "sha-n1");
+    assert_eq!(left.plan.groups.len(), 1 + SITES.len());
+    assert!(left.plan.lost_cells.is_empty());
+    let node = start_node(&env, 0, "sha", &[]).await.unwrap();
     let readers = client_of(&env, &[node.addresses().api.to_string()]);
     assert_eq!(texts(&readers, &id).await, ["hello", "is anybody there?"]);
-    opened_as(&readers, "joe").await;
+    open_conversation_as(&readers, "joe").await;
 
     let seed = [node.addresses().peer.to_string()];
-    let old = started(&env, 1, "fra", &seed).await;
+    let old = start_node(&env, 1, "fra", &seed).await;
     let refused = old.map(drop).unwrap_err();
     assert!(
-        matches!(refused, NodeError::OtherCluster { .. }),
+        matches!(refused, NodeError::ClusterMismatch { .. }),
         "{refused}"
     );
     let mut others = Vec::new();
     for (at, data) in [(1, "fra-again"), (2, "iad-again")] {
-        others.push(started(&env, at, data, &seed).await.unwrap());
+        others.push(start_node(&env, at, data, &seed).await.unwrap());
     }
     tokio::time::sleep(Duration::from_secs(60)).await;
-    status_until(&env, &others[0], is_whole).await;
+    status_until(&env, &others[0], is_fully_replicated).await;
     node.kill().await;
     let readers = client_of(&env, &[others[0].addresses().api.to_string()]);
     assert_eq!(texts(&readers, &id).await, ["hello", "is anybody there?"]);
@@ -126,24 +126,24 @@ async fn recovery_refuses_node_without_any_cell() {
 async fn recovery_without_one_cell_moves_its_customers_to_another_cell() {
     let env = memory::env(99);
     let four_sites = DevOptions {
-        floor: Some(floor()),
+        routing_config: Some(four_site_config()),
         ..options()
     };
     let dev = formed_with(&env, four_sites).await;
     let customers = client_of(&env, &dev.api_addresses());
     let before = open(&customers, "joao", "hello").await;
-    let late = joined(&env, &dev, "gru").await;
-    let gone = timeout(WAIT, begun_elsewhere(&customers, &before)).await;
+    let late = join_site(&env, &dev, "gru").await;
+    let gone = timeout(WAIT, open_in_other_cell(&customers, &before)).await;
     let gone = gone.expect("the fourth site gets its own cell");
     late.shutdown().await;
     dev.shutdown().await;
 
     // Frankfurt is a voter in three of the four cells.
     let config = config(&options(), 1);
-    let seen = remains(&config, &env).await.unwrap();
-    assert_eq!(seen.lost, ["gru-c1"], "lost cells are reported before recovery starts");
-    assert_eq!(recover(&config, &env).await.unwrap().remains, seen);
-    let node = started(&env, 1, "fra", &[]).await.unwrap();
+    let recovery_plan = plan_recovery(&config, &env).await.unwrap();
+    assert_eq!(recovery_plan.lost_cells, ["gru-c1"], "lost cells are reported before recovery starts");
+    assert_eq!(recover(&config, &env).await.unwrap().plan, recovery_plan);
+    let node = start_node(&env, 1, "fra", &[]).await.unwrap();
     let client = client_of(&env, &[node.addresses().api.to_string()]);
     let refused = client.customer().transcript(&gone.conversation_id).await;
     let refused = refused.expect_err("the conversation's cell was lost");
@@ -156,6 +156,6 @@ async fn recovery_without_one_cell_moves_its_customers_to_another_cell() {
         "the customer's region has moved to another cell"
     );
     // Rosa, whose home was the fourth site's cell, has moved to the same cell.
-    taken(vec![rosa(&client)], &env, &before.conversation_id).await;
+    accept_by_any(vec![sign_in_rosa(&client)], &env, &before.conversation_id).await;
     node.kill().await;
 }

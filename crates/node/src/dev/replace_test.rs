@@ -12,13 +12,13 @@ use tokio::time::sleep;
 
 use super::dev_test::status_until;
 use super::members_test::voters;
-use super::recover_test::serving;
-use super::talk_test::{client_of, formed_with, opened, texts};
-use super::{Dev, DevOptions, config};
+use super::recover_test::start_and_wait_ready;
+use super::talk_test::{client_of, formed_with, open_conversation, texts};
+use super::{DevCluster, DevOptions, config};
 use crate::config::Config;
 use crate::error::NodeError;
-use crate::join::{self, Advertised};
-use crate::replace::is_damage;
+use crate::join::{self, AdvertisedAddresses};
+use crate::replace::is_corruption;
 
 fn options() -> DevOptions {
     DevOptions {
@@ -29,7 +29,7 @@ fn options() -> DevOptions {
 }
 
 /// Starts three nodes that share one in-memory disk, which tests can corrupt.
-async fn formed(seed: u64) -> (Env, MemoryDisk, Dev) {
+async fn formed(seed: u64) -> (Env, MemoryDisk, DevCluster) {
     let disk = MemoryDisk::default();
     let env = Env {
         disk: Arc::new(disk.clone()),
@@ -57,7 +57,7 @@ fn damage(disk: &MemoryDisk, folder: &str) {
     let paths = paths.filter(|path| path.starts_with(folder));
     let path = paths.max_by_key(written).expect("the directory contains a file");
     // Overwrite more bytes than the padding between two records can hold.
-    disk.damage(&path, written(&path) as u64 / 2, &[0x55; 64]);
+    disk.corrupt(&path, written(&path) as u64 / 2, &[0x55; 64]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -66,14 +66,14 @@ async fn node_with_corrupt_log_rejoins_under_new_id_and_regains_its_votes() {
     let [sha, fra, iad] = dev.nodes() else {
         panic!("expected three nodes");
     };
-    let id = opened(&client_of(&env, &dev.api_addresses())).await;
+    let id = open_conversation(&client_of(&env, &dev.api_addresses())).await;
     fra.kill().await;
     damage(&disk, "/cluster/fra/log");
-    let refused = serving(&env, second(false)).await.map(drop).unwrap_err();
-    assert!(is_damage(&refused), "{refused}");
+    let refused = start_and_wait_ready(&env, second(false)).await.map(drop).unwrap_err();
+    assert!(is_corruption(&refused), "{refused}");
 
-    let back = serving(&env, second(true)).await.unwrap();
-    let (was, is) = (fra.identity().node_id, back.identity());
+    let restarted = start_and_wait_ready(&env, second(true)).await.unwrap();
+    let (was, is) = (fra.identity().node_id, restarted.identity());
     assert!(is.node_id > 3, "node IDs must not be reused");
     assert_eq!(is.node_name, format!("fra-n1-r{was}"));
     let wanted = BTreeSet::from(["sha-n1", is.node_name.as_str(), "iad-n1"].map(str::to_owned));
@@ -89,9 +89,9 @@ async fn node_with_corrupt_log_rejoins_under_new_id_and_regains_its_votes() {
     // The replacement has all data, forms a quorum with one other node, and keeps its identity
     // across restarts.
     sha.kill().await;
-    back.kill().await;
-    let again = serving(&env, second(false)).await.unwrap();
-    assert_eq!(again.identity(), back.identity());
+    restarted.kill().await;
+    let again = start_and_wait_ready(&env, second(false)).await.unwrap();
+    assert_eq!(again.identity(), restarted.identity());
     let near = client_of(&env, &[again.addresses().api.to_string()]);
     assert_eq!(texts(&near, &id).await, ["hello"]);
     for node in [iad, &again] {
@@ -109,14 +109,14 @@ async fn corrupt_snapshot_replaces_node_once_and_repeat_corruption_needs_operato
     drop(cells);
     fra.kill().await;
     damage(&disk, "/cluster/fra/snapshots");
-    let back = serving(&env, second(true)).await.unwrap();
-    assert_ne!(back.identity().node_id, fra.identity().node_id);
+    let restarted = start_and_wait_ready(&env, second(true)).await.unwrap();
+    assert_ne!(restarted.identity().node_id, fra.identity().node_id);
 
-    back.kill().await;
+    restarted.kill().await;
     damage(&disk, "/cluster/fra/log");
-    let refused = serving(&env, second(true)).await.map(drop).unwrap_err();
+    let refused = start_and_wait_ready(&env, second(true)).await.map(drop).unwrap_err();
     let named = match refused {
-        NodeError::DamagedAgain { folder, .. } => folder,
+        NodeError::RepeatedCorruption { folder, .. } => folder,
         other => panic!("{other}"),
     };
     let was = fra.identity().node_id;
@@ -134,12 +134,12 @@ async fn preserved_corrupt_directory_cannot_start_without_its_log() {
         node.kill().await;
     }
     damage(&disk, "/cluster/fra/log");
-    let alone = serving(&env, second(true)).await.map(drop).unwrap_err();
-    assert!(matches!(alone, NodeError::JoinUnanswered { .. }), "{alone}");
+    let alone = start_and_wait_ready(&env, second(true)).await.map(drop).unwrap_err();
+    assert!(matches!(alone, NodeError::JoinTimedOut { .. }), "{alone}");
 
     let mut kept = second(false);
     kept.node.data_dir = format!("/cluster/fra/damaged-{was}");
-    let refused = serving(&env, kept).await.map(drop).unwrap_err();
+    let refused = start_and_wait_ready(&env, kept).await.map(drop).unwrap_err();
     assert!(matches!(refused, NodeError::LogLost { .. }), "{refused}");
 }
 
@@ -155,26 +155,26 @@ async fn unused_replacement_is_removed_when_original_node_returns() {
     let was = fra.identity().node_id;
     let aside = Path::new("/cluster/fra").join(format!("damaged-{was}"));
     env.disk.create_dir_all(&aside).await.unwrap();
-    let mut asking = second(true);
-    asking.node.name = format!("fra-n1-r{was}");
-    asking.cluster.join = vec![sha.addresses().peer.to_string()];
-    let nowhere = Advertised {
+    let mut replacement_config = second(true);
+    replacement_config.node.name = format!("fra-n1-r{was}");
+    replacement_config.cluster.join = vec![sha.addresses().peer.to_string()];
+    let nowhere = AdvertisedAddresses {
         api: "127.0.0.1:9".to_owned(),
         peer: "127.0.0.1:9".to_owned(),
     };
-    let joined = join::join(&asking, &env, &aside, &nowhere).await;
-    let (nobody, _) = joined.unwrap();
+    let joined = join::join(&replacement_config, &env, &aside, &nowhere).await;
+    let (unused, _) = joined.unwrap();
     let is_member = |status: &GetStatusResponse| {
         let mut nodes = status.nodes.iter();
-        nodes.any(|node| node.node == nobody.node_name)
+        nodes.any(|node| node.node == unused.node_name)
     };
     status_until(&env, sha, is_member).await;
 
-    let back = serving(&env, second(false)).await.unwrap();
-    assert_eq!(back.identity(), fra.identity());
+    let restarted = start_and_wait_ready(&env, second(false)).await.unwrap();
+    assert_eq!(restarted.identity(), fra.identity());
     let is_gone = |status: &GetStatusResponse| !is_member(status) && status.health() == Health::Ok;
     status_until(&env, sha, is_gone).await;
-    for node in [sha, iad, &back] {
+    for node in [sha, iad, &restarted] {
         node.kill().await;
     }
 }

@@ -5,12 +5,12 @@ use pb::api::v1::{GetStatusResponse, SiteState};
 use runtime::memory;
 use tokio::time::{Duration, Instant};
 
-use super::dev_test::{joined, status_until};
+use super::dev_test::{join_second_node, status_until};
 use super::reasons_test::formed;
-use super::talk_test::{by_role, client_of, formed as formed_with, opened_as};
+use super::talk_test::{addresses_leader_last, client_of, formed as formed_with, open_conversation_as};
 
-pub(super) fn state(status: &GetStatusResponse, site: &str) -> SiteState {
-    let mut sites = status.floor.iter().flat_map(|floor| &floor.sites);
+pub(super) fn site_state(status: &GetStatusResponse, site: &str) -> SiteState {
+    let mut sites = status.stats.iter().flat_map(|floor| &floor.sites);
     let found = sites.find(|view| view.site == site);
     found.map_or(SiteState::Unspecified, |view| view.state())
 }
@@ -21,22 +21,22 @@ async fn failed_site_is_down_and_site_without_quorum_is_isolated() {
     let [sha, fra, iad] = dev.nodes() else {
         panic!("expected three nodes");
     };
-    let well = |status: &GetStatusResponse| {
-        ["sha", "fra", "iad"].map(|site| state(status, site)) == [SiteState::Up; 3]
+    let all_up = |status: &GetStatusResponse| {
+        ["sha", "fra", "iad"].map(|site| site_state(status, site)) == [SiteState::Up; 3]
     };
-    status_until(&env, sha, well).await;
+    status_until(&env, sha, all_up).await;
     iad.kill().await;
-    let lost = |status: &GetStatusResponse| state(status, "iad") == SiteState::Down;
+    let lost = |status: &GetStatusResponse| site_state(status, "iad") == SiteState::Down;
     let seen = status_until(&env, fra, lost).await;
-    assert_eq!(state(&seen, "sha"), SiteState::Up);
+    assert_eq!(site_state(&seen, "sha"), SiteState::Up);
     assert!(
         seen.problems
             .iter()
-            .any(|said| said.contains("site iad is down"))
+            .any(|problem| problem.contains("site iad is down"))
     );
     fra.kill().await;
-    let cut = |status: &GetStatusResponse| state(status, "sha") == SiteState::Isolated;
-    status_until(&env, sha, cut).await;
+    let is_isolated = |status: &GetStatusResponse| site_state(status, "sha") == SiteState::Isolated;
+    status_until(&env, sha, is_isolated).await;
     sha.kill().await;
 }
 
@@ -44,15 +44,15 @@ async fn failed_site_is_down_and_site_without_quorum_is_isolated() {
 async fn wan_failover_takes_one_lease_plus_a_few_round_trips() {
     let env = memory::env(83);
     let dev = formed_with(&env, true).await;
-    let (addresses, leader) = by_role(&dev).await;
+    let (addresses, leader) = addresses_leader_last(&dev).await;
     let client = client_of(&env, &addresses[..2]);
     let names = (0..300).map(|number| format!("customer-{number}"));
     let opening = names.map(|name| {
         let client = client.clone();
-        async move { opened_as(&client, &name).await }
+        async move { open_conversation_as(&client, &name).await }
     });
     let opened = join_all(opening).await;
-    let conversation = client.customer().attach(&opened[0], 0);
+    let conversation = client.customer().stream_conversation(&opened[0], 0);
     conversation.send("is anybody there?").await.unwrap();
     dev.nodes()[leader].kill().await;
     let lost = Instant::now();
@@ -70,9 +70,9 @@ async fn site_is_degraded_instead_of_down_after_one_node_is_up_for_30_seconds() 
     let (env, dev) = formed(82).await;
     let near = &dev.nodes()[1];
     dev.nodes()[0].kill().await;
-    let is = |wanted| move |status: &GetStatusResponse| state(status, "sha") == wanted;
+    let is = |wanted| move |status: &GetStatusResponse| site_state(status, "sha") == wanted;
     status_until(&env, near, is(SiteState::Down)).await;
-    let new = joined(&env, &dev).await;
+    let new = join_second_node(&env, &dev).await;
     tokio::time::sleep(Duration::from_secs(20)).await;
     status_until(&env, near, is(SiteState::Degraded)).await;
     new.kill().await;

@@ -4,32 +4,32 @@
 use std::time::Duration;
 
 use client::api::wait_cause::Kind;
-use client::api::{ExplainConversationRequest, ReleaseConversationRequest, SendRequest, WaitCause};
-use client::{AgentDesk, Client, DeskEvent};
+use client::api::{ExplainConversationRequest, UnquarantineConversationRequest, SendRequest, WaitCause};
+use client::{AgentSession, Client, AgentSessionEvent};
 use pb::api::v1::{ErrorReason, Health, SkipEntryRequest, SkipEntryResponse};
-use pb::raft::v1::SkipWordRequest;
+use pb::raft::v1::SkipMarkerRequest;
 use ports::Group;
 use rpc::api::v1::cluster_service_client::ClusterServiceClient;
 use runtime::{Env, memory};
 use tokio::time::timeout;
 
-use super::Dev;
+use super::DevCluster;
 use super::dev_test::{status, status_until};
-use super::proof_test::{cell, chained, halted, said};
-use super::talk_test::{WAIT, by_role, client_of, desks, formed, opened, opened_as, texts};
-use crate::doors::link;
+use super::divergence_test::{cell, wait_for_hash_chain, halted, message};
+use super::talk_test::{WAIT, addresses_leader_last, client_of, desks, formed, open_conversation, open_conversation_as, texts};
+use crate::forward::link;
 
 /// A message with this text panics in `evolve`. The next constant panics in `decide`.
 const POISON: &str = "\u{2620} evolve";
-const UNWELL: &str = "\u{2620} decide";
+const DECIDE_POISON: &str = "\u{2620} decide";
 
-async fn skip(env: &Env, dev: &Dev, at: usize, index: u64) -> Result<SkipEntryResponse, String> {
+async fn skip(env: &Env, dev: &DevCluster, at: usize, index: u64) -> Result<SkipEntryResponse, String> {
     let api = dev.nodes()[at].addresses().api.to_string();
     let channel = link::connect(env.network.clone(), api, None).await.unwrap();
     let request = SkipEntryRequest {
         cell: "main".to_owned(),
         index,
-        staff: "mia".to_owned(),
+        requested_by: "mia".to_owned(),
         reason: "it stops every replica".to_owned(),
     };
     let skipped = ClusterServiceClient::new(channel).skip_entry(request).await;
@@ -51,7 +51,7 @@ fn poison(id: &str) -> SendRequest {
 
 /// Sends the poison message, waits until every replica has halted, and returns the index of its
 /// entry.
-async fn poisoned(dev: &Dev, client: &Client, id: &str) -> u64 {
+async fn halt_all_replicas(dev: &DevCluster, client: &Client, id: &str) -> u64 {
     domain::cell::arm_defects();
     let customer = client.customer();
     let sending = timeout(Duration::from_millis(500), customer.send(poison(id)));
@@ -70,25 +70,25 @@ async fn poisoned(dev: &Dev, client: &Client, id: &str) -> u64 {
 async fn skipping_poison_entry_resumes_all_replicas() {
     let env = memory::env(31);
     let dev = formed(&env, false).await;
-    chained(&dev).await;
+    wait_for_hash_chain(&dev).await;
     let client = client_of(&env, &dev.api_addresses());
-    let id = opened(&client).await;
-    said(&client, &id, "before").await;
+    let id = open_conversation(&client).await;
+    message(&client, &id, "before").await;
     let healthy = skip(&env, &dev, 0, 3).await.expect_err("no replica is halted");
     assert!(
         healthy.contains("cannot be skipped"),
         "{healthy}"
     );
-    let index = poisoned(&dev, &client, &id).await;
+    let index = halt_all_replicas(&dev, &client, &id).await;
     let down = status_until(&env, &dev.nodes()[0], |status| {
         status.health() == Health::Down && !status.groups[1].leader.is_empty()
     });
     let down = down.await;
     let next = format!("antiphon cell skip --cell main --index {index}");
     assert!(
-        down.next.iter().any(|line| line.starts_with(&next)),
+        down.next_steps.iter().any(|line| line.starts_with(&next)),
         "{:?}",
-        down.next
+        down.next_steps
     );
     for at in 0..3 {
         assert!(
@@ -101,20 +101,20 @@ async fn skipping_poison_entry_resumes_all_replicas() {
         .expect_err("the index is wrong");
     assert!(other.contains("not at"), "{other}");
     let skipped = skip(&env, &dev, 1, index).await.unwrap();
-    assert!(skipped.logged > index);
+    assert!(skipped.marker_index > index);
     assert_eq!(
-        (skipped.going_on.len(), skipped.behind.len()),
+        (skipped.resumed_nodes.len(), skipped.pending_nodes.len()),
         (3, 0),
         "{skipped:?}"
     );
     // A retry, here on another node, returns the original response.
     let repeated = skip(&env, &dev, 2, index).await.unwrap();
-    assert_eq!(repeated.logged, skipped.logged);
-    assert_eq!((repeated.going_on.len(), repeated.behind.len()), (3, 0));
-    said(&client, &id, "after").await;
+    assert_eq!(repeated.marker_index, skipped.marker_index);
+    assert_eq!((repeated.resumed_nodes.len(), repeated.pending_nodes.len()), (3, 0));
+    message(&client, &id, "after").await;
     let again = client.customer().send(poison(&id)).await;
     let again = again.expect_err("a skipped command must not be proposed again");
-    assert_eq!(again.reason_name(), "MACHINE_DEFECT", "{again:?}");
+    assert_eq!(again.reason_name(), "STATE_MACHINE_FAULT", "{again:?}");
     for at in 0..3 {
         let one = client_of(&env, &dev.api_addresses()[at..=at]);
         assert_eq!(texts(&one, &id).await, ["hello", "before", "after"]);
@@ -129,44 +129,44 @@ async fn skipping_poison_entry_resumes_all_replicas() {
 async fn leader_refuses_to_skip_entry_that_it_has_applied() {
     let env = memory::env(33);
     let dev = formed(&env, false).await;
-    chained(&dev).await;
-    let (order, leader) = by_role(&dev).await;
+    wait_for_hash_chain(&dev).await;
+    let (order, leader) = addresses_leader_last(&dev).await;
     let client = client_of(&env, &order[..2]);
-    let id = opened(&client).await;
-    said(&client, &id, "acknowledged").await;
+    let id = open_conversation(&client).await;
+    message(&client, &id, "acknowledged").await;
     let led = cell(&dev, leader);
     let index = *led.group.applied().borrow();
     let before = led.group.status().last_log;
-    let word = SkipWordRequest {
+    let marker = SkipMarkerRequest {
         index,
         by: "mia".to_owned(),
         reason: "the entry halted two replicas, and the third has restarted".to_owned(),
     };
-    let written = crate::skip::write(&led, word, 0).await;
+    let written = crate::skip::write_marker(&led, marker, 0).await;
     let refused = written.expect_err("the entry was already acknowledged");
     assert_eq!(refused.reason(), ErrorReason::WrongState, "{refused:?}");
-    said(&client, &id, "still here").await;
+    message(&client, &id, "still here").await;
     assert_eq!(
         texts(&client, &id).await,
         ["hello", "acknowledged", "still here"]
     );
-    assert_eq!(led.group.passed_over(index), None);
+    assert_eq!(led.group.skip_marker_index(index), None);
     assert!(led.group.status().last_log > before);
     dev.shutdown().await;
 }
 
 /// Opens a conversation and triggers a defect that quarantines it.
-async fn set_aside(client: &Client) -> String {
+async fn quarantined_conversation(client: &Client) -> String {
     domain::cell::arm_defects();
-    let id = opened(client).await;
-    let unwell = SendRequest {
+    let id = open_conversation(client).await;
+    let poison_request = SendRequest {
         conversation_id: id.clone(),
-        text: UNWELL.to_owned(),
+        text: DECIDE_POISON.to_owned(),
         ..SendRequest::default()
     };
-    let refused = client.customer().send(unwell).await;
+    let refused = client.customer().send(poison_request).await;
     let refused = refused.expect_err("the conversation is quarantined");
-    assert_eq!(refused.reason_name(), "MACHINE_DEFECT", "{refused:?}");
+    assert_eq!(refused.reason_name(), "STATE_MACHINE_FAULT", "{refused:?}");
     assert!(refused.retry_after.is_some(), "{refused:?}");
     id
 }
@@ -175,16 +175,16 @@ async fn set_aside(client: &Client) -> String {
 async fn panic_in_decide_quarantines_only_that_conversation() {
     let env = memory::env(32);
     let dev = formed(&env, false).await;
-    let (order, _) = by_role(&dev).await;
+    let (order, _) = addresses_leader_last(&dev).await;
     let client = client_of(&env, &order[..2]);
-    let id = set_aside(&client).await;
+    let id = quarantined_conversation(&client).await;
     assert_eq!(texts(&client, &id).await, ["hello"], "the transcript is still readable");
     for at in 0..3 {
         assert_eq!(*cell(&dev, at).group.halted().borrow(), None);
     }
-    let well = opened_as(&client, "bob").await;
-    said(&client, &well, "still here").await;
-    assert_eq!(texts(&client, &well).await, ["hello", "still here"]);
+    let unaffected = open_conversation_as(&client, "bob").await;
+    message(&client, &unaffected, "still here").await;
+    assert_eq!(texts(&client, &unaffected).await, ["hello", "still here"]);
     dev.shutdown().await;
 }
 
@@ -199,11 +199,11 @@ async fn explained(client: &Client, id: &str) -> (Vec<WaitCause>, u32) {
 }
 
 /// Returns the ID of the first conversation that is offered to the agent.
-async fn offered_first(mut desk: AgentDesk) -> String {
+async fn offered_first(mut session: AgentSession) -> String {
     let offered = async {
         loop {
-            let event = desk.next().await.expect("the session stays open");
-            if let DeskEvent::Offer(offer) = event {
+            let event = session.next().await.expect("the session stays open");
+            if let AgentSessionEvent::Offer(offer) = event {
                 return offer.conversation.unwrap().conversation_id;
             }
         }
@@ -215,29 +215,29 @@ async fn offered_first(mut desk: AgentDesk) -> String {
 async fn quarantined_conversation_regains_queue_position_when_unquarantined() {
     let env = memory::env(34);
     let dev = formed(&env, false).await;
-    let (order, _) = by_role(&dev).await;
+    let (order, _) = addresses_leader_last(&dev).await;
     let client = client_of(&env, &order[..2]);
-    let id = set_aside(&client).await;
-    let later = opened_as(&client, "bob").await;
+    let id = quarantined_conversation(&client).await;
+    let later = open_conversation_as(&client, "bob").await;
     let (why, _) = explained(&client, &id).await;
-    assert_eq!(why[0].kind(), Kind::SetAside, "{why:?}");
+    assert_eq!(why[0].kind(), Kind::Quarantined, "{why:?}");
     assert!(why[0].log_index > 0, "{why:?}");
-    let (_, place) = explained(&client, &later).await;
-    assert_eq!(place, 1, "a quarantined conversation must not block the queue");
-    let release = ReleaseConversationRequest {
+    let (_, position) = explained(&client, &later).await;
+    assert_eq!(position, 1, "a quarantined conversation must not block the queue");
+    let release = UnquarantineConversationRequest {
         conversation_id: id.clone(),
-        staff: "mia".to_owned(),
+        supervisor: "mia".to_owned(),
         reason: "the bug was fixed".to_owned(),
-        ..ReleaseConversationRequest::default()
+        ..UnquarantineConversationRequest::default()
     };
     let supervisor = client.supervisor();
-    supervisor.release_conversation(release).await.unwrap();
-    let (why, place) = explained(&client, &id).await;
-    let is_set_aside = why.iter().any(|cause| cause.kind() == Kind::SetAside);
-    assert!(!is_set_aside, "{why:?}");
-    assert_eq!((place, explained(&client, &later).await.1), (1, 2));
-    said(&client, &id, "at last").await;
-    let desk = desks(&client).swap_remove(0);
-    assert_eq!(offered_first(desk).await, id);
+    supervisor.unquarantine_conversation(release).await.unwrap();
+    let (why, position) = explained(&client, &id).await;
+    let is_quarantined = why.iter().any(|cause| cause.kind() == Kind::Quarantined);
+    assert!(!is_quarantined, "{why:?}");
+    assert_eq!((position, explained(&client, &later).await.1), (1, 2));
+    message(&client, &id, "at last").await;
+    let session = desks(&client).swap_remove(0);
+    assert_eq!(offered_first(session).await, id);
     dev.shutdown().await;
 }

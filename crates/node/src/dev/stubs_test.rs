@@ -9,12 +9,12 @@ use bytes::{Buf, BufMut};
 use futures::Stream;
 use http::uri::PathAndQuery;
 use hyper_util::rt::TokioIo;
-use pb::api::v1::{AttachBegin, AttachRequest, AttachResponse, OpenRequest};
-use pb::api::v1::{attach_request, attach_response};
+use pb::api::v1::{ConversationStreamStart, StreamConversationRequest, StreamConversationResponse, OpenRequest};
+use pb::api::v1::{stream_conversation_request, stream_conversation_response};
 use rpc::api::v1::agent_service_client::AgentServiceClient;
 use rpc::api::v1::cluster_service_client::ClusterServiceClient;
 use rpc::api::v1::conversation_service_client::ConversationServiceClient;
-use rpc::api::v1::floor_service_client::FloorServiceClient;
+use rpc::api::v1::supervisor_service_client::SupervisorServiceClient;
 use runtime::Env;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -30,17 +30,17 @@ use crate::start::Node;
 /// The default HTTP/2 window size, which limits the data in flight to a client that does not read.
 const WINDOW_BYTES: u32 = 65_535;
 /// Capacity of the outgoing message buffer of a test stream.
-const UPS_MAX: usize = 8;
+const SEND_BUFFER: usize = 8;
 
 /// Clients for every service of one node, sharing one connection.
 pub(super) struct Stubs {
     pub(super) customers: ConversationServiceClient<Channel>,
     pub(super) agents: AgentServiceClient<Channel>,
-    pub(super) floor: FloorServiceClient<Channel>,
+    pub(super) supervisor: SupervisorServiceClient<Channel>,
     pub(super) cluster: ClusterServiceClient<Channel>,
     pub(super) channel: Channel,
     name: String,
-    asked: u32,
+    request_count: u32,
 }
 
 impl Stubs {
@@ -49,27 +49,27 @@ impl Stubs {
         Self {
             customers: ConversationServiceClient::new(channel.clone()),
             agents: AgentServiceClient::new(channel.clone()),
-            floor: FloorServiceClient::new(channel.clone()),
+            supervisor: SupervisorServiceClient::new(channel.clone()),
             cluster: ClusterServiceClient::new(channel.clone()),
             channel,
             name: node.identity().node_name.clone(),
-            asked: 0,
+            request_count: 0,
         }
     }
 
     /// Returns a new, unique request ID.
     pub(super) fn id(&mut self) -> String {
-        self.asked += 1;
-        format!("{}-{}", self.name, self.asked)
+        self.request_count += 1;
+        format!("{}-{}", self.name, self.request_count)
     }
 
     /// Opens a conversation on the `web` channel account, in its default queue.
-    pub(super) async fn opened(&mut self, customer: &str) -> String {
-        self.opened_in(customer, "").await
+    pub(super) async fn open_conversation(&mut self, customer: &str) -> String {
+        self.open_in_queue(customer, "").await
     }
 
     /// Opens a conversation on the `web` channel account, in the given queue.
-    pub(super) async fn opened_in(&mut self, customer: &str, queue: &str) -> String {
+    pub(super) async fn open_in_queue(&mut self, customer: &str, queue: &str) -> String {
         let request = OpenRequest {
             request_id: self.id(),
             queue: queue.to_owned(),
@@ -105,37 +105,37 @@ pub(super) async fn connect(env: &Env, node: &Node) -> Channel {
 }
 
 /// One conversation stream.
-pub(super) struct Attached {
-    pub(super) up: mpsc::Sender<AttachRequest>,
-    pub(super) down: Streaming<AttachResponse>,
+pub(super) struct ConversationStream {
+    pub(super) up: mpsc::Sender<StreamConversationRequest>,
+    pub(super) down: Streaming<StreamConversationResponse>,
 }
 
-impl Attached {
+impl ConversationStream {
     /// Opens a stream whose first message is `first`.
     pub(super) async fn open(
         channel: Channel,
-        first: attach_request::Request,
+        first: stream_conversation_request::Request,
     ) -> Result<Self, Status> {
-        let (up, ups) = mpsc::channel(UPS_MAX);
+        let (up, ups) = mpsc::channel(SEND_BUFFER);
         let request = Some(first);
-        up.try_send(AttachRequest { request }).unwrap();
+        up.try_send(StreamConversationRequest { request }).unwrap();
         let mut stub = ConversationServiceClient::new(channel);
-        let down = stub.attach(ReceiverStream::new(ups)).await?.into_inner();
+        let down = stub.stream_conversation(ReceiverStream::new(ups)).await?.into_inner();
         Ok(Self { up, down })
     }
 
     /// Opens a customer stream at `cursor` without reading from it.
     pub(super) async fn begin(channel: Channel, id: &str, cursor: u64) -> Result<Self, Status> {
-        let begin = AttachBegin {
+        let begin = ConversationStreamStart {
             conversation_id: id.to_owned(),
             cursor,
             observe: false,
         };
-        Self::open(channel, attach_request::Request::Begin(begin)).await
+        Self::open(channel, stream_conversation_request::Request::Start(begin)).await
     }
 
     /// Returns the next message, or `None` at the end of the stream.
-    pub(super) async fn next(&mut self) -> Result<Option<attach_response::Response>, Status> {
+    pub(super) async fn next(&mut self) -> Result<Option<stream_conversation_response::Response>, Status> {
         let message = timeout(WAIT, self.down.message()).await;
         let message = message.expect("a message arrives in time")?;
         Ok(message.and_then(|message| message.response))
@@ -144,9 +144,9 @@ impl Attached {
 
 /// A client that sends and receives messages as raw bytes.
 #[derive(Clone)]
-pub(super) struct Raw(pub(super) Channel);
+pub(super) struct RawClient(pub(super) Channel);
 
-impl Raw {
+impl RawClient {
     async fn ready(&self) -> Grpc<Channel> {
         let mut grpc = Grpc::new(self.0.clone()).max_decoding_message_size(32 << 20);
         grpc.ready().await.expect("the connection is open");

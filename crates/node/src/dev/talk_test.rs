@@ -4,13 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::api::{OpenRequest, item::Content};
-use client::{AgentDesk, BoxIo, Client, Conversation, DeskEvent, DeskLogin, Event, Options, Seams};
+use client::api::{OpenRequest, transcript_item::Content};
+use client::{AgentSession, BoxIo, Client, Conversation, AgentSessionEvent, AgentLogin, ConversationEvent, Options, ClientDeps};
 use runtime::{Env, memory};
 use tokio::time::timeout;
 
-use super::{Dev, DevOptions, dev};
-use crate::Profile;
+use super::{DevCluster, DevOptions, dev};
+use crate::TimingProfile;
 use crate::start::Node;
 
 /// The default test timeout: one minute of virtual time, well above every internal deadline.
@@ -18,18 +18,18 @@ pub(crate) const WAIT: Duration = Duration::from_secs(60);
 
 pub(crate) fn client_of(env: &Env, addresses: &[String]) -> Client {
     let (network, random, lane) = (env.network.clone(), env.random.fork(), env.edge.clone());
-    let seams = Seams {
+    let seams = ClientDeps {
         dial: Arc::new(move |address: String| {
             let network = network.clone();
             async move { Ok(Box::new(network.dial(&address).await?) as BoxIo) }
         }),
-        source: Arc::new(move || random.next_u64()),
+        random: Arc::new(move || random.next_u64()),
         spawn: Arc::new(move |name: &'static str, task| lane.spawn(name, task).detach()),
     };
     Client::connect_with(addresses.to_vec(), Options::default(), seams).unwrap()
 }
 
-pub(crate) async fn formed(env: &Env, wan: bool) -> Dev {
+pub(crate) async fn formed(env: &Env, wan: bool) -> DevCluster {
     let options = DevOptions {
         wan,
         ..DevOptions::default()
@@ -39,29 +39,29 @@ pub(crate) async fn formed(env: &Env, wan: bool) -> Dev {
 
 /// Returns options for tests that span hours of virtual time. Heartbeats are four times less
 /// frequent, so the tests run that much faster.
-pub(crate) fn patient() -> DevOptions {
+pub(crate) fn slow_heartbeat_options() -> DevOptions {
     DevOptions {
-        profile: Some(Profile::Global),
+        profile: Some(TimingProfile::Global),
         ..DevOptions::default()
     }
 }
 
-pub(crate) async fn formed_with(env: &Env, options: DevOptions) -> Dev {
+pub(crate) async fn formed_with(env: &Env, options: DevOptions) -> DevCluster {
     let options = DevOptions { port: 0, ..options };
     let dev = dev(env.clone(), options).await.unwrap();
-    is_formed(&dev).await;
+    wait_ready(&dev).await;
     dev
 }
 
 /// Waits until every node is ready to serve clients.
-pub(crate) async fn is_formed(dev: &Dev) {
+pub(crate) async fn wait_ready(dev: &DevCluster) {
     timeout(WAIT, dev.ready())
         .await
         .expect("three nodes form a cluster");
 }
 
 /// Returns the API addresses with the cell's leader last, and the leader's index in `dev`.
-pub(crate) async fn by_role(dev: &Dev) -> (Vec<String>, usize) {
+pub(crate) async fn addresses_leader_last(dev: &DevCluster) -> (Vec<String>, usize) {
     let leader = async {
         loop {
             if let Some(at) = dev.nodes().iter().position(Node::leads_a_cell) {
@@ -78,64 +78,64 @@ pub(crate) async fn by_role(dev: &Dev) -> (Vec<String>, usize) {
 }
 
 /// Signs in every English-speaking agent.
-pub(crate) fn desks(client: &Client) -> Vec<AgentDesk> {
-    let plan = wire::floor::parse(wire::floor::SAMPLE).unwrap();
+pub(crate) fn desks(client: &Client) -> Vec<AgentSession> {
+    let plan = wire::routing_toml::parse(wire::routing_toml::SAMPLE).unwrap();
     let names = plan
         .agents
         .iter()
         .filter(|(_, agent)| agent.languages.keys().any(|tag| tag.as_str() == "en"));
-    let login = |name: &str| DeskLogin {
+    let login = |name: &str| AgentLogin {
         agent: name.to_owned(),
         device_id: String::new(),
         session: 0,
         ready: true,
     };
     names
-        .map(|(name, _)| client.agent().desk(login(name.as_str())))
+        .map(|(name, _)| client.agent().start_session(login(name.as_str())))
         .collect()
 }
 
 /// Waits until one of the agents accepts the conversation. Returns that agent's session and the
 /// owner epoch.
-pub(crate) async fn taken(
-    desks: Vec<AgentDesk>,
+pub(crate) async fn accept_by_any(
+    desks: Vec<AgentSession>,
     env: &Env,
     conversation: &str,
-) -> (AgentDesk, u64) {
+) -> (AgentSession, u64) {
     let (found, mut first) = runtime::mailbox::bounded("test", 64);
-    for mut desk in desks {
+    for mut session in desks {
         let (found, wanted) = (found.clone(), conversation.to_owned());
         let watching = async move {
-            while let Some(event) = desk.next().await {
-                let DeskEvent::Offer(offer) = event else {
+            while let Some(event) = session.next().await {
+                let AgentSessionEvent::Offer(offer) = event else {
                     continue;
                 };
                 if offer
                     .conversation
                     .as_ref()
                     .is_some_and(|summary| summary.conversation_id == wanted)
-                    && desk.accept(&offer).await.is_ok()
+                    && session.accept(&offer).await.is_ok()
                 {
-                    let _ = found.try_send((desk, offer.owner_epoch));
+                    let _ = found.try_send((session, offer.owner_epoch));
                     return;
                 }
             }
         };
         env.edge.spawn("desk", watching).detach();
     }
-    let (mut desk, _) = timeout(WAIT, first.recv())
+    let (mut session, _) = timeout(WAIT, first.recv())
         .await
         .expect("an agent is offered the conversation")
         .unwrap();
-    let epoch = timeout(WAIT, held(&mut desk))
+    let epoch = timeout(WAIT, held(&mut session))
         .await
         .expect("the conversation is assigned to the agent");
-    (desk, epoch)
+    (session, epoch)
 }
 
-async fn held(desk: &mut AgentDesk) -> u64 {
+async fn held(session: &mut AgentSession) -> u64 {
     loop {
-        if let Some(DeskEvent::Held(held)) = desk.next().await {
+        if let Some(AgentSessionEvent::Assigned(held)) = session.next().await {
             return held
                 .conversation
                 .map(|summary| summary.owner_epoch)
@@ -148,7 +148,7 @@ async fn held(desk: &mut AgentDesk) -> u64 {
 pub(crate) async fn read_until(conversation: &mut Conversation, text: &str) {
     let reading = async {
         while let Some(event) = conversation.next().await {
-            if let Event::Item(item) = event
+            if let ConversationEvent::Item(item) = event
                 && let Some(Content::Message(message)) = item.content
                 && message.text == text
             {
@@ -160,11 +160,11 @@ pub(crate) async fn read_until(conversation: &mut Conversation, text: &str) {
     timeout(WAIT, reading).await.expect("the message arrives");
 }
 
-pub(crate) async fn opened(client: &Client) -> String {
-    opened_as(client, "ann").await
+pub(crate) async fn open_conversation(client: &Client) -> String {
+    open_conversation_as(client, "ann").await
 }
 
-pub(crate) async fn opened_as(client: &Client, customer: &str) -> String {
+pub(crate) async fn open_conversation_as(client: &Client, customer: &str) -> String {
     let request = OpenRequest {
         account: "web-us".to_owned(),
         customer: customer.to_owned(),
@@ -182,7 +182,7 @@ pub(crate) async fn opened_as(client: &Client, customer: &str) -> String {
 
 pub(crate) async fn texts(client: &Client, conversation: &str) -> Vec<String> {
     let transcript = client.customer().transcript(conversation).await.unwrap();
-    let message = |item: client::api::Item| match item.content {
+    let message = |item: client::api::TranscriptItem| match item.content {
         Some(Content::Message(message)) => Some(message.text),
         _ => None,
     };
@@ -193,17 +193,17 @@ pub(crate) async fn texts(client: &Client, conversation: &str) -> Vec<String> {
 async fn conversation_across_two_nodes_is_readable_on_the_third() {
     let env = memory::env(11);
     let dev = formed(&env, false).await;
-    let (order, _) = by_role(&dev).await;
+    let (order, _) = addresses_leader_last(&dev).await;
     let (customers, agents, readers) = (
         client_of(&env, &order[..1]),
         client_of(&env, &order[1..2]),
         client_of(&env, &order[2..]),
     );
     let desks = desks(&agents);
-    let id = opened(&customers).await;
-    let mut conversation = customers.customer().attach(&id, 0);
-    let (desk, epoch) = taken(desks, &env, &id).await;
-    desk.reply(&id, epoch, "how can I help?").await.unwrap();
+    let id = open_conversation(&customers).await;
+    let mut conversation = customers.customer().stream_conversation(&id, 0);
+    let (session, epoch) = accept_by_any(desks, &env, &id).await;
+    session.reply(&id, epoch, "how can I help?").await.unwrap();
     read_until(&mut conversation, "how can I help?").await;
     conversation.send("where is my parcel?").await.unwrap();
     assert_eq!(
@@ -217,10 +217,10 @@ async fn conversation_across_two_nodes_is_readable_on_the_third() {
 async fn conversation_survives_leader_failure() {
     let env = memory::env(12);
     let dev = formed(&env, false).await;
-    let (order, leader) = by_role(&dev).await;
+    let (order, leader) = addresses_leader_last(&dev).await;
     let customers = client_of(&env, &order[..2]);
-    let id = opened(&customers).await;
-    let mut conversation = customers.customer().attach(&id, 0);
+    let id = open_conversation(&customers).await;
+    let mut conversation = customers.customer().stream_conversation(&id, 0);
     read_until(&mut conversation, "hello").await;
     for turn in 0..5 {
         conversation.send(&format!("before {turn}")).await.unwrap();
@@ -243,15 +243,15 @@ async fn conversation_survives_leader_failure() {
 async fn stream_on_draining_node_resumes_elsewhere_without_gaps_or_duplicates() {
     let env = memory::env(13);
     let dev = formed(&env, false).await;
-    let (order, leader) = by_role(&dev).await;
+    let (order, leader) = addresses_leader_last(&dev).await;
     let customers = client_of(&env, &order[2..]);
-    let id = opened(&customers).await;
-    let mut conversation = customers.customer().attach(&id, 0);
+    let id = open_conversation(&customers).await;
+    let mut conversation = customers.customer().stream_conversation(&id, 0);
     read_until(&mut conversation, "hello").await;
-    let going = dev.nodes()[leader].clone();
+    let draining = dev.nodes()[leader].clone();
     let drain = env
         .edge
-        .spawn("drain", async move { going.shutdown().await });
+        .spawn("drain", async move { draining.shutdown().await });
     for turn in 0..20 {
         timeout(WAIT, conversation.send(&format!("{turn}")))
             .await
@@ -271,9 +271,9 @@ async fn cluster_with_wan_latency_forms_and_serves() {
     let env = memory::env(14);
     let dev = formed(&env, true).await;
     assert_eq!(dev.nodes()[0].identity().profile, "global");
-    let (order, _) = by_role(&dev).await;
+    let (order, _) = addresses_leader_last(&dev).await;
     let customers = client_of(&env, &order[..1]);
-    let id = opened(&customers).await;
+    let id = open_conversation(&customers).await;
     assert_eq!(texts(&customers, &id).await, ["hello"]);
     dev.shutdown().await;
 }

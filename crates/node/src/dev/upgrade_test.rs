@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use domain::cell::version::MOVES_SINCE;
+use domain::cell::version::MIGRATION_SINCE;
 use pb::api::v1::{ErrorReason, RemoveNodeRequest, ReplaceSiteRequest};
 use pb::raft::v1::JoinRequest;
 use rpc::raft::v1::forward_service_client::ForwardServiceClient;
 
 use super::reasons_test::formed;
 use super::talk_test::client_of;
-use crate::doors::link;
+use crate::forward::link;
 
 #[tokio::test(start_paused = true)]
 async fn new_command_is_refused_until_older_node_is_removed() {
@@ -23,7 +23,7 @@ async fn new_command_is_refused_until_older_node_is_removed() {
         api_address: "127.0.0.1:1".to_owned(),
         peer_address: "127.0.0.1:2".to_owned(),
         version: "0.0.1".to_owned(),
-        machine_version: MOVES_SINCE.0,
+        machine_version: MIGRATION_SINCE.0,
         ..JoinRequest::default()
     };
     let mut nodes = ForwardServiceClient::new(channel);
@@ -45,9 +45,9 @@ async fn new_command_is_refused_until_older_node_is_removed() {
         ..RemoveNodeRequest::default()
     };
     client.operator().remove_node(remove).await.unwrap();
-    let judged = client.operator().replace_site(replace).await.unwrap_err();
+    let rejected = client.operator().replace_site(replace).await.unwrap_err();
     let why = "the state machine must refuse because only two sites would remain";
-    assert_eq!(judged.reason, ErrorReason::NoSuccessor, "{why}");
+    assert_eq!(rejected.reason, ErrorReason::NoSuccessor, "{why}");
     for node in dev.nodes() {
         node.kill().await;
     }

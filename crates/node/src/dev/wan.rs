@@ -13,11 +13,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
-use runtime::{BoxConn, Env, Lane, Listener, Network, mailbox};
+use runtime::{BoxConn, Env, Executor, Listener, Network, mailbox};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, duplex, split};
 use tokio::time::Instant;
 
-use crate::Profile;
+use crate::TimingProfile;
 
 /// Round-trip times in milliseconds between the sites of `dev --wan`: Shanghai, Frankfurt and
 /// Virginia.
@@ -26,22 +26,22 @@ const ROUND_TRIPS_MS: [(&str, &str, u64); 3] =
 /// The longest round-trip time that the `regional` profile supports.
 const REGIONAL_MS_MAX: u64 = 60;
 /// Maximum number of bytes read per chunk.
-const PIECE_BYTES: usize = 64 * 1024;
+const CHUNK_BYTES: usize = 64 * 1024;
 /// Maximum number of chunks in flight per direction. This is at least 4 MiB, more than a 250 ms
 /// window needs.
-const PIECES_MAX: usize = 1_024;
+const CHUNKS_MAX: usize = 1_024;
 
 /// Returns the timing profile that suits the simulated round-trip times.
-pub(super) fn profile() -> Profile {
+pub(super) fn profile() -> TimingProfile {
     let longest = ROUND_TRIPS_MS
         .iter()
         .map(|(_, _, ms)| *ms)
         .max()
         .unwrap_or(0);
     if longest > REGIONAL_MS_MAX {
-        Profile::Global
+        TimingProfile::Global
     } else {
-        Profile::Regional
+        TimingProfile::Regional
     }
 }
 
@@ -56,12 +56,12 @@ pub fn one_way(from: &str, to: &str) -> Duration {
 /// The simulated links between sites. Maps each listening port to its site, and clones share that
 /// map.
 #[derive(Clone, Default)]
-pub struct Links {
+pub struct WanLinks {
     delayed: bool,
     ports: Arc<Mutex<BTreeMap<u16, String>>>,
 }
 
-impl Links {
+impl WanLinks {
     /// Creates links with realistic latency if `delayed` is true, and without any otherwise.
     #[must_use]
     pub fn new(delayed: bool) -> Self {
@@ -77,24 +77,24 @@ impl Links {
         if !self.delayed {
             return env.network.clone();
         }
-        Arc::new(Wan {
+        Arc::new(DelayedNetwork {
             inner: env.network.clone(),
             site: site.to_owned(),
             ports: self.ports.clone(),
-            lane: env.edge.clone(),
+            executor: env.edge.clone(),
         })
     }
 }
 
-struct Wan {
+struct DelayedNetwork {
     inner: Arc<dyn Network>,
     site: String,
     ports: Arc<Mutex<BTreeMap<u16, String>>>,
-    lane: Lane,
+    executor: Executor,
 }
 
 #[async_trait]
-impl Network for Wan {
+impl Network for DelayedNetwork {
     async fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn Listener>> {
         let listener = self.inner.listen(addr).await?;
         self.ports
@@ -116,42 +116,42 @@ impl Network for Wan {
         if delay.is_zero() {
             return Ok(far);
         }
-        let (near, inside) = duplex(PIECE_BYTES);
+        let (near, inside) = duplex(CHUNK_BYTES);
         let (from_near, to_near) = split(inside);
         let (from_far, to_far) = split(far);
-        carry(&self.lane, from_near, to_far, delay);
-        carry(&self.lane, from_far, to_near, delay);
+        copy_delayed(&self.executor, from_near, to_far, delay);
+        copy_delayed(&self.executor, from_far, to_near, delay);
         Ok(Box::new(near))
     }
 }
 
 /// Copies one direction of a connection, delaying each chunk and the end of the stream by `delay`.
-fn carry<A, B>(lane: &Lane, from: ReadHalf<A>, to: WriteHalf<B>, delay: Duration)
+fn copy_delayed<A, B>(executor: &Executor, from: ReadHalf<A>, to: WriteHalf<B>, delay: Duration)
 where
     A: tokio::io::AsyncRead + Send + 'static,
     B: tokio::io::AsyncWrite + Send + 'static,
 {
-    let (give, take) = mailbox::bounded("wan", PIECES_MAX);
-    lane.spawn("wan read", read(from, give, delay)).detach();
-    lane.spawn("wan write", write(take, to)).detach();
+    let (sender, receiver) = mailbox::bounded("wan", CHUNKS_MAX);
+    executor.spawn("wan read", read(from, sender, delay)).detach();
+    executor.spawn("wan write", write(receiver, to)).detach();
 }
 
 async fn read<A: tokio::io::AsyncRead>(
     mut from: ReadHalf<A>,
-    give: mailbox::Sender<(Instant, Bytes)>,
+    sender: mailbox::Sender<(Instant, Bytes)>,
     delay: Duration,
 ) {
     loop {
-        let mut piece = BytesMut::with_capacity(PIECE_BYTES);
+        let mut chunk = BytesMut::with_capacity(CHUNK_BYTES);
         let read = tokio::select! {
             biased;
-            () = give.closed() => return,
-            read = from.read_buf(&mut piece) => read,
+            () = sender.closed() => return,
+            read = from.read_buf(&mut chunk) => read,
         };
         // An empty chunk marks the end of the stream.
         let ended = !matches!(read, Ok(more) if more > 0);
-        if give
-            .send((Instant::now() + delay, piece.freeze()))
+        if sender
+            .send((Instant::now() + delay, chunk.freeze()))
             .await
             .is_err()
             || ended
@@ -162,15 +162,15 @@ async fn read<A: tokio::io::AsyncRead>(
 }
 
 async fn write<B: tokio::io::AsyncWrite>(
-    mut take: mailbox::Receiver<(Instant, Bytes)>,
+    mut receiver: mailbox::Receiver<(Instant, Bytes)>,
     mut to: WriteHalf<B>,
 ) {
-    while let Some((due, piece)) = take.recv().await {
+    while let Some((due, chunk)) = receiver.recv().await {
         tokio::time::sleep_until(due).await;
-        if piece.is_empty() {
+        if chunk.is_empty() {
             break;
         }
-        if to.write_all(&piece).await.is_err() || (take.is_empty() && to.flush().await.is_err()) {
+        if to.write_all(&chunk).await.is_err() || (receiver.is_empty() && to.flush().await.is_err()) {
             return;
         }
     }
@@ -187,7 +187,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn bytes_arrive_in_order_after_half_a_round_trip() {
         let env = memory::env(1);
-        let links = Links::new(true);
+        let links = WanLinks::new(true);
         let (sha, fra) = (links.wrap(&env, "sha"), links.wrap(&env, "fra"));
         let mut listener = fra.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -198,17 +198,17 @@ mod tests {
         let start = Instant::now();
         near.write_all(b"one").await.unwrap();
         near.write_all(b"two").await.unwrap();
-        let mut heard = [0; 6];
-        far.read_exact(&mut heard).await.unwrap();
-        assert_eq!(&heard, b"onetwo");
+        let mut received = [0; 6];
+        far.read_exact(&mut received).await.unwrap();
+        assert_eq!(&received, b"onetwo");
         assert_eq!(start.elapsed(), Duration::from_millis(110));
         drop(near);
-        assert_eq!(far.read(&mut heard).await.unwrap(), 0);
+        assert_eq!(far.read(&mut received).await.unwrap(), 0);
     }
 
     #[test]
     fn simulated_latencies_need_global_profile() {
-        assert_eq!(profile(), Profile::Global);
+        assert_eq!(profile(), TimingProfile::Global);
         assert_eq!(one_way("iad", "fra"), Duration::from_millis(45));
         assert_eq!(one_way("fra", "fra"), Duration::ZERO);
     }

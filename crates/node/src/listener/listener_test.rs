@@ -18,18 +18,18 @@ use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 use tonic_prost::ProstCodec;
 use tonic_types::StatusExt;
 
-use super::{Bounds, Callers, Room, Served, Server};
-use crate::doors::link;
+use super::{ListenerLimits, ListenerRole, RuntimeLimits, ServiceSet, Server};
+use crate::forward::link;
 
-async fn server(env: &Env, bounds: Bounds) -> (Server, SocketAddr) {
+async fn server(env: &Env, bounds: ListenerLimits) -> (Server, SocketAddr) {
     let (_, health) = tonic_health::server::health_reporter();
     server_of(env, bounds, (Routes::new(health), None)).await
 }
 
 async fn server_of(
     env: &Env,
-    bounds: Bounds,
-    (routes, calls): (Routes, Option<Arc<RpcMetrics>>),
+    bounds: ListenerLimits,
+    (routes, metrics): (Routes, Option<Arc<RpcMetrics>>),
 ) -> (Server, SocketAddr) {
     let listener = env
         .network
@@ -37,26 +37,26 @@ async fn server_of(
         .await
         .unwrap();
     let address = listener.local_addr().unwrap();
-    let callers = Callers::Clients(Served {
+    let callers = ListenerRole::Clients(ServiceSet {
         routes,
-        calls,
-        lane: env.edge.clone(),
+        metrics,
+        executor: env.edge.clone(),
     });
     let server = Server::start(listener, callers, bounds, &env.random);
     (server, address)
 }
 
-fn room(connections: usize) -> Room {
-    Room {
+fn runtime_limits(connections: usize) -> RuntimeLimits {
+    RuntimeLimits {
         connections,
-        age: Some(Duration::from_secs(60)),
+        max_age: Some(Duration::from_secs(60)),
     }
 }
 
-fn bounds() -> Bounds {
-    Bounds {
+fn bounds() -> ListenerLimits {
+    ListenerLimits {
         connections: 2,
-        ..Bounds::api(2, Duration::from_secs(60))
+        ..ListenerLimits::api(2, Duration::from_secs(60))
     }
 }
 
@@ -94,16 +94,16 @@ async fn connection_limit_can_change_at_runtime() {
     let dial = || async { env.network.dial(&address.to_string()).await.unwrap() };
     let _first = dial().await;
     let mut second = dial().await;
-    while server.open() < 2 {
+    while server.open_connections() < 2 {
         tokio::task::yield_now().await;
     }
-    server.adjust(room(1));
+    server.set_limits(runtime_limits(1));
     let mut third = dial().await;
     assert!(is_closed(&mut third).await);
     // Connections that are already open are not affected.
     second.write_all(b"PRI * HTTP/2.0\r\n").await.unwrap();
-    assert_eq!(server.open(), 2);
-    server.adjust(room(3));
+    assert_eq!(server.open_connections(), 2);
+    server.set_limits(runtime_limits(3));
     let mut fourth = dial().await;
     let start = Instant::now();
     assert!(is_closed(&mut fourth).await);
@@ -134,7 +134,7 @@ async fn incomplete_request_times_out() {
 #[tokio::test(start_paused = true)]
 async fn call_over_the_connection_limit_is_refused_with_a_reason_and_retry_hint() {
     let env = memory::env(1);
-    let bounds = Bounds {
+    let bounds = ListenerLimits {
         calls: 1,
         ..bounds()
     };
@@ -216,9 +216,9 @@ fn silent() -> (Routes, Arc<RpcMetrics>) {
 }
 
 /// Returns the number of `Send` calls for each status code.
-fn sends(metrics: &RpcMetrics) -> Vec<(&'static str, u64)> {
+fn send_counts(metrics: &RpcMetrics) -> Vec<(&'static str, u64)> {
     let send = metrics.methods().find(|known| known.method == "Send");
-    send.unwrap().ended().collect()
+    send.unwrap().completed().collect()
 }
 
 const SEND: &[u8] = b"POST /antiphon.api.v1.ConversationService/Send HTTP/1.1\r\nhost: x\r\n\
@@ -239,21 +239,21 @@ async fn timed_out_call_is_counted_with_the_status_sent_to_the_client() {
     let answer = String::from_utf8_lossy(&answer).into_owned();
     // The status is UNKNOWN because the call may have been executed.
     assert!(answer.contains("grpc-status: 2"), "{answer}");
-    assert_eq!(sends(&metrics), [("UNKNOWN", 1)]);
+    assert_eq!(send_counts(&metrics), [("UNKNOWN", 1)]);
     // A call whose client disconnects is counted as canceled instead.
     let mut leaving = env.network.dial(&address.to_string()).await.unwrap();
     leaving.write_all(SEND).await.unwrap();
     tokio::time::sleep(Duration::from_secs(1)).await;
     drop(leaving);
     tokio::time::sleep(Duration::from_secs(1)).await;
-    assert_eq!(sends(&metrics), [("CANCELLED", 1), ("UNKNOWN", 1)]);
+    assert_eq!(send_counts(&metrics), [("CANCELLED", 1), ("UNKNOWN", 1)]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn call_over_the_connection_limit_is_counted_as_refused() {
     let env = memory::env(1);
     let (routes, metrics) = silent();
-    let none = Bounds {
+    let none = ListenerLimits {
         calls: 0,
         ..bounds()
     };
@@ -265,5 +265,5 @@ async fn call_over_the_connection_limit_is_counted_as_refused() {
     caller.read_to_end(&mut answer).await.unwrap();
     let answer = String::from_utf8_lossy(&answer).into_owned();
     assert!(answer.contains("grpc-status: 8"), "{answer}");
-    assert_eq!(sends(&metrics), [("RESOURCE_EXHAUSTED", 1)]);
+    assert_eq!(send_counts(&metrics), [("RESOURCE_EXHAUSTED", 1)]);
 }

@@ -16,19 +16,19 @@ const HTTP2_PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// The HTTP version of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Spoken {
+pub(super) enum HttpProtocol {
     Http2,
     Http1,
 }
 
 /// A connection that replays the bytes that were read for protocol detection.
-pub(super) struct Prefaced {
+pub(super) struct PrefacedConn {
     head: Bytes,
     rest: BoxConn,
 }
 
 /// Reads just enough bytes to identify the protocol. Fails if the connection closes first.
-pub(super) async fn read(mut connection: BoxConn) -> io::Result<(Spoken, Prefaced)> {
+pub(super) async fn read(mut connection: BoxConn) -> io::Result<(HttpProtocol, PrefacedConn)> {
     let mut head = [0_u8; HTTP2_PREFACE.len()];
     let mut len = 0;
     while len < head.len() {
@@ -40,21 +40,21 @@ pub(super) async fn read(mut connection: BoxConn) -> io::Result<(Spoken, Preface
             break;
         }
     }
-    let spoken = if head == *HTTP2_PREFACE {
-        Spoken::Http2
+    let protocol = if head == *HTTP2_PREFACE {
+        HttpProtocol::Http2
     } else {
-        Spoken::Http1
+        HttpProtocol::Http1
     };
     Ok((
-        spoken,
-        Prefaced {
+        protocol,
+        PrefacedConn {
             head: Bytes::copy_from_slice(&head[..len]),
             rest: connection,
         },
     ))
 }
 
-impl AsyncRead for Prefaced {
+impl AsyncRead for PrefacedConn {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -70,7 +70,7 @@ impl AsyncRead for Prefaced {
     }
 }
 
-impl AsyncWrite for Prefaced {
+impl AsyncWrite for PrefacedConn {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,

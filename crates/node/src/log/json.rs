@@ -14,21 +14,21 @@ use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use tracing_subscriber::fmt::{FmtContext, FormattedFields};
 use tracing_subscriber::registry::LookupSpan;
 
-use super::Place;
+use super::LogContext;
 use crate::control::CONTROL_NAME;
 
 /// The context keys, which are written after the message.
-const CONTEXT: [&str; 4] = ["site", "node", "cell", "trace_id"];
+const CONTEXT_KEYS: [&str; 4] = ["site", "node", "cell", "trace_id"];
 /// The keys that every line has. Event fields cannot use these names.
-const HEAD: [&str; 4] = ["ts", "level", "target", "message"];
+const RESERVED_KEYS: [&str; 4] = ["ts", "level", "target", "message"];
 /// The prefix added to an event field whose name is reserved.
-const ABOUT: &str = "about_";
+const RESERVED_KEY_PREFIX: &str = "about_";
 
 /// Formats events as JSON. Span fields must also be formatted as JSON.
 pub(super) struct JsonLines {
     /// The site and node of the process. Empty if the process runs several nodes, in which case
     /// each executor's span supplies them.
-    pub(super) place: Place,
+    pub(super) context: LogContext,
 }
 
 impl<S, N> FormatEvent<S, N> for JsonLines
@@ -42,16 +42,16 @@ where
         mut out: Writer<'_>,
         event: &Event<'_>,
     ) -> fmt::Result {
-        let mut said = Said::default();
-        event.record(&mut said);
-        let mut known = self.known();
+        let mut event_fields = EventFields::default();
+        event.record(&mut event_fields);
+        let mut known = self.base_fields();
         for span in context
             .event_scope()
             .into_iter()
             .flat_map(|scope| scope.from_root())
         {
             if let Some(fields) = span.extensions().get::<FormattedFields<N>>() {
-                known.extend(object(&fields.fields));
+                known.extend(parse_span_fields(&fields.fields));
             }
         }
         let mut ts = String::new();
@@ -60,15 +60,15 @@ where
         write!(out, "{{\"ts\":{}", Value::from(ts))?;
         write!(out, ",\"level\":\"{}\"", meta.level())?;
         write!(out, ",\"target\":{}", Value::from(meta.target()))?;
-        write!(out, ",\"message\":{}", Value::from(said.message.as_str()))?;
-        said.name_the_cell(&mut known);
-        for key in CONTEXT {
+        write!(out, ",\"message\":{}", Value::from(event_fields.message.as_str()))?;
+        event_fields.move_context_fields(&mut known);
+        for key in CONTEXT_KEYS {
             if let Some(value) = known.remove(key) {
                 write!(out, ",\"{key}\":{value}")?;
             }
         }
         // An event field overrides a span field with the same name.
-        known.extend(said.fields);
+        known.extend(event_fields.fields);
         for (key, value) in known {
             write!(out, ",{}:{value}", Value::from(key))?;
         }
@@ -78,8 +78,8 @@ where
 
 impl JsonLines {
     /// Returns the process-wide context fields, before span fields are added.
-    fn known(&self) -> Map<String, Value> {
-        let named = [("site", &self.place.site), ("node", &self.place.node)];
+    fn base_fields(&self) -> Map<String, Value> {
+        let named = [("site", &self.context.site), ("node", &self.context.node)];
         let known = named.into_iter().filter(|(_, name)| !name.is_empty());
         known
             .map(|(key, name)| (key.to_owned(), Value::from(name.as_str())))
@@ -88,19 +88,19 @@ impl JsonLines {
 }
 
 /// Parses the JSON-formatted fields of a span.
-fn object(json: &str) -> Map<String, Value> {
+fn parse_span_fields(json: &str) -> Map<String, Value> {
     serde_json::from_str(json).unwrap_or_default()
 }
 
 /// The message and fields collected from an event.
 #[derive(Default)]
-struct Said {
+struct EventFields {
     message: String,
     fields: Map<String, Value>,
 }
 
-impl Said {
-    fn note(&mut self, field: &Field, value: Value) {
+impl EventFields {
+    fn insert(&mut self, field: &Field, value: Value) {
         let name = field.name();
         if name == "message" {
             self.message = value
@@ -108,9 +108,9 @@ impl Said {
                 .map_or_else(|| value.to_string(), str::to_owned);
             return;
         }
-        let taken = HEAD.contains(&name) || name == "site" || name == "node";
-        let name = if taken {
-            format!("{ABOUT}{name}")
+        let is_reserved = RESERVED_KEYS.contains(&name) || name == "site" || name == "node";
+        let name = if is_reserved {
+            format!("{RESERVED_KEY_PREFIX}{name}")
         } else {
             name.to_owned()
         };
@@ -119,7 +119,7 @@ impl Said {
 
     /// Moves the event's `cell` and `trace_id` fields into the context. A `group` other than the
     /// control group is logged as `cell`.
-    fn name_the_cell(&mut self, known: &mut Map<String, Value>) {
+    fn move_context_fields(&mut self, known: &mut Map<String, Value>) {
         for key in ["cell", "trace_id"] {
             if let Some(value) = self.fields.remove(key) {
                 known.insert(key.to_owned(), value);
@@ -134,25 +134,25 @@ impl Said {
     }
 }
 
-impl Visit for Said {
+impl Visit for EventFields {
     fn record_f64(&mut self, field: &Field, value: f64) {
-        self.note(field, Value::from(value));
+        self.insert(field, Value::from(value));
     }
 
     fn record_i64(&mut self, field: &Field, value: i64) {
-        self.note(field, Value::from(value));
+        self.insert(field, Value::from(value));
     }
 
     fn record_u64(&mut self, field: &Field, value: u64) {
-        self.note(field, Value::from(value));
+        self.insert(field, Value::from(value));
     }
 
     fn record_bool(&mut self, field: &Field, value: bool) {
-        self.note(field, Value::from(value));
+        self.insert(field, Value::from(value));
     }
 
     fn record_str(&mut self, field: &Field, value: &str) {
-        self.note(field, Value::from(value));
+        self.insert(field, Value::from(value));
     }
 
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
@@ -160,6 +160,6 @@ impl Visit for Said {
         // Writing to a string fails only if the value's `Debug` implementation fails. Keep the
         // partial output.
         let _ = write!(text, "{value:?}");
-        self.note(field, Value::from(text));
+        self.insert(field, Value::from(text));
     }
 }

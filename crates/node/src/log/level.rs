@@ -10,7 +10,7 @@ use std::time::Duration;
 use domain::control::suggest::nearest;
 use parking_lot::Mutex;
 use runtime::AbortOnDrop;
-use runtime::trace::LOG_PLACE;
+use runtime::trace::LOG_CONTEXT_TARGET;
 use tokio::time::Instant;
 use tracing_subscriber::filter::Directive;
 use tracing_subscriber::{EnvFilter, Registry, reload};
@@ -20,90 +20,90 @@ use super::LogError;
 /// Maximum filter length in bytes, enough for about twenty module directives.
 const FILTER_BYTES_MAX: usize = 512;
 /// Maximum number of directives in a filter. Each is matched once against every call site.
-const PARTS_MAX: usize = 32;
+const DIRECTIVES_MAX: usize = 32;
 /// The valid level names.
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 /// Suppresses openraft's warnings, because the `raft` crate reports the same conditions once and in
 /// Antiphon's terms.
-const QUIET: &str = "openraft=error";
+const QUIET_OPENRAFT: &str = "openraft=error";
 /// The network transport crates. Below `info` they log every frame, which buries the node's own
 /// output, so a filter must name them explicitly to get more detail.
-const CARRIERS: [&str; 6] = ["h2", "hyper", "hyper_util", "rustls", "tonic", "tower"];
+const TRANSPORT_CRATES: [&str; 6] = ["h2", "hyper", "hyper_util", "rustls", "tonic", "tower"];
 
 /// Controls the log filter of the process. Cheap to clone.
 #[derive(Clone)]
-pub struct Levels(Arc<Shared>);
+pub struct LogFilter(Arc<Shared>);
 
 struct Shared {
     handle: reload::Handle<EnvFilter, Registry>,
     state: Mutex<State>,
     /// The task that expires the manual override. There is at most one per process.
-    ending: Mutex<Option<AbortOnDrop<()>>>,
+    expiry_task: Mutex<Option<AbortOnDrop<()>>>,
 }
 
 struct State {
     configured: String,
-    by_hand: Option<ByHand>,
+    manual_override: Option<FilterOverride>,
     /// Counts overrides, so the expiry of an earlier override cannot clear a later one.
-    changes: u64,
+    override_count: u64,
 }
 
-struct ByHand {
+struct FilterOverride {
     filter: String,
     until: Instant,
 }
 
 /// The current state of the log filter.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Level {
+pub struct LogFilterStatus {
     /// The active filter.
     pub filter: String,
     /// The filter from the configuration.
     pub configured: String,
     /// The time until the override expires and the configured filter applies again. `None` if there
     /// is no override.
-    pub left: Option<Duration>,
+    pub remaining: Option<Duration>,
 }
 
 /// Identifies a manual override, so that it can be cleared later.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Change(u64);
+pub(crate) struct OverrideId(u64);
 
-impl Levels {
+impl LogFilter {
     /// Parses the configured filter. Returns it as a reloadable layer filter, with the handle that
     /// controls it.
     pub(super) fn new(
         configured: &str,
     ) -> Result<(reload::Layer<EnvFilter, Registry>, Self), LogError> {
-        let (filter, handle) = reload::Layer::new(read(configured)?);
+        let (filter, handle) = reload::Layer::new(parse_filter(configured)?);
         let state = State {
             configured: configured.to_owned(),
-            by_hand: None,
-            changes: 0,
+            manual_override: None,
+            override_count: 0,
         };
         let shared = Shared {
             handle,
             state: Mutex::new(state),
-            ending: Mutex::new(None),
+            expiry_task: Mutex::new(None),
         };
         Ok((filter, Self(Arc::new(shared))))
     }
 
     /// Returns the current state of the filter.
     #[must_use]
-    pub fn now(&self) -> Level {
+    pub fn status(&self) -> LogFilterStatus {
         let state = self.0.state.lock();
         let configured = state.configured.clone();
-        match &state.by_hand {
-            None => Level {
+        match &state.manual_override {
+            None => LogFilterStatus {
                 filter: configured.clone(),
                 configured,
-                left: None,
+                remaining: None,
             },
-            Some(by_hand) => Level {
-                filter: by_hand.filter.clone(),
+            Some(manual_override) => LogFilterStatus {
+                filter: manual_override.filter.clone(),
                 configured,
-                left: Some(by_hand.until.saturating_duration_since(Instant::now())),
+                remaining: Some(manual_override.until.saturating_duration_since(Instant::now())),
             },
         }
     }
@@ -111,53 +111,53 @@ impl Levels {
     /// Sets the configured filter after a reload. An active override remains in effect until it
     /// expires.
     pub(crate) fn configure(&self, filter: &str) -> Result<(), LogError> {
-        let parsed = read(filter)?;
+        let parsed = parse_filter(filter)?;
         let mut state = self.0.state.lock();
         filter.clone_into(&mut state.configured);
-        if state.by_hand.is_none() {
-            self.take(parsed)?;
+        if state.manual_override.is_none() {
+            self.install(parsed)?;
         }
         Ok(())
     }
 
     /// Overrides the filter temporarily. Returns the override's ID and expiry time. The caller must
     /// clear the override at that time.
-    pub(crate) fn set_by_hand(
+    pub(crate) fn set_override(
         &self,
         filter: &str,
-        lasts: Duration,
-    ) -> Result<(Change, Instant), LogError> {
-        let parsed = read(filter)?;
+        duration: Duration,
+    ) -> Result<(OverrideId, Instant), LogError> {
+        let parsed = parse_filter(filter)?;
         let mut state = self.0.state.lock();
-        self.take(parsed)?;
-        let until = Instant::now() + lasts;
-        state.changes += 1;
-        state.by_hand = Some(ByHand {
+        self.install(parsed)?;
+        let until = Instant::now() + duration;
+        state.override_count += 1;
+        state.manual_override = Some(FilterOverride {
             filter: filter.to_owned(),
             until,
         });
-        Ok((Change(state.changes), until))
+        Ok((OverrideId(state.override_count), until))
     }
 
     /// Stores the task that will expire the override, and aborts the task for any earlier override.
-    pub(crate) fn ended_by(&self, ending: AbortOnDrop<()>) {
-        *self.0.ending.lock() = Some(ending);
+    pub(crate) fn set_expiry_task(&self, expiry_task: AbortOnDrop<()>) {
+        *self.0.expiry_task.lock() = Some(expiry_task);
     }
 
     /// Clears the override identified by `change`, or any override if `change` is `None`. Returns
     /// true if one was cleared.
-    pub(crate) fn end_by_hand(&self, change: Option<Change>) -> Result<bool, LogError> {
+    pub(crate) fn clear_override(&self, change: Option<OverrideId>) -> Result<bool, LogError> {
         let mut state = self.0.state.lock();
-        let other = change.is_some_and(|change| change.0 != state.changes);
-        if other || state.by_hand.is_none() {
+        let other = change.is_some_and(|change| change.0 != state.override_count);
+        if other || state.manual_override.is_none() {
             return Ok(false);
         }
-        self.take(read(&state.configured)?)?;
-        state.by_hand = None;
+        self.install(parse_filter(&state.configured)?)?;
+        state.manual_override = None;
         Ok(true)
     }
 
-    fn take(&self, filter: EnvFilter) -> Result<(), LogError> {
+    fn install(&self, filter: EnvFilter) -> Result<(), LogError> {
         let shown = filter.to_string();
         self.0.handle.reload(filter).map_err(|error| LogError {
             level: shown,
@@ -170,39 +170,39 @@ impl Levels {
 ///
 /// # Errors
 /// The error names the invalid directive and suggests a correction.
-pub(crate) fn read(text: &str) -> Result<EnvFilter, LogError> {
-    let refused = |reason: String| LogError {
+pub(crate) fn parse_filter(text: &str) -> Result<EnvFilter, LogError> {
+    let invalid = |reason: String| LogError {
         level: text.chars().take(FILTER_BYTES_MAX).collect(),
         reason,
     };
     if text.len() > FILTER_BYTES_MAX {
         let bytes = text.len();
-        return Err(refused(format!(
+        return Err(invalid(format!(
             "the filter is {bytes} bytes long; the limit is {FILTER_BYTES_MAX}"
         )));
     }
     let parts: Vec<&str> = text.split(',').map(str::trim).collect();
-    if parts.len() > PARTS_MAX {
+    if parts.len() > DIRECTIVES_MAX {
         let count = parts.len();
-        return Err(refused(format!(
-            "the filter has {count} directives; the limit is {PARTS_MAX}"
+        return Err(invalid(format!(
+            "the filter has {count} directives; the limit is {DIRECTIVES_MAX}"
         )));
     }
     for part in &parts {
-        check(part).map_err(refused)?;
+        check_directive(part).map_err(invalid)?;
     }
-    let filter = EnvFilter::try_new(parts.join(",")).map_err(|error| refused(error.to_string()))?;
-    let quiet = QUIET.parse().ok().filter(|_| !text.contains("openraft"));
+    let filter = EnvFilter::try_new(parts.join(",")).map_err(|error| invalid(error.to_string()))?;
+    let quiet = QUIET_OPENRAFT.parse().ok().filter(|_| !text.contains("openraft"));
     // Spans that add context to log lines are enabled at every level.
-    let said = format!("{LOG_PLACE}=error").parse().ok();
-    let added = quiet.into_iter().chain(said).chain(carriers(&parts));
+    let context_directive = format!("{LOG_CONTEXT_TARGET}=error").parse().ok();
+    let added = quiet.into_iter().chain(context_directive).chain(transport_directives(&parts));
     Ok(added.fold(filter, EnvFilter::add_directive))
 }
 
 /// Returns directives that cap the transport crates at `info` when the default level is `debug` or
 /// `trace`. Crates that the filter names explicitly are not capped.
-fn carriers(parts: &[&str]) -> impl Iterator<Item = Directive> {
-    let is_deep = |part: &&str| {
+fn transport_directives(parts: &[&str]) -> impl Iterator<Item = Directive> {
+    let is_verbose = |part: &&str| {
         ["debug", "trace"]
             .iter()
             .any(|deep| deep.eq_ignore_ascii_case(part))
@@ -211,8 +211,8 @@ fn carriers(parts: &[&str]) -> impl Iterator<Item = Directive> {
         let mut modules = parts.iter().filter_map(|part| part.split_once('='));
         modules.any(|(module, _)| module == name)
     };
-    let shown = parts.iter().any(is_deep);
-    let quiet = CARRIERS
+    let shown = parts.iter().any(is_verbose);
+    let quiet = TRANSPORT_CRATES
         .into_iter()
         .filter(move |name| shown && !is_named(name));
     quiet.filter_map(|name| format!("{name}=info").parse().ok())
@@ -220,20 +220,20 @@ fn carriers(parts: &[&str]) -> impl Iterator<Item = Directive> {
 
 /// Validates one directive. A bare word must be a level. Otherwise `EnvFilter` would treat it as a
 /// module name, enable all of that module's events and silence everything else.
-fn check(part: &str) -> Result<(), String> {
+fn check_directive(part: &str) -> Result<(), String> {
     match part.split_once('=') {
         None if part.is_empty() => Err("the filter has an empty directive".to_owned()),
         None if is_level(part) => Ok(()),
         None => Err(format!(
             "`{part}` is neither a level nor MODULE=LEVEL{}",
-            meant(part)
+            level_hint(part)
         )),
         Some((module, _)) if !is_module(module) => {
             Err(format!("in `{part}`, `{module}` is not a valid module name"))
         }
         Some((_, level)) if !is_level(level) => Err(format!(
             "in `{part}`, `{level}` is not a valid level{}",
-            meant(level)
+            level_hint(level)
         )),
         Some(_) => Ok(()),
     }
@@ -244,11 +244,11 @@ fn is_level(word: &str) -> bool {
 }
 
 fn is_module(word: &str) -> bool {
-    let is_of_name = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b':' | b'-');
-    !word.is_empty() && word.bytes().all(is_of_name)
+    let is_name_char = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b':' | b'-');
+    !word.is_empty() && word.bytes().all(is_name_char)
 }
 
-fn meant(word: &str) -> String {
+fn level_hint(word: &str) -> String {
     match nearest(word, LEVELS) {
         Some(level) => format!("; did you mean {level}?"),
         None => format!("; valid levels are {}", LEVELS.join(", ")),
@@ -260,15 +260,15 @@ mod tests {
     use super::*;
 
     fn reason(text: &str) -> String {
-        read(text).unwrap_err().reason
+        parse_filter(text).unwrap_err().reason
     }
 
-    fn levels() -> Levels {
-        Levels::new("info").unwrap().1
+    fn levels() -> LogFilter {
+        LogFilter::new("info").unwrap().1
     }
 
-    fn set(levels: &Levels, filter: &str, seconds: u64) -> Change {
-        let set = levels.set_by_hand(filter, Duration::from_secs(seconds));
+    fn set(levels: &LogFilter, filter: &str, seconds: u64) -> OverrideId {
+        let set = levels.set_override(filter, Duration::from_secs(seconds));
         set.unwrap().0
     }
 
@@ -281,21 +281,21 @@ mod tests {
             " warn , store::wal=trace",
             "off",
         ] {
-            assert!(read(text).is_ok(), "{text}");
+            assert!(parse_filter(text).is_ok(), "{text}");
         }
-        assert!(read("info").unwrap().to_string().contains("openraft=error"));
-        let loud = read("info,openraft=debug").unwrap().to_string();
+        assert!(parse_filter("info").unwrap().to_string().contains("openraft=error"));
+        let loud = parse_filter("info,openraft=debug").unwrap().to_string();
         assert!(loud.contains("openraft=debug") && !loud.contains("openraft=error"));
     }
 
     #[test]
     fn transport_crates_stay_at_info_unless_named() {
-        let shown = |text: &str| read(text).unwrap().to_string();
+        let shown = |text: &str| parse_filter(text).unwrap().to_string();
         assert!(shown("debug").contains("h2=info") && shown("TRACE").contains("tower=info"));
         let named = shown("debug,h2=trace");
         assert!(named.contains("h2=trace") && !named.contains("h2=info"));
-        for calm in ["off", "warn", "info,raft=debug"] {
-            assert!(!shown(calm).contains("h2="), "{calm}");
+        for filter in ["off", "warn", "info,raft=debug"] {
+            assert!(!shown(filter).contains("h2="), "{filter}");
         }
     }
 
@@ -333,40 +333,40 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn override_reports_remaining_time_and_configured_filter() {
-        let (_filter, levels) = Levels::new("info").unwrap();
-        assert_eq!(levels.now().left, None);
+        let (_filter, levels) = LogFilter::new("info").unwrap();
+        assert_eq!(levels.status().remaining, None);
         let change = set(&levels, "trace", 60);
         tokio::time::advance(Duration::from_secs(20)).await;
-        let now = levels.now();
+        let now = levels.status();
         assert_eq!(
             (now.filter.as_str(), now.configured.as_str()),
             ("trace", "info")
         );
-        assert_eq!(now.left, Some(Duration::from_secs(40)));
-        assert!(levels.end_by_hand(Some(change)).unwrap());
-        assert_eq!(levels.now().filter, "info");
+        assert_eq!(now.remaining, Some(Duration::from_secs(40)));
+        assert!(levels.clear_override(Some(change)).unwrap());
+        assert_eq!(levels.status().filter, "info");
     }
 
     #[tokio::test(start_paused = true)]
     async fn expiry_of_earlier_override_keeps_later_one() {
-        let (_filter, levels) = Levels::new("info").unwrap();
+        let (_filter, levels) = LogFilter::new("info").unwrap();
         let first = set(&levels, "trace", 60);
         let second = set(&levels, "debug", 600);
-        assert!(!levels.end_by_hand(Some(first)).unwrap());
-        assert_eq!(levels.now().filter, "debug");
-        assert!(levels.end_by_hand(Some(second)).unwrap());
+        assert!(!levels.clear_override(Some(first)).unwrap());
+        assert_eq!(levels.status().filter, "debug");
+        assert!(levels.clear_override(Some(second)).unwrap());
     }
 
     #[tokio::test(start_paused = true)]
     async fn reloaded_filter_applies_after_override_ends() {
-        let (_filter, levels) = Levels::new("info").unwrap();
+        let (_filter, levels) = LogFilter::new("info").unwrap();
         set(&levels, "trace", 60);
         levels.configure("warn").unwrap();
-        assert_eq!(levels.now().filter, "trace");
-        assert!(levels.end_by_hand(None).unwrap());
-        assert_eq!(levels.now().filter, "warn");
+        assert_eq!(levels.status().filter, "trace");
+        assert!(levels.clear_override(None).unwrap());
+        assert_eq!(levels.status().filter, "warn");
         assert!(levels.configure("lod").is_err());
-        assert_eq!(levels.now().configured, "warn");
+        assert_eq!(levels.status().configured, "warn");
     }
 
     #[test]

@@ -21,7 +21,7 @@ const BYTES_MAX: usize = 512 * 1_024;
 
 /// A buffer of the most recent log lines. Cheap to clone.
 #[derive(Clone, Default)]
-pub struct Ring(Arc<Mutex<Lines>>);
+pub struct LogRing(Arc<Mutex<Lines>>);
 
 #[derive(Default)]
 struct Lines {
@@ -30,7 +30,7 @@ struct Lines {
     dropped: u64,
 }
 
-impl Ring {
+impl LogRing {
     /// Returns the newline-terminated lines, oldest first, and the number of earlier lines that
     /// were evicted.
     #[must_use]
@@ -58,12 +58,12 @@ impl Lines {
 }
 
 /// Each `write` call receives exactly one log event.
-impl io::Write for &Ring {
+impl io::Write for &LogRing {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let cut = bytes.len() > LINE_BYTES_MAX;
+        let is_truncated = bytes.len() > LINE_BYTES_MAX;
         let kept = bytes.get(..LINE_BYTES_MAX).unwrap_or(bytes);
         let mut line = String::from_utf8_lossy(kept).into_owned();
-        if cut {
+        if is_truncated {
             line.push_str("...\n");
         }
         self.0.lock().push(line);
@@ -75,8 +75,8 @@ impl io::Write for &Ring {
     }
 }
 
-impl<'a> MakeWriter<'a> for Ring {
-    type Writer = &'a Ring;
+impl<'a> MakeWriter<'a> for LogRing {
+    type Writer = &'a LogRing;
 
     fn make_writer(&'a self) -> Self::Writer {
         self
@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn oldest_lines_are_evicted_and_counted() {
-        let ring = Ring::default();
+        let ring = LogRing::default();
         for n in 0..LINES_MAX + 3 {
             (&ring).write_all(format!("line {n}\n").as_bytes()).unwrap();
         }
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn long_lines_are_truncated_and_total_size_is_bounded() {
-        let ring = Ring::default();
+        let ring = LogRing::default();
         for _ in 0..1_000 {
             (&ring).write_all(&[b'x'; 10_000]).unwrap();
         }

@@ -11,46 +11,46 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use conversation::CellReplica;
-use domain::control::ControlParts;
-use domain::control::leading::successor;
-use domain::control::placement::wanted_voters;
+use domain::control::ControlState;
+use domain::control::leadership::next_leader;
+use domain::control::placement::desired_voters;
 use domain::ids::{CellId, NodeId};
 use futures::future::join_all;
 use pb::raft::v1::NodeStatusResponse;
 use ports::Group;
 use raft::{GroupHandle, Member};
-use runtime::Stop;
+use runtime::CancellationToken;
 use tokio::time::{sleep, timeout};
 
-use self::step::{Action, Seen};
+use self::step::{MembershipAction, MembershipObservation};
 use crate::archive::CellArchive;
-use crate::control::{Derived, StateWatch};
-use crate::doors::Doors;
-use crate::leads::near;
+use crate::control::{DerivedCache, ControlStateWatch};
+use crate::forward::Forwarder;
+use crate::leader_balancer::eligible_voters;
 
 /// Interval between membership checks.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Timeout for one membership change. A node that is still catching up at the timeout remains a
 /// learner.
-const DUTY_WAIT: Duration = Duration::from_secs(5);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for a member's status response.
-const ASK_WAIT: Duration = Duration::from_secs(1);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum lag, in entries, at which a replica counts as caught up.
-const TRAIL_MAX: u64 = 1_000;
+const MAX_LAG: u64 = 1_000;
 
 /// Reconciles one cell's Raft membership while this node leads the cell.
-pub(crate) struct Members {
+pub(crate) struct MembershipReconciler {
     pub(crate) cell: CellId,
     pub(crate) name: String,
     pub(crate) node: u64,
     pub(crate) group: GroupHandle<CellReplica>,
     pub(crate) archive: CellArchive,
-    pub(crate) control: StateWatch,
-    pub(crate) doors: Doors,
+    pub(crate) control: ControlStateWatch,
+    pub(crate) forwarder: Forwarder,
 }
 
 /// Returns a node's Raft member metadata, or `None` if the ID is not in the control state.
-pub(crate) fn member(parts: &ControlParts, node: NodeId) -> Option<Member> {
+pub(crate) fn member(parts: &ControlState, node: NodeId) -> Option<Member> {
     let found = parts.nodes.get(&node)?;
     Some(Member {
         name: found.name.to_string(),
@@ -58,116 +58,116 @@ pub(crate) fn member(parts: &ControlParts, node: NodeId) -> Option<Member> {
     })
 }
 
-impl Members {
+impl MembershipReconciler {
     /// Runs the membership loop until `stop` is canceled. It is idle while this node is not the
     /// leader.
-    pub(crate) async fn run(self, stop: Stop) {
-        stop.unless(self.keep()).await;
+    pub(crate) async fn run(self, stop: CancellationToken) {
+        stop.run_until_cancelled(self.reconcile_loop()).await;
     }
 
-    async fn keep(&self) {
+    async fn reconcile_loop(&self) {
         let mut leadership = self.group.leadership();
-        let mut wanted = Derived::default();
+        let mut wanted = DerivedCache::default();
         while leadership.wait_for(|known| known.is_self).await.is_ok() {
-            let seen = self.look(&mut wanted).await;
-            let due = seen.and_then(|seen| step::next(&seen));
-            let due = due.filter(|action| *action != Action::HandOver || !self.is_to_be_empty());
+            let observed = self.observe(&mut wanted).await;
+            let due = observed.and_then(|observed| step::next(&observed));
+            let due = due.filter(|action| *action != MembershipAction::TransferLeadership || !self.is_drained());
             let done = match due {
                 Some(action) => self.change(action).await,
                 None => false,
             };
             if !done {
-                sleep(LOOK_EVERY).await;
+                sleep(POLL_INTERVAL).await;
             }
         }
     }
 
     /// Returns true if this node is drained. The leader balancer then transfers its leaderships,
     /// once its clients have moved.
-    fn is_to_be_empty(&self) -> bool {
+    fn is_drained(&self) -> bool {
         self.control.latest().drained(NodeId(self.node)).is_some()
     }
 
     /// Observes the cell's membership. Returns `None`, without querying any peer, if no change is
     /// needed.
-    async fn look(&self, wanted: &mut Derived<BTreeSet<u64>>) -> Option<Seen> {
+    async fn observe(&self, wanted: &mut DerivedCache<BTreeSet<u64>>) -> Option<MembershipObservation> {
         let parts = self.control.latest();
         parts.cells.get(&self.cell).filter(|cell| cell.running)?;
-        let wanted = wanted.of(&parts, |parts| {
-            let voters = wanted_voters(parts, self.cell).into_iter();
+        let wanted = wanted.get_or_compute(&parts, |parts| {
+            let voters = desired_voters(parts, self.cell).into_iter();
             voters.map(|node| node.0).collect()
         });
         let status = self.group.status();
-        let seen = Seen {
-            us: self.node,
+        let observed = MembershipObservation {
+            leader: self.node,
             voters: status.voters.iter().copied().collect(),
             is_joint: status.is_joint,
             learners: status.learners.iter().copied().collect(),
-            whole: BTreeSet::new(),
+            caught_up: BTreeSet::new(),
             wanted,
         };
-        if seen.wanted == seen.voters && !seen.is_joint {
-            return (!seen.learners.is_empty()).then_some(seen);
+        if observed.wanted == observed.voters && !observed.is_joint {
+            return (!observed.learners.is_empty()).then_some(observed);
         }
-        let least = status.committed.saturating_sub(TRAIL_MAX);
-        let asked = seen.wanted.iter().map(|node| self.has_all(*node, least));
-        let whole = join_all(asked).await.into_iter().flatten().collect();
-        Some(Seen { whole, ..seen })
+        let least = status.committed.saturating_sub(MAX_LAG);
+        let checks = observed.wanted.iter().map(|node| self.check_caught_up(*node, least));
+        let caught_up = join_all(checks).await.into_iter().flatten().collect();
+        Some(MembershipObservation { caught_up, ..observed })
     }
 
     /// Returns `node` if its replica has applied the log up to index `least` and its archive is
     /// complete.
-    async fn has_all(&self, node: u64, least: u64) -> Option<u64> {
-        let whole = match node == self.node {
+    async fn check_caught_up(&self, node: u64, least: u64) -> Option<u64> {
+        let caught_up = match node == self.node {
             true => self.archive.is_complete(),
             false => {
-                let account = self.doors.node_status(node, ASK_WAIT).await?;
-                is_whole(&account, &self.name, least)
+                let node_status = self.forwarder.node_status(node, STATUS_TIMEOUT).await?;
+                is_caught_up(&node_status, &self.name, least)
             }
         };
-        whole.then_some(node)
+        caught_up.then_some(node)
     }
 
     /// Runs one membership change. Returns true if it succeeded.
-    async fn change(&self, action: Action) -> bool {
-        let (cell, said) = (&self.name, format!("{action:?}"));
-        match timeout(DUTY_WAIT, self.act(action)).await {
+    async fn change(&self, action: MembershipAction) -> bool {
+        let (cell, description) = (&self.name, format!("{action:?}"));
+        match timeout(CHANGE_TIMEOUT, self.execute(action)).await {
             Ok(Ok(())) => {
-                tracing::info!(cell, action = said, "changed cell membership");
+                tracing::info!(cell, action = description, "changed cell membership");
                 true
             }
             Ok(Err(reason)) => {
-                tracing::warn!(cell, action = said, reason, "a cell membership change failed and will be retried");
+                tracing::warn!(cell, action = description, reason, "a cell membership change failed and will be retried");
                 false
             }
             Err(_) => {
-                tracing::info!(cell, action = said, "a cell membership change is still in progress");
+                tracing::info!(cell, action = description, "a cell membership change is still in progress");
                 false
             }
         }
     }
 
-    async fn act(&self, action: Action) -> Result<(), String> {
+    async fn execute(&self, action: MembershipAction) -> Result<(), String> {
         let changed = match action {
-            Action::Admit(node) => {
+            MembershipAction::AddLearner(node) => {
                 let member = member(&self.control.latest(), NodeId(node));
                 let member = member.ok_or("the node is not in the control state")?;
                 self.group.add_learner(node, member).await
             }
-            Action::HandOver => {
+            MembershipAction::TransferLeadership => {
                 let parts = self.control.latest();
                 let home = parts.cells.get(&self.cell).map(|cell| &cell.home);
                 // Skip voters that are also leaving, because they would have to transfer leadership
                 // again.
-                let stay = wanted_voters(&parts, self.cell);
-                let mut near = near(&self.doors, &self.name, &self.group).await;
-                near.retain(|node| stay.contains(node));
-                let next = successor(&parts, home, &near).ok_or("none of the remaining voters is ready to lead yet")?;
-                let handed = self.group.hand_to(next.0).await;
-                return handed.map_err(|error| error.to_string());
+                let remaining = desired_voters(&parts, self.cell);
+                let mut eligible = eligible_voters(&self.forwarder, &self.name, &self.group).await;
+                eligible.retain(|node| remaining.contains(node));
+                let next = next_leader(&parts, home, &eligible).ok_or("none of the remaining voters is ready to lead yet")?;
+                let transfer = self.group.transfer_leadership_to(next.0).await;
+                return transfer.map_err(|error| error.to_string());
             }
-            Action::Vote(voters) => self.group.set_voters(voters).await,
-            Action::Dismiss(node) => self.group.remove_learners(BTreeSet::from([node])).await,
+            MembershipAction::SetVoters(voters) => self.group.set_voters(voters).await,
+            MembershipAction::RemoveLearner(node) => self.group.remove_learners(BTreeSet::from([node])).await,
         };
         changed.map_err(|error| error.to_string())
     }
@@ -175,9 +175,9 @@ impl Members {
 
 /// Returns true if a node reports that it has applied the cell's log up to index `least` and that
 /// its archive is complete.
-fn is_whole(account: &NodeStatusResponse, cell: &str, least: u64) -> bool {
-    let archive = account.node.as_ref().and_then(|node| node.archive.as_ref());
-    let mut groups = account.groups.iter();
+fn is_caught_up(node_status: &NodeStatusResponse, cell: &str, least: u64) -> bool {
+    let archive = node_status.node.as_ref().and_then(|node| node.archive.as_ref());
+    let mut groups = node_status.groups.iter();
     let replica = groups.find(|group| group.group == cell);
     replica.is_some_and(|group| group.applied >= least) && archive.is_some_and(|kept| kept.complete)
 }

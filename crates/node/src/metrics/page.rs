@@ -6,35 +6,35 @@
 
 use std::fmt::{Display, Write as _};
 
-use runtime::measure::{Counted, Kind, Series};
+use runtime::metrics::{HistogramSnapshot, MetricKind, MetricDesc};
 
 /// Microseconds per second.
 const SECOND_US: f64 = 1_000_000.0;
 
 /// A metrics page under construction.
 #[derive(Debug, Default)]
-pub(super) struct Page {
+pub(super) struct MetricsPage {
     text: String,
 }
 
-impl Page {
+impl MetricsPage {
     /// Writes the `HELP` and `TYPE` lines of a metric and returns a writer for its samples.
-    pub(super) fn series(&mut self, series: &Series) -> Samples<'_> {
-        let Series {
+    pub(super) fn metric(&mut self, series: &MetricDesc) -> SampleWriter<'_> {
+        let MetricDesc {
             name, kind, help, ..
         } = series;
         let help = help.replace('\\', "\\\\").replace('\n', "\\n");
-        line(&mut self.text, format_args!("# HELP {name} {help}"));
-        line(&mut self.text, format_args!("# TYPE {name} {kind}"));
-        Samples {
+        append_line(&mut self.text, format_args!("# HELP {name} {help}"));
+        append_line(&mut self.text, format_args!("# TYPE {name} {kind}"));
+        SampleWriter {
             text: &mut self.text,
-            series: *series,
+            desc: *series,
         }
     }
 
     /// Writes a metric that has a single sample and no labels.
-    pub(super) fn one(&mut self, series: &Series, value: impl Display) {
-        self.series(series).sample(&[], value);
+    pub(super) fn single(&mut self, series: &MetricDesc, value: impl Display) {
+        self.metric(series).sample(&[], value);
     }
 
     pub(super) fn into_text(self) -> String {
@@ -43,17 +43,17 @@ impl Page {
 }
 
 /// Writes the samples of one metric.
-pub(super) struct Samples<'p> {
+pub(super) struct SampleWriter<'p> {
     text: &'p mut String,
-    series: Series,
+    desc: MetricDesc,
 }
 
-impl Samples<'_> {
+impl SampleWriter<'_> {
     /// Writes a counter or gauge sample. `values` are the label values, in the order of the
     /// metric's labels.
     pub(super) fn sample(&mut self, values: &[&str], value: impl Display) {
         debug_assert!(
-            matches!(self.series.kind, Kind::Counter | Kind::Gauge),
+            matches!(self.desc.kind, MetricKind::Counter | MetricKind::Gauge),
             "the metric must be a counter or a gauge"
         );
         self.write("", values, None, value);
@@ -61,67 +61,67 @@ impl Samples<'_> {
 
     /// Writes the sum and count of a summary. The sum is divided by the given divisor, for example
     /// 1,000 to convert milliseconds to seconds.
-    pub(super) fn summary(&mut self, values: &[&str], (sum, per_one): (u64, f64), count: u64) {
-        debug_assert_eq!(self.series.kind, Kind::Summary, "the metric must be a summary");
-        self.write("_sum", values, None, sum as f64 / per_one);
+    pub(super) fn summary(&mut self, values: &[&str], (sum, divisor): (u64, f64), count: u64) {
+        debug_assert_eq!(self.desc.kind, MetricKind::Summary, "the metric must be a summary");
+        self.write("_sum", values, None, sum as f64 / divisor);
         self.write("_count", values, None, count);
     }
 
     /// Writes the cumulative buckets, sum and count of a histogram, in seconds.
-    pub(super) fn histogram(&mut self, values: &[&str], counted: &Counted) {
-        debug_assert_eq!(self.series.kind, Kind::Histogram, "the metric must be a histogram");
-        let mut within = 0;
-        for (at, count) in counted.counts.iter().enumerate() {
-            within += count;
-            let bound = match counted.bounds_us.get(at) {
+    pub(super) fn histogram(&mut self, values: &[&str], snapshot: &HistogramSnapshot) {
+        debug_assert_eq!(self.desc.kind, MetricKind::Histogram, "the metric must be a histogram");
+        let mut cumulative = 0;
+        for (at, count) in snapshot.counts.iter().enumerate() {
+            cumulative += count;
+            let bound = match snapshot.bounds_us.get(at) {
                 Some(us) => (*us as f64 / SECOND_US).to_string(),
                 None => "+Inf".to_owned(),
             };
-            self.write("_bucket", values, Some(&bound), within);
+            self.write("_bucket", values, Some(&bound), cumulative);
         }
-        self.write("_sum", values, None, counted.sum_us as f64 / SECOND_US);
-        self.write("_count", values, None, within);
+        self.write("_sum", values, None, snapshot.sum_us as f64 / SECOND_US);
+        self.write("_count", values, None, cumulative);
     }
 
     fn write(&mut self, suffix: &str, values: &[&str], bound: Option<&str>, value: impl Display) {
         debug_assert_eq!(
             values.len(),
-            self.series.labels.len(),
+            self.desc.labels.len(),
             "every label needs exactly one value"
         );
-        self.text.push_str(self.series.name);
+        self.text.push_str(self.desc.name);
         self.text.push_str(suffix);
         let labels = self
-            .series
+            .desc
             .labels
             .iter()
             .copied()
             .zip(values.iter().copied());
         let labels = labels.chain(bound.map(|bound| ("le", bound)));
-        let mut before = '{';
+        let mut separator = '{';
         for (label, value) in labels {
             let value = value
                 .replace('\\', "\\\\")
                 .replace('"', "\\\"")
                 .replace('\n', "\\n");
-            self.text.push(before);
-            put(self.text, format_args!("{label}=\"{value}\""));
-            before = ',';
+            self.text.push(separator);
+            append(self.text, format_args!("{label}=\"{value}\""));
+            separator = ',';
         }
-        if before == ',' {
+        if separator == ',' {
             self.text.push('}');
         }
-        line(self.text, format_args!(" {value}"));
+        append_line(self.text, format_args!(" {value}"));
     }
 }
 
-fn put(text: &mut String, what: std::fmt::Arguments<'_>) {
+fn append(text: &mut String, args: std::fmt::Arguments<'_>) {
     // Writing to a string cannot fail.
-    let _ = text.write_fmt(what);
+    let _ = text.write_fmt(args);
 }
 
-fn line(text: &mut String, what: std::fmt::Arguments<'_>) {
-    put(text, what);
+fn append_line(text: &mut String, args: std::fmt::Arguments<'_>) {
+    append(text, args);
     text.push('\n');
 }
 
@@ -129,12 +129,12 @@ fn line(text: &mut String, what: std::fmt::Arguments<'_>) {
 mod tests {
     use std::time::Duration;
 
-    use runtime::measure::Histogram;
+    use runtime::metrics::Histogram;
 
     use super::*;
 
-    fn series(kind: Kind, labels: &'static [&'static str]) -> Series {
-        Series {
+    fn series(kind: MetricKind, labels: &'static [&'static str]) -> MetricDesc {
+        MetricDesc {
             name: "a_seconds",
             kind,
             help: "One\\two\nthree.",
@@ -144,9 +144,9 @@ mod tests {
 
     #[test]
     fn label_values_and_help_are_escaped() {
-        let mut page = Page::default();
-        let gauge = series(Kind::Gauge, &["queue", "site"]);
-        page.series(&gauge).sample(&["a\"b\\c\nd", "fra"], 7);
+        let mut page = MetricsPage::default();
+        let gauge = series(MetricKind::Gauge, &["queue", "site"]);
+        page.metric(&gauge).sample(&["a\"b\\c\nd", "fra"], 7);
         assert_eq!(
             page.into_text(),
             "# HELP a_seconds One\\\\two\\nthree.\n# TYPE a_seconds gauge\n\
@@ -158,11 +158,11 @@ mod tests {
     fn histogram_is_cumulative_and_in_seconds() {
         let histogram = Histogram::new(&[500, 1_000_000]);
         for us in [400, 600, 2_000_000] {
-            histogram.count(Duration::from_micros(us));
+            histogram.observe(Duration::from_micros(us));
         }
-        let mut page = Page::default();
-        let shown = series(Kind::Histogram, &["group"]);
-        page.series(&shown).histogram(&["main"], &histogram.read());
+        let mut page = MetricsPage::default();
+        let shown = series(MetricKind::Histogram, &["group"]);
+        page.metric(&shown).histogram(&["main"], &histogram.snapshot());
         let text = page.into_text();
         let samples: Vec<&str> = text.lines().skip(2).collect();
         assert_eq!(
@@ -179,8 +179,8 @@ mod tests {
 
     #[test]
     fn summary_has_sum_and_count() {
-        let mut page = Page::default();
-        page.series(&series(Kind::Summary, &[]))
+        let mut page = MetricsPage::default();
+        page.metric(&series(MetricKind::Summary, &[]))
             .summary(&[], (1_500, 1_000.0), 2);
         let text = page.into_text();
         assert!(

@@ -3,42 +3,42 @@
 //! A value is omitted if the operating system does not provide it. Nodes that share a process
 //! report the same values.
 
-use runtime::Usage;
-use runtime::measure::{Kind, Series};
+use runtime::ResourceUsage;
+use runtime::metrics::{MetricKind, MetricDesc};
 
-use super::page::Page;
+use super::page::MetricsPage;
 
-const CPU: Series = Series {
+const CPU: MetricDesc = MetricDesc {
     name: "process_cpu_seconds_total",
-    kind: Kind::Counter,
+    kind: MetricKind::Counter,
     help: "Total user and system CPU time of the process.",
     labels: &[],
 };
-const RESIDENT: Series = Series {
+const RESIDENT: MetricDesc = MetricDesc {
     name: "process_resident_memory_bytes",
-    kind: Kind::Gauge,
+    kind: MetricKind::Gauge,
     help: "Resident memory of the process.",
     labels: &[],
 };
-const OPEN_FDS: Series = Series {
+const OPEN_FDS: MetricDesc = MetricDesc {
     name: "process_open_fds",
-    kind: Kind::Gauge,
+    kind: MetricKind::Gauge,
     help: "Open file descriptors of the process.",
     labels: &[],
 };
 
 /// All process metrics, in output order.
-pub(super) const SERIES: &[Series] = &[CPU, RESIDENT, OPEN_FDS];
+pub(super) const METRICS: &[MetricDesc] = &[CPU, RESIDENT, OPEN_FDS];
 
 /// Writes the process metrics that the operating system provides.
-pub(super) fn write(page: &mut Page, usage: &dyn Usage) {
+pub(super) fn write(page: &mut MetricsPage, usage: &dyn ResourceUsage) {
     if let Some(seconds) = usage.cpu_seconds() {
-        page.one(&CPU, seconds);
+        page.single(&CPU, seconds);
     }
     if let Some(bytes) = usage.resident_bytes() {
-        page.one(&RESIDENT, bytes);
+        page.single(&RESIDENT, bytes);
     }
     if let Some(open) = usage.open_files() {
-        page.one(&OPEN_FDS, open);
+        page.single(&OPEN_FDS, open);
     }
 }

@@ -12,103 +12,103 @@ use domain::ids::CellId;
 use futures::StreamExt as _;
 use futures::stream;
 use pb::api::v1::{ErrorReason, OpenRequest, Refusal, SendRequest};
-use pb::raft::v1::{ForwardCall, SpooledMessage, forward_call};
-use ports::Door as _;
-use runtime::Stop;
+use pb::raft::v1::{ForwardCall, SpoolRecord, forward_call};
+use ports::LeaderClient as _;
+use runtime::CancellationToken;
 use tokio::time::{Instant, sleep};
 
 use super::Spool;
-use crate::homes::ControlHomes;
+use crate::shard_map::ControlShardMap;
 
 /// Interval between delivery passes. It is both the retry delay and the longest wait before
 /// delivery starts after the site reconnects.
-const AGAIN: Duration = Duration::from_secs(1);
+const DELIVERY_INTERVAL: Duration = Duration::from_secs(1);
 /// Retry delay for a customer whose message got a non-retryable refusal, for example because the
 /// queue is closed or the channel account was deleted.
-const REFUSED_AGAIN: Duration = Duration::from_secs(30);
+const REFUSED_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// Number of customers whose messages are delivered concurrently. At 200 ms each, 10,000 messages
 /// take a minute.
-const AT_ONCE: usize = 32;
+const DELIVERY_CONCURRENCY: usize = 32;
 
 /// A spooled message that the cell currently refuses, regardless of which node sends it. The
 /// customer's next message either gets the same refusal or succeeds.
-pub(super) struct Refused {
+pub(super) struct RefusedDelivery {
     number: u64,
     /// Delay before the next delivery attempt.
-    again: Duration,
+    retry_after: Duration,
 }
 
 impl Spool {
     /// Delivers spooled messages until the node stops.
-    pub(super) async fn run(self, stop: Stop) {
-        stop.unless(self.send_on()).await;
+    pub(super) async fn run(self, stop: CancellationToken) {
+        stop.run_until_cancelled(self.delivery_loop()).await;
     }
 
-    async fn send_on(&self) {
-        let mut waiting = self.0.shelf.follow();
+    async fn delivery_loop(&self) {
+        let mut waiting = self.0.store.watch_count();
         // Refused messages, with the time until which their customers are skipped. Other customers
         // are not delayed.
         let mut refused = BTreeMap::<u64, Instant>::new();
         while waiting.wait_for(|count| *count > 0).await.is_ok() {
             let now = Instant::now();
             refused.retain(|_, until| *until > now);
-            let rests = |messages: &[(u64, Arc<SpooledMessage>)]| {
+            let is_backing_off = |messages: &[(u64, Arc<SpoolRecord>)]| {
                 let first = messages.first();
                 first.is_some_and(|(number, _)| refused.contains_key(number))
             };
             // Skip customers whose cell is unreachable, because they would delay the others.
-            let mut customers = self.0.shelf.by_customer();
-            customers.retain(|messages| !rests(messages) && self.can_send(messages));
-            let sending = stream::iter(customers).map(|messages| self.send_all(messages));
-            let ended: Vec<Option<Refused>> = sending.buffer_unordered(AT_ONCE).collect().await;
+            let mut customers = self.0.store.by_customer();
+            customers.retain(|messages| !is_backing_off(messages) && self.can_send(messages));
+            let sending = stream::iter(customers).map(|messages| self.deliver_in_order(messages));
+            let ended: Vec<Option<RefusedDelivery>> = sending.buffer_unordered(DELIVERY_CONCURRENCY).collect().await;
             let now = Instant::now();
             let rest = ended.into_iter().flatten();
-            refused.extend(rest.map(|Refused { number, again }| (number, now + again)));
-            sleep(AGAIN).await;
+            refused.extend(rest.map(|RefusedDelivery { number, retry_after }| (number, now + retry_after)));
+            sleep(DELIVERY_INTERVAL).await;
         }
     }
 
-    fn can_send(&self, messages: &[(u64, Arc<SpooledMessage>)]) -> bool {
+    fn can_send(&self, messages: &[(u64, Arc<SpoolRecord>)]) -> bool {
         let first = messages.first();
-        let cell = first.and_then(|(_, kept)| self.cell_of(kept));
+        let cell = first.and_then(|(_, spooled)| self.cell_of(spooled));
         // If the message has no valid cell, try it anyway so that it gets refused.
-        cell.is_none_or(|cell| self.has_way(cell))
+        cell.is_none_or(|cell| self.has_path_to(cell))
     }
 
     /// Returns true if delivery to a cell is worth attempting, either directly or through a relay.
     /// A relay path to the leader does not imply a quorum, so new messages are still spooled if
     /// they cannot be delivered.
-    pub(super) fn has_way(&self, cell: CellId) -> bool {
-        self.0.touch.reaches(cell) || self.0.doors.has_detour(cell.0)
+    pub(super) fn has_path_to(&self, cell: CellId) -> bool {
+        self.0.quorum_probe.reaches_cell_quorum(cell) || self.0.forwarder.is_relayed(cell.0)
     }
 
-    fn cell_of(&self, kept: &SpooledMessage) -> Option<CellId> {
-        match (&kept.message, &kept.otherwise) {
+    fn cell_of(&self, spooled: &SpoolRecord) -> Option<CellId> {
+        match (&spooled.message, &spooled.open) {
             (Some(message), _) => {
-                let id = api::check::conversation(&message.conversation_id);
+                let id = api::validate::conversation(&message.conversation_id);
                 id.ok().map(|id| id.cell)
             }
-            (None, Some(opening)) => self.home_of(opening).ok(),
+            (None, Some(opening)) => self.home_cell(opening).ok(),
             (None, None) => None,
         }
     }
 
     /// Delivers one customer's messages in order and stops at the first failure. Returns that
     /// message if its refusal is non-retryable or the queue is full.
-    pub(super) async fn send_all(
+    pub(super) async fn deliver_in_order(
         &self,
-        messages: Vec<(u64, Arc<SpooledMessage>)>,
-    ) -> Option<Refused> {
-        for (number, kept) in messages {
-            if !self.0.shelf.has(number) {
+        messages: Vec<(u64, Arc<SpoolRecord>)>,
+    ) -> Option<RefusedDelivery> {
+        for (number, spooled) in messages {
+            if !self.0.store.contains(number) {
                 // An operator dropped this message while earlier ones were being delivered.
                 continue;
             }
-            let SpooledMessage { message, otherwise } = (*kept).clone();
-            let opening = otherwise.unwrap_or_default();
+            let SpoolRecord { message, open } = (*spooled).clone();
+            let opening = open.unwrap_or_default();
             let sent = match message {
-                Some(message) => self.send(message, opening).await,
-                None => self.begin(opening).await,
+                Some(message) => self.deliver_one(message, opening).await,
+                None => self.open_conversation(opening).await,
             };
             match sent {
                 Ok(()) => {}
@@ -118,9 +118,9 @@ impl Spool {
                 Err(refusal) if refusal.retry_after_ms > 0 => {
                     let reason = api::errors::reason_text(refusal.reason());
                     tracing::debug!(reason, "delivery of a spooled message is delayed");
-                    let again = Duration::from_millis(refusal.retry_after_ms);
+                    let retry_after = Duration::from_millis(refusal.retry_after_ms);
                     let is_full = refusal.reason() == ErrorReason::QueueFull;
-                    return is_full.then_some(Refused { number, again });
+                    return is_full.then_some(RefusedDelivery { number, retry_after });
                 }
                 Err(refusal) => {
                     let reason = api::errors::reason_text(refusal.reason());
@@ -128,12 +128,12 @@ impl Spool {
                         reason,
                         "a spooled customer message was refused; it stays in the spool and will be retried"
                     );
-                    self.0.shelf.note_refused(number, reason);
-                    let again = REFUSED_AGAIN;
-                    return Some(Refused { number, again });
+                    self.0.store.mark_refused(number, reason);
+                    let retry_after = REFUSED_RETRY_DELAY;
+                    return Some(RefusedDelivery { number, retry_after });
                 }
             }
-            if let Err(error) = self.0.shelf.forget(number).await {
+            if let Err(error) = self.0.store.remove(number).await {
                 // The message will be sent again with the same request ID, which is idempotent.
                 tracing::warn!(%error, "failed to remove a delivered message from the spool");
                 return None;
@@ -144,8 +144,8 @@ impl Spool {
 
     /// Delivers one message. If its conversation has ended, opens a new conversation with the
     /// message instead.
-    async fn send(&self, message: SendRequest, otherwise: OpenRequest) -> Result<(), Refusal> {
-        let conversation = api::check::conversation(&message.conversation_id)?;
+    async fn deliver_one(&self, message: SendRequest, otherwise: OpenRequest) -> Result<(), Refusal> {
+        let conversation = api::validate::conversation(&message.conversation_id)?;
         let opening = OpenRequest {
             text: message.text.clone(),
             sent_ms: message.sent_ms,
@@ -154,7 +154,7 @@ impl Spool {
             ..otherwise
         };
         let sending = forward_call::Request::Send(message);
-        let refusal = match self.ask(conversation.cell.0, sending).await {
+        let refusal = match self.call_leader(conversation.cell.0, sending).await {
             Ok(()) => return Ok(()),
             Err(refusal) => refusal,
         };
@@ -167,28 +167,28 @@ impl Spool {
         if !ended {
             return Err(refusal);
         }
-        self.begin(opening).await
+        self.open_conversation(opening).await
     }
 
     /// Opens a conversation, or continues the one that the customer has opened elsewhere in the
     /// meantime.
-    async fn begin(&self, opening: OpenRequest) -> Result<(), Refusal> {
-        let home = self.home_of(&opening)?;
-        self.ask(home.0, forward_call::Request::Open(opening)).await
+    async fn open_conversation(&self, opening: OpenRequest) -> Result<(), Refusal> {
+        let home = self.home_cell(&opening)?;
+        self.call_leader(home.0, forward_call::Request::Open(opening)).await
     }
 
-    fn home_of(&self, opening: &OpenRequest) -> Result<CellId, Refusal> {
-        let homes = ControlHomes::new(self.0.control.clone());
-        api::Homes::of_customer(&homes, &opening.account, &opening.customer)
+    fn home_cell(&self, opening: &OpenRequest) -> Result<CellId, Refusal> {
+        let shard_map = ControlShardMap::new(self.0.control.clone());
+        api::CellLocator::cell_for_customer(&shard_map, &opening.account, &opening.customer)
     }
 
-    async fn ask(&self, group: u32, request: forward_call::Request) -> Result<(), Refusal> {
+    async fn call_leader(&self, group: u32, request: forward_call::Request) -> Result<(), Refusal> {
         let call = ForwardCall {
             group,
             site: self.0.site.clone(),
             request: Some(request),
             ..ForwardCall::default()
         };
-        self.0.doors.call(call).await.map(|_| ())
+        self.0.forwarder.call(call).await.map(|_| ())
     }
 }

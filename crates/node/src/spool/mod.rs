@@ -12,98 +12,98 @@
 
 mod deliver;
 mod order;
-mod review;
-mod shelf;
+mod admin;
+mod store;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::errors::RefusalWith;
+use api::errors::RefusalExt;
 use domain::cell::Cell;
 use domain::cell::command::Open;
 use domain::cell::conversation::Conversation;
 use domain::cell::refusal::Refusal as Refused;
 use domain::ids::{CellId, ConversationId, NodeId, QueueId};
-use domain::plan::WhenIsolated;
+use domain::routing_config::WhenIsolated;
 use pb::api::v1::{CustomerAttribute, ErrorReason, OpenRequest, Refusal, SendRequest};
 use pb::raft::v1::{
-    ForwardCall, ForwardUp, SpoolResponse, SpooledMessage, forward_answer, forward_call,
+    ForwardCall, ForwardStreamRequest, SpoolResponse, SpoolRecord, forward_reply, forward_call,
 };
-use ports::{CallAnswer, Door, Opened};
-use runtime::{Seldom, Stop, WallClock as _};
+use ports::{CallResult, LeaderClient, OpenedStream};
+use runtime::{Throttle, CancellationToken, WallClock as _};
 use tokio::time::{Instant, timeout};
 
-use crate::calendar::Calendar;
-use crate::cells::Cells;
-use crate::control::StateWatch;
-use crate::doors::{Doors, millis, patience};
-use crate::ready::Touch;
-use crate::refuse;
+use crate::calendar::CalendarClock;
+use crate::cells::CellManager;
+use crate::control::ControlStateWatch;
+use crate::forward::{Forwarder, millis, call_timeout};
+use crate::readiness::QuorumProbe;
+use crate::errors;
 
-use shelf::NotKept;
-pub use shelf::Shelf;
+use store::SpoolError;
+pub use store::SpoolStore;
 
 /// How long a node without a reachable quorum still tries the leader before spooling, in case it
 /// has just come back. This covers a round trip between distant sites and a commit.
-const ASK_WAIT: Duration = Duration::from_millis(500);
+const LEADER_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Total timeout for copying to another node in the site. Each node gets half of it, so that a hung
 /// node leaves time to try another.
-const COPY_WAIT: Duration = Duration::from_secs(1);
+const COPY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for delegating a message to another node in the site. It includes the time that node
 /// needs to make its own copy.
-const PASS_WAIT: Duration = COPY_WAIT.saturating_mul(2);
+const DELEGATE_TIMEOUT: Duration = COPY_TIMEOUT.saturating_mul(2);
 /// Retry hint in a `SPOOLED` response, in milliseconds. The site may have reconnected by then.
-const RETRY_MS: u64 = 2_000;
+const RETRY_AFTER_MS: u64 = 2_000;
 /// Minimum interval between warnings about messages that cannot be spooled. On a full disk, every
 /// message fails.
-const TOLD_EVERY: Duration = Duration::from_secs(10);
+const WARN_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Dependencies and shared state of a `Spool`.
-pub(crate) struct SpoolParts {
+pub(crate) struct SpoolDeps {
     pub(crate) node: u64,
     pub(crate) site: String,
-    pub(crate) shelf: Arc<Shelf>,
-    pub(crate) doors: Doors,
-    pub(crate) cells: Cells,
-    pub(crate) control: StateWatch,
+    pub(crate) store: Arc<SpoolStore>,
+    pub(crate) forwarder: Forwarder,
+    pub(crate) cells: CellManager,
+    pub(crate) control: ControlStateWatch,
     /// Reports whether this node can reach a quorum of a cell.
-    pub(crate) touch: Touch,
-    pub(crate) calendar: Calendar,
+    pub(crate) quorum_probe: QuorumProbe,
+    pub(crate) calendar: CalendarClock,
     /// Throttles warnings about messages that cannot be spooled.
-    pub(crate) told: Seldom,
+    pub(crate) warn_throttle: Throttle,
 }
 
 /// Forwards this node's client requests to leaders, and spools customer messages that cannot be
 /// delivered. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Spool(Arc<SpoolParts>);
+pub(crate) struct Spool(Arc<SpoolDeps>);
 
 #[async_trait::async_trait]
-impl Door for Spool {
-    async fn call(&self, call: ForwardCall) -> CallAnswer {
-        if !says_something(&call) {
-            return self.0.doors.call(call).await;
+impl LeaderClient for Spool {
+    async fn call(&self, call: ForwardCall) -> CallResult {
+        if !is_customer_message(&call) {
+            return self.0.forwarder.call(call).await;
         }
-        let until = Instant::now() + patience(&call);
-        if !self.may_follow(&call).await
-            && self.may_keep(&call)
-            && let Some(said) = self.keep(&call).await
+        let until = Instant::now() + call_timeout(&call);
+        if !self.flush_before_call(&call).await
+            && self.may_spool(&call)
+            && let Some(response) = self.try_spool(&call).await
         {
-            return Err(said);
+            return Err(response);
         }
         let left = until.saturating_duration_since(Instant::now());
         let call = ForwardCall {
             deadline_ms: millis(left).max(1),
             ..call
         };
-        self.ask_or_keep(call).await
+        self.forward_or_spool(call).await
     }
 
-    async fn open(&self, first: ForwardUp) -> Result<Opened, Refusal> {
-        let conversation = order::written_in(&first);
-        let opened = self.0.doors.open(first).await?;
+    async fn open(&self, first: ForwardStreamRequest) -> Result<OpenedStream, Refusal> {
+        let conversation = order::attached_conversation(&first);
+        let opened = self.0.forwarder.open(first).await?;
         if let Some(conversation) = conversation {
-            self.catch_up(&conversation).await;
+            self.flush_before_stream(&conversation).await;
         }
         Ok(opened)
     }
@@ -111,7 +111,7 @@ impl Door for Spool {
 
 impl Spool {
     /// Creates the spool and starts its delivery task, which runs until the node stops.
-    pub(crate) fn start(parts: SpoolParts, env: &runtime::Env, stop: Stop) -> Self {
+    pub(crate) fn start(parts: SpoolDeps, env: &runtime::Env, stop: CancellationToken) -> Self {
         let spool = Self(Arc::new(parts));
         let sending = spool.clone().run(stop);
         env.edge.spawn("spool", sending).detach();
@@ -119,37 +119,37 @@ impl Spool {
     }
 
     /// Returns the number of messages in the spool.
-    pub(crate) fn waiting(&self) -> usize {
-        self.0.shelf.waiting()
+    pub(crate) fn pending_count(&self) -> usize {
+        self.0.store.pending_count()
     }
 
     /// Returns the number of spooled messages that got a non-retryable refusal.
-    pub(crate) fn refused(&self) -> usize {
-        self.0.shelf.refused()
+    pub(crate) fn refused_count(&self) -> usize {
+        self.0.store.refused_count()
     }
 
     /// Forwards a customer message to the leader. If no leader is reachable, spools it if its queue
     /// allows that.
-    async fn ask_or_keep(&self, call: ForwardCall) -> CallAnswer {
-        let doors = &self.0.doors;
-        let is_far = !self.0.touch.reaches(CellId(call.group));
-        if !is_far || !self.may_keep(&call) {
-            return doors.call(call).await;
+    async fn forward_or_spool(&self, call: ForwardCall) -> CallResult {
+        let forwarder = &self.0.forwarder;
+        let is_isolated = !self.0.quorum_probe.reaches_cell_quorum(CellId(call.group));
+        if !is_isolated || !self.may_spool(&call) {
+            return forwarder.call(call).await;
         }
         // Leave half of the timeout for spooling.
-        let wait = ASK_WAIT.min(patience(&call) / 2);
-        let asked = ForwardCall {
+        let wait = LEADER_ATTEMPT_TIMEOUT.min(call_timeout(&call) / 2);
+        let attempt = ForwardCall {
             deadline_ms: millis(wait).max(1),
             ..call.clone()
         };
-        match doors.call(asked).await {
-            Err(refusal) if has_no_owner(&refusal) => {
+        match forwarder.call(attempt).await {
+            Err(refusal) if is_leader_unavailable(&refusal) => {
                 // A message that may already have been accepted must not be refused because the
                 // queue is closed.
                 let may_be_done = refusal.reason() == ErrorReason::OutcomeUnknown;
-                match self.closed(&call).filter(|_| !may_be_done) {
+                match self.closed_queue_refusal(&call).filter(|_| !may_be_done) {
                     Some(closed) => Err(closed),
-                    None => Err(self.keep(&call).await.unwrap_or(refusal)),
+                    None => Err(self.try_spool(&call).await.unwrap_or(refusal)),
                 }
             }
             answer => answer,
@@ -158,15 +158,15 @@ impl Spool {
 
     /// Spools a customer message and returns the refusal to send to the client, normally `SPOOLED`.
     /// Returns `None` if the queue does not allow spooling or the write failed.
-    async fn keep(&self, call: &ForwardCall) -> Option<Refusal> {
+    async fn try_spool(&self, call: &ForwardCall) -> Option<Refusal> {
         match &call.request {
-            Some(forward_call::Request::Send(message)) => self.keep_message(message).await,
+            Some(forward_call::Request::Send(message)) => self.spool_or_delegate(message).await,
             Some(forward_call::Request::Open(opening)) => {
-                let kept = SpooledMessage {
+                let spooled = SpoolRecord {
                     message: None,
-                    otherwise: Some(opening.clone()),
+                    open: Some(opening.clone()),
                 };
-                self.keep_here(kept).await
+                self.store_and_replicate(spooled).await
             }
             _ => None,
         }
@@ -175,10 +175,10 @@ impl Spool {
     /// Returns false if the routing configuration rules out spooling this call. That is decided
     /// here only for a call that opens a conversation. Other messages are checked when they are
     /// spooled.
-    fn may_keep(&self, call: &ForwardCall) -> bool {
+    fn may_spool(&self, call: &ForwardCall) -> bool {
         match &call.request {
             Some(forward_call::Request::Open(opening)) => {
-                self.wants_opening(CellId(call.group), opening)
+                self.may_spool_open(CellId(call.group), opening)
             }
             _ => true,
         }
@@ -189,36 +189,36 @@ impl Spool {
     ///
     /// Only members know the conversation's queue, and most cells have one or two members per site.
     /// A former member does not know conversations that started after it left.
-    async fn keep_message(&self, message: &SendRequest) -> Option<Refusal> {
-        let conversation = api::check::conversation(&message.conversation_id).ok()?;
-        match self.0.cells.seat(conversation.cell) {
-            Some(_) => self.judge(message).await,
-            None => self.pass(conversation.cell, message).await,
+    async fn spool_or_delegate(&self, message: &SendRequest) -> Option<Refusal> {
+        let conversation = api::validate::conversation(&message.conversation_id).ok()?;
+        match self.0.cells.voting_replica(conversation.cell) {
+            Some(_) => self.spool_if_allowed(message).await,
+            None => self.delegate(conversation.cell, message).await,
         }
     }
 
     /// Returns the refusal that the leader would give a new customer whose queue is closed now.
     /// Returns `None` for a customer who has an open conversation or spooled messages.
-    fn closed(&self, call: &ForwardCall) -> Option<Refusal> {
+    fn closed_queue_refusal(&self, call: &ForwardCall) -> Option<Refusal> {
         let Some(forward_call::Request::Open(opening)) = &call.request else {
             return None;
         };
         let open = api::convert::open(opening.clone(), &self.0.site).ok()?;
-        let goes_on = self.joined(CellId(call.group), &open).is_some()
-            || self.0.shelf.has_of(&opening.account, &opening.customer);
-        if goes_on {
+        let is_existing_customer = self.open_conversation_queue(CellId(call.group), &open).is_some()
+            || self.0.store.has_customer(&opening.account, &opening.customer);
+        if is_existing_customer {
             return None;
         }
         let control = self.0.control.latest();
-        let stored = control.plans.last()?;
+        let stored = control.routing_configs.last()?;
         let queue = stored.plan.queue_for(stored.version, &open)?;
-        let whose = (&open.account, opening.time_zone.as_str());
-        api::closed_now(&stored.plan, &queue, whose, self.0.calendar.now_ms())
+        let account_and_zone = (&open.account, opening.time_zone.as_str());
+        api::refusal_if_closed(&stored.plan, &queue, account_and_zone, self.0.calendar.now_ms())
     }
 
     /// Returns the queue of the customer's open conversation, if the local replica has one.
-    fn joined(&self, home: CellId, open: &Open) -> Option<QueueId> {
-        let cell = self.0.cells.seat(home)?;
+    fn open_conversation_queue(&self, home: CellId, open: &Open) -> Option<QueueId> {
+        let cell = self.0.cells.voting_replica(home)?;
         cell.view.with(|cell, _| queue_of_open(cell, open))
     }
 
@@ -227,36 +227,36 @@ impl Spool {
     ///
     /// The message text is not examined, so intake rules that match on words are skipped. If the
     /// local replica has an open conversation for the customer, that conversation's queue is used.
-    fn wants_opening(&self, home: CellId, opening: &OpenRequest) -> bool {
+    fn may_spool_open(&self, home: CellId, opening: &OpenRequest) -> bool {
         let control = self.0.control.latest();
         let opens = api::convert::open(opening.clone(), &self.0.site);
-        let (Ok(open), Some(stored)) = (opens, control.plans.last()) else {
+        let (Ok(open), Some(stored)) = (opens, control.routing_configs.last()) else {
             return false;
         };
-        let joined = self.joined(home, &open);
+        let joined = self.open_conversation_queue(home, &open);
         let queue = joined.or_else(|| stored.plan.queue_for(stored.version, &open));
         let rules = queue.and_then(|queue| stored.plan.queues.get(&queue));
         stored.plan.residency_of(&open.account).allows(&open.site)
-            && rules.is_some_and(|rules| rules.when_isolated == WhenIsolated::Store)
+            && rules.is_some_and(|rules| rules.when_isolated == WhenIsolated::Spool)
     }
 
     /// Delegates spooling to a node in this site that is a voter in the cell.
-    async fn pass(&self, cell: CellId, message: &SendRequest) -> Option<Refusal> {
-        let near = {
+    async fn delegate(&self, cell: CellId, message: &SendRequest) -> Option<Refusal> {
+        let site_nodes = {
             let control = self.0.control.latest();
             let cell = control.cells.get(&cell)?;
-            let voters = cell.members.iter().chain(&cell.deputies);
-            let near = voters.filter(|(site, _)| site.as_str() == self.0.site);
-            let near = near.map(|(_, node)| node.0);
+            let voters = cell.members.iter().chain(&cell.secondary_voters);
+            let site_nodes = voters.filter(|(site, _)| site.as_str() == self.0.site);
+            let site_nodes = site_nodes.map(|(_, node)| node.0);
             // If there are two such nodes, prefer one that is connected.
-            near.min_by_key(|node| !self.0.doors.is_connected(*node))?
+            site_nodes.min_by_key(|node| !self.0.forwarder.is_connected(*node))?
         };
-        let request = forward_call::Request::Spool(SpooledMessage {
+        let request = forward_call::Request::Spool(SpoolRecord {
             message: Some(message.clone()),
-            otherwise: None,
+            open: None,
         });
-        match self.0.doors.node_act(near, request, PASS_WAIT).await? {
-            Ok(_) => Some(stored_here(&self.0.site)),
+        match self.0.forwarder.node_admin_call(site_nodes, request, DELEGATE_TIMEOUT).await? {
+            Ok(_) => Some(spooled_refusal(&self.0.site)),
             // The message may have been spooled or its ID reused, so it would be wrong to report it
             // as not executed.
             Err(refusal) if refusal.reason() != ErrorReason::NotLeader => Some(refusal),
@@ -265,40 +265,40 @@ impl Spool {
     }
 
     /// Spools a message if its conversation's queue allows that, according to the local replica.
-    async fn judge(&self, message: &SendRequest) -> Option<Refusal> {
-        let kept = SpooledMessage {
-            otherwise: Some(self.otherwise(message)?),
+    async fn spool_if_allowed(&self, message: &SendRequest) -> Option<Refusal> {
+        let spooled = SpoolRecord {
+            open: Some(self.fallback_open_request(message)?),
             message: Some(message.clone()),
         };
-        self.keep_here(kept).await
+        self.store_and_replicate(spooled).await
     }
 
-    fn tell_not_kept(&self, error: &NotKept) {
-        if self.0.told.is_due(TOLD_EVERY) {
+    fn log_spool_failure(&self, error: &SpoolError) {
+        if self.0.warn_throttle.is_due(WARN_INTERVAL) {
             tracing::warn!(%error, "cannot spool customer messages on this node");
         }
     }
 
-    async fn keep_here(&self, kept: SpooledMessage) -> Option<Refusal> {
-        match self.0.shelf.keep(kept.clone()).await {
+    async fn store_and_replicate(&self, spooled: SpoolRecord) -> Option<Refusal> {
+        match self.0.store.insert(spooled.clone()).await {
             Ok(()) => {}
-            Err(NotKept::IdReused) => return Some(id_reused(shelf::id_of(&kept))),
+            Err(SpoolError::IdReused) => return Some(id_reused(store::id_of(&spooled))),
             Err(error) => {
-                self.tell_not_kept(&error);
+                self.log_spool_failure(&error);
                 return None;
             }
         }
-        self.copy(&kept).await;
-        Some(stored_here(&self.0.site))
+        self.replicate(&spooled).await;
+        Some(spooled_refusal(&self.0.site))
     }
 
     /// Builds the open request to use if the conversation has ended by the time the message is
     /// delivered. Returns `None` if the queue does not allow spooling or the local replica does not
     /// have the conversation.
-    fn otherwise(&self, message: &SendRequest) -> Option<OpenRequest> {
-        let id = api::check::conversation(&message.conversation_id).ok()?;
-        let cell = self.0.cells.seat(id.cell)?;
-        let found = cell.view.with(|cell, _| wanted(cell, id).map(opening))?;
+    fn fallback_open_request(&self, message: &SendRequest) -> Option<OpenRequest> {
+        let id = api::validate::conversation(&message.conversation_id).ok()?;
+        let cell = self.0.cells.voting_replica(id.cell)?;
+        let found = cell.view.with(|cell, _| spoolable_conversation(cell, id).map(opening))?;
         Some(OpenRequest {
             request_id: message.request_id.clone(),
             ..found
@@ -310,33 +310,33 @@ impl Spool {
     ///
     /// The customer's earlier messages are copied first. The other node may have missed them, and
     /// would otherwise deliver the later message out of order.
-    async fn copy(&self, kept: &SpooledMessage) {
-        let messages = self.0.shelf.of(shelf::customer_of(kept));
+    async fn replicate(&self, spooled: &SpoolRecord) {
+        let messages = self.0.store.customer_messages(store::customer_of(spooled));
         let control = self.0.control.latest();
-        let near = control.living_nodes().filter(|(id, node)| {
+        let site_nodes = control.member_nodes().filter(|(id, node)| {
             node.site.as_str() == self.0.site
                 && *id != NodeId(self.0.node)
-                && self.0.doors.is_connected(id.0)
+                && self.0.forwarder.is_connected(id.0)
         });
-        let near: Vec<u64> = near.map(|(id, _)| id.0).collect();
+        let site_nodes: Vec<u64> = site_nodes.map(|(id, _)| id.0).collect();
         let copying = async {
-            for node in near {
-                let copied = timeout(COPY_WAIT / 2, self.copy_to(node, &messages)).await;
+            for node in site_nodes {
+                let copied = timeout(COPY_TIMEOUT / 2, self.copy_to(node, &messages)).await;
                 if matches!(copied, Ok(true)) {
                     return;
                 }
             }
         };
         // Even without a copy, the message is durable on the local disk.
-        timeout(COPY_WAIT, copying).await.ok();
+        timeout(COPY_TIMEOUT, copying).await.ok();
     }
 
     /// Copies `messages` to a node in order. Returns true if it stored all of them.
-    async fn copy_to(&self, node: u64, messages: &[(u64, Arc<SpooledMessage>)]) -> bool {
-        for (_, kept) in messages {
-            let request = forward_call::Request::Spool(SpooledMessage::clone(kept));
-            let asking = self.0.doors.ask_node(node, 0, request, COPY_WAIT);
-            if asking.await.is_none() {
+    async fn copy_to(&self, node: u64, messages: &[(u64, Arc<SpoolRecord>)]) -> bool {
+        for (_, spooled) in messages {
+            let request = forward_call::Request::Spool(SpoolRecord::clone(spooled));
+            let pending = self.0.forwarder.call_node(node, 0, request, COPY_TIMEOUT);
+            if pending.await.is_none() {
                 return false;
             }
         }
@@ -349,29 +349,29 @@ impl Spool {
     /// # Errors
     /// Fails if the spool is full or the disk fails. Returns `NOT_LEADER` if the message's queue
     /// does not allow spooling.
-    pub(crate) async fn keep_copy(&self, kept: SpooledMessage) -> CallAnswer {
-        if kept.otherwise.is_none() {
-            let message = kept.message.unwrap_or_default();
-            return match self.judge(&message).await {
-                Some(said) if said.reason() == ErrorReason::StoredHere => {
-                    Ok(forward_answer::Response::Spool(SpoolResponse {}))
+    pub(crate) async fn handle_peer_request(&self, spooled: SpoolRecord) -> CallResult {
+        if spooled.open.is_none() {
+            let message = spooled.message.unwrap_or_default();
+            return match self.spool_if_allowed(&message).await {
+                Some(response) if response.reason() == ErrorReason::Spooled => {
+                    Ok(forward_reply::Response::Spool(SpoolResponse {}))
                 }
                 Some(refusal) => Err(refusal),
-                None => Err(refuse::not_leader(None)),
+                None => Err(errors::not_leader(None)),
             };
         }
-        match self.0.shelf.keep(kept).await {
-            Ok(()) => Ok(forward_answer::Response::Spool(SpoolResponse {})),
+        match self.0.store.insert(spooled).await {
+            Ok(()) => Ok(forward_reply::Response::Spool(SpoolResponse {})),
             Err(error) => {
-                self.tell_not_kept(&error);
-                Err(refuse::exhausted("spooled messages", shelf::MESSAGES_MAX))
+                self.log_spool_failure(&error);
+                Err(errors::exhausted("spooled messages", store::MESSAGES_MAX))
             }
         }
     }
 }
 
 /// Returns true if the call carries a customer message.
-fn says_something(call: &ForwardCall) -> bool {
+fn is_customer_message(call: &ForwardCall) -> bool {
     match &call.request {
         Some(forward_call::Request::Send(_)) => true,
         Some(forward_call::Request::Open(opening)) => !opening.text.is_empty(),
@@ -388,11 +388,11 @@ fn queue_of_open(cell: &Cell, open: &Open) -> Option<QueueId> {
 }
 
 /// Returns the conversation if its queue allows spooling.
-fn wanted(cell: &Cell, id: ConversationId) -> Option<&Conversation> {
+fn spoolable_conversation(cell: &Cell, id: ConversationId) -> Option<&Conversation> {
     let state = cell.state();
     let conversation = state.conversation(id)?;
-    let queue = state.plan()?.queues.get(&conversation.queue)?;
-    (queue.when_isolated == WhenIsolated::Store).then_some(conversation)
+    let queue = state.routing_config()?.queues.get(&conversation.queue)?;
+    (queue.when_isolated == WhenIsolated::Spool).then_some(conversation)
 }
 
 /// Builds a request that opens a new conversation for the same customer. The intake rules choose
@@ -421,7 +421,7 @@ fn opening(conversation: &Conversation) -> OpenRequest {
 
 /// Returns true if the message did not reach a working leader or its outcome is unknown. Spooling
 /// it is safe in both cases.
-fn has_no_owner(refusal: &Refusal) -> bool {
+fn is_leader_unavailable(refusal: &Refusal) -> bool {
     matches!(
         refusal.reason(),
         ErrorReason::NotLeader
@@ -431,17 +431,17 @@ fn has_no_owner(refusal: &Refusal) -> bool {
     )
 }
 
-fn stored_here(site: &str) -> Refusal {
+fn spooled_refusal(site: &str) -> Refusal {
     let message = format!(
         "site {site} cannot reach a quorum: the message was spooled and will be delivered when \
          the site reconnects"
     );
-    refuse::refusal(ErrorReason::StoredHere, message, RETRY_MS).with("site", site)
+    errors::refusal(ErrorReason::Spooled, message, RETRY_AFTER_MS).with("site", site)
 }
 
 fn id_reused(request_id: &str) -> Refusal {
-    match api::check::parsed_request_id(request_id) {
-        Ok(request_id) => api::errors::domain(&Refused::RequestIdReused { request_id }),
+    match api::validate::parse_request_id(request_id) {
+        Ok(request_id) => api::errors::acd_refusal(&Refused::RequestIdReused { request_id }),
         Err(refusal) => refusal,
     }
 }

@@ -9,52 +9,52 @@
 use std::time::Duration;
 
 use domain::ids::CellId;
-use pb::api::v1::attach_request;
-use pb::raft::v1::{ForwardCall, ForwardUp, forward_call, forward_up};
+use pb::api::v1::stream_conversation_request;
+use pb::raft::v1::{ForwardCall, ForwardStreamRequest, forward_call, forward_stream_request};
 use tokio::time::timeout;
 
-use super::{ASK_WAIT, Spool};
-use crate::doors::patience;
+use super::{LEADER_ATTEMPT_TIMEOUT, Spool};
+use crate::forward::call_timeout;
 
 /// Maximum time that a new customer stream waits for spooled messages to be delivered. Clients
 /// allow four seconds for a stream to start.
-const STREAM_WAIT: Duration = Duration::from_millis(1_500);
+const STREAM_FLUSH_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// A customer's channel account and customer key.
-type Customer = (String, String);
+type CustomerRef = (String, String);
 
 impl Spool {
     /// Delivers the spooled messages of the customer making this call, and returns true if the call
     /// can proceed. Uses at most half of the call's timeout.
-    pub(super) async fn may_follow(&self, call: &ForwardCall) -> bool {
-        if self.waiting() == 0 {
+    pub(super) async fn flush_before_call(&self, call: &ForwardCall) -> bool {
+        if self.pending_count() == 0 {
             return true;
         }
-        let writer = match &call.request {
+        let sender = match &call.request {
             Some(forward_call::Request::Open(opening)) => {
                 Some((opening.account.clone(), opening.customer.clone()))
             }
-            Some(forward_call::Request::Send(message)) => self.writer_in(&message.conversation_id),
+            Some(forward_call::Request::Send(message)) => self.conversation_customer(&message.conversation_id),
             _ => None,
         };
-        let Some(writer) = writer else {
+        let Some(sender) = sender else {
             return true;
         };
-        let within = match self.has_way(CellId(call.group)) {
-            true => patience(call) / 2,
-            false => ASK_WAIT.min(patience(call) / 2),
+        let within = match self.has_path_to(CellId(call.group)) {
+            true => call_timeout(call) / 2,
+            false => LEADER_ATTEMPT_TIMEOUT.min(call_timeout(call) / 2),
         };
-        self.sends_before(&writer, within).await
+        self.flush_customer(&sender, within).await
     }
 
     /// Delivers the spooled messages of a conversation's customer before their newly opened stream
     /// carries any traffic.
-    pub(super) async fn catch_up(&self, conversation: &str) {
-        if self.waiting() == 0 {
+    pub(super) async fn flush_before_stream(&self, conversation: &str) {
+        if self.pending_count() == 0 {
             return;
         }
-        if let Some(writer) = self.writer_in(conversation)
-            && !self.sends_before(&writer, STREAM_WAIT).await
+        if let Some(sender) = self.conversation_customer(conversation)
+            && !self.flush_customer(&sender, STREAM_FLUSH_TIMEOUT).await
         {
             tracing::debug!(
                 conversation,
@@ -65,36 +65,36 @@ impl Spool {
 
     /// Delivers a customer's spooled messages, with `within` as the timeout. Returns true if none
     /// remain, or if the rest are blocked by a refusal and will not be delivered soon.
-    async fn sends_before(&self, (account, customer): &Customer, within: Duration) -> bool {
-        let earlier = self.0.shelf.of((account, customer));
+    async fn flush_customer(&self, (account, customer): &CustomerRef, within: Duration) -> bool {
+        let earlier = self.0.store.customer_messages((account, customer));
         if earlier.is_empty() {
             return true;
         }
-        let refused = timeout(within, self.send_all(earlier)).await;
-        matches!(refused, Ok(Some(_))) || !self.0.shelf.has_of(account, customer)
+        let refused = timeout(within, self.deliver_in_order(earlier)).await;
+        matches!(refused, Ok(Some(_))) || !self.0.store.has_customer(account, customer)
     }
 
     /// Returns the customer of a conversation, from the local replica or from a spooled message.
-    fn writer_in(&self, conversation: &str) -> Option<Customer> {
-        let id = api::check::conversation(conversation).ok()?;
-        let known = self.0.cells.seat(id.cell).and_then(|cell| {
+    fn conversation_customer(&self, conversation: &str) -> Option<CustomerRef> {
+        let id = api::validate::conversation(conversation).ok()?;
+        let known = self.0.cells.voting_replica(id.cell).and_then(|cell| {
             cell.view.with(|cell, _| {
                 let found = cell.state().conversation(id)?;
                 Some((found.account.to_string(), found.customer.to_string()))
             })
         });
-        known.or_else(|| self.0.shelf.writer_in(conversation))
+        known.or_else(|| self.0.store.conversation_customer(conversation))
     }
 }
 
 /// Returns the ID of the conversation that a stream attaches to, unless the stream only observes
 /// it.
-pub(super) fn written_in(first: &ForwardUp) -> Option<String> {
-    let Some(forward_up::Request::Attach(attach)) = &first.request else {
+pub(super) fn attached_conversation(first: &ForwardStreamRequest) -> Option<String> {
+    let Some(forward_stream_request::Request::Conversation(attach)) = &first.request else {
         return None;
     };
     match &attach.request {
-        Some(attach_request::Request::Begin(begin)) if !begin.observe => {
+        Some(stream_conversation_request::Request::Start(begin)) if !begin.observe => {
             Some(begin.conversation_id.clone())
         }
         _ => None,

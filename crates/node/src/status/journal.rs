@@ -3,7 +3,7 @@
 //! The status is read from memory and never blocks. The `storage` crate writes the journal, and
 //! `archive::maintenance` schedules its sweeps.
 
-use domain::control::ControlParts;
+use domain::control::ControlState;
 use domain::ids::CellId;
 use pb::api::v1::{JournalRange, JournalView};
 use store::{GroupId, Journal};
@@ -11,7 +11,7 @@ use store::{GroupId, Journal};
 use crate::control::{CONTROL_GROUP, CONTROL_NAME};
 
 /// Returns the journal's current status. The entry ranges are as of the last scan.
-pub(super) fn view(journal: &Journal, control: &ControlParts) -> JournalView {
+pub(super) fn view(journal: &Journal, control: &ControlState) -> JournalView {
     let status = journal.status();
     let bounds = journal.options();
     let range = |range: &store::JournalRange| JournalRange {
@@ -23,14 +23,14 @@ pub(super) fn view(journal: &Journal, control: &ControlParts) -> JournalView {
         segments: status.segments,
         bytes: status.bytes,
         oldest_day: status.oldest_day.unwrap_or_default(),
-        keeps_days: bounds.days,
-        keeps_gib: u32::try_from(bounds.max_bytes >> 30).unwrap_or(u32::MAX),
+        retention_days: bounds.days,
+        max_gib: u32::try_from(bounds.max_bytes >> 30).unwrap_or(u32::MAX),
         ranges: status.ranges.iter().map(range).collect(),
-        fault: status.fault.as_deref().unwrap_or_default().to_owned(),
+        error: status.fault.as_deref().unwrap_or_default().to_owned(),
     }
 }
 
-fn name_of(group: GroupId, control: &ControlParts) -> String {
+fn name_of(group: GroupId, control: &ControlState) -> String {
     if group.0 == CONTROL_GROUP {
         return CONTROL_NAME.to_owned();
     }

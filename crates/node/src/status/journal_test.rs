@@ -8,13 +8,13 @@ use pb::api::v1::{GetStatusRequest, JournalView};
 use rpc::api::v1::cluster_service_client::ClusterServiceClient;
 use runtime::Env;
 use runtime::memory::{self, ManualClock, MemoryDisk};
-use store::{GroupId, GroupLog, Record};
+use store::{GroupId, GroupLog, LogRecord};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use crate::config::Config;
-use crate::doors::link;
-use crate::found::{InitOptions, init};
+use crate::forward::link;
+use crate::bootstrap::{InitOptions, init};
 use crate::start::{Node, run};
 
 const DAY_MS: u64 = 86_400_000;
@@ -53,13 +53,13 @@ async fn formed(env: &Env) -> [Node; 3] {
         is_ready(node).await;
     }
     // A node is ready as soon as one cell is serving, so wait for the remaining cells too.
-    let begun = |cell| first.wal().group(GroupId(cell)).last().is_some();
-    let all_begun = async {
-        while !(1..=3).all(begun) {
+    let has_started = |cell| first.wal().group(GroupId(cell)).last().is_some();
+    let all_started = async {
+        while !(1..=3).all(has_started) {
             sleep(Duration::from_millis(10)).await;
         }
     };
-    timeout(Duration::from_secs(60), all_begun)
+    timeout(Duration::from_secs(60), all_started)
         .await
         .expect("each site gets its cell");
     nodes
@@ -85,7 +85,7 @@ async fn started(env: &Env) -> Node {
 /// Appends one record to the filler group's log. Each record is its own batch, so that no segment
 /// exceeds its size limit.
 async fn append(log: &GroupLog, bytes: usize) {
-    let record = Record {
+    let record = LogRecord {
         term: 1,
         leader_node: 1,
         index: log.last().map_or(1, |last| last.index + 1),
@@ -120,7 +120,7 @@ async fn fill(node: &Node) {
     sleep(Duration::from_secs(11)).await;
 }
 
-async fn shown(env: &Env, node: &Node) -> JournalView {
+async fn journal_status(env: &Env, node: &Node) -> JournalView {
     let address = node.addresses().api.to_string();
     let channel = link::connect(env.network.clone(), address, None)
         .await
@@ -145,11 +145,11 @@ async fn status_shows_the_journal_and_retention_limits_hold_across_a_restart() {
         ..memory::env(1)
     };
     let [node, fra, iad] = formed(&env).await;
-    assert_eq!(shown(&env, &node).await.segments, 0);
+    assert_eq!(journal_status(&env, &node).await.segments, 0);
     fill(&node).await;
-    let view = shown(&env, &node).await;
+    let view = journal_status(&env, &node).await;
     assert!(view.segments >= 16 && view.bytes >= 16 * MIB, "{view:?}");
-    assert_eq!((view.keeps_days, view.keeps_gib), (30, 16));
+    assert_eq!((view.retention_days, view.max_gib), (30, 16));
     assert_eq!(view.oldest_day, 20_454);
     let names: Vec<&str> = view.ranges.iter().map(|range| &*range.group).collect();
     assert_eq!(names, ["control", "sha-c1", "fra-c1", "iad-c1", "cell 77"]);
@@ -162,7 +162,7 @@ async fn status_shows_the_journal_and_retention_limits_hold_across_a_restart() {
         .sum();
     disk.faults(|faults| faults.capacity_bytes = Some(used + 60 * MIB));
     sleep(Duration::from_secs(11)).await;
-    let short = shown(&env, &node).await;
+    let short = journal_status(&env, &node).await;
     assert!(
         short.segments < view.segments && short.segments > 0,
         "{short:?}"
@@ -172,10 +172,10 @@ async fn status_shows_the_journal_and_retention_limits_hold_across_a_restart() {
     // The journal survives a restart, and old segments expire based on the clock alone.
     node.kill().await;
     let node = started(&env).await;
-    assert_eq!(shown(&env, &node).await.segments, short.segments);
+    assert_eq!(journal_status(&env, &node).await.segments, short.segments);
     clock.advance_ms(31 * DAY_MS);
     sleep(Duration::from_secs(11)).await;
-    assert_eq!(shown(&env, &node).await.segments, 0);
+    assert_eq!(journal_status(&env, &node).await.segments, 0);
     for node in [node, fra, iad] {
         node.kill().await;
     }
@@ -190,9 +190,9 @@ async fn node_starts_with_a_corrupt_or_missing_journal() {
     let dir = std::path::Path::new("/sha/journal");
     let names = env.disk.list(dir).await.unwrap();
     assert!(names.len() >= 16, "{names:?}");
-    let open = runtime::Open {
-        create: runtime::Create::Never,
-        lane: runtime::DiskLane::Bulk,
+    let open = runtime::OpenFileOptions {
+        create: runtime::CreateMode::Never,
+        queue: runtime::DiskQueue::Bulk,
     };
     for (at, name) in names.iter().enumerate() {
         let path = dir.join(name);
@@ -209,13 +209,13 @@ async fn node_starts_with_a_corrupt_or_missing_journal() {
     }
     let node = started(&env).await;
     fill(&node).await;
-    assert!(shown(&env, &node).await.segments >= 16);
+    assert!(journal_status(&env, &node).await.segments >= 16);
     node.kill().await;
     for name in env.disk.list(dir).await.unwrap() {
         env.disk.remove(&dir.join(name)).await.unwrap();
     }
     let node = started(&env).await;
-    assert_eq!(shown(&env, &node).await.segments, 0);
+    assert_eq!(journal_status(&env, &node).await.segments, 0);
     for node in [node, fra, iad] {
         node.kill().await;
     }

@@ -4,14 +4,14 @@
 //! A node that does not respond within a second is reported as unreachable. The `fault_tolerance`
 //! module computes how many failures each group can survive, and the CLI formats the output.
 
-mod distance;
-mod gather;
+mod rtt;
+mod aggregator;
 mod journal;
-mod leaving;
+mod decommission;
 mod residency;
-mod sentences;
-mod survive;
-mod withdraw;
+mod diagnostics;
+mod fault_tolerance;
+mod start_drill;
 
 #[cfg(test)]
 mod journal_test;
@@ -22,126 +22,126 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{FloorDetail, Streams};
-use domain::control::ControlParts;
-use domain::control::distance::Away;
+use api::{StatsDetail, StreamRegistry};
+use domain::control::ControlState;
+use domain::control::rtt::SiteRtts;
 use domain::ids::{CellId, LogIndex, NodeId, SiteId};
 use parking_lot::Mutex;
 use pb::api::v1::{
-    FloorView, GroupView, HaltView, MemberView, NodeView, PassedOver, Refusal, ReplicaProof,
+    RealtimeStats, GroupView, HaltView, MemberView, NodeView, SkippedEntry, Refusal, ReplicaVerification,
     VoterSet,
 };
 use pb::raft::v1::{
-    CellMarkResponse, NodeStatusResponse, ProveRequest, SkipWordRequest, SkipWordResponse,
-    SpooledMessage, WatchDrillResponse,
+    ReplicaHashesResponse, NodeStatusResponse, VerifyReplicaRequest, SkipMarkerRequest, SkipMarkerResponse,
+    SpoolRecord, WatchDrillResponse,
 };
-use pb::store::v1::SiteDistance;
-use ports::{CallAnswer, Cure, Group, GroupStatus, Halt, Machine};
+use pb::store::v1::SiteRtt;
+use ports::{CallResult, HaltRemedy, Group, GroupStatus, Halt, StateMachine};
 use raft::GroupHandle;
-use runtime::{Env, Usage};
-use store::{Health, Wal};
+use runtime::{Env, ResourceUsage};
+use store::{WalHealth, Wal};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use wire::control::away_to_wire;
 
 use crate::archive::CellArchive;
-use crate::calendar::Calendar;
-use crate::cells::Cells;
-use crate::control::{CONTROL_GROUP, CONTROL_NAME, ControlMachine, StateWatch};
-use crate::doors::Doors;
-use crate::drill::Drills;
-use crate::refuse;
+use crate::calendar::CalendarClock;
+use crate::cells::CellManager;
+use crate::control::{CONTROL_GROUP, CONTROL_NAME, ControlMachine, ControlStateWatch};
+use crate::forward::Forwarder;
+use crate::drill::DrillRegistry;
+use crate::errors;
 use crate::spool::Spool;
-use crate::verify::ask::OwnProofs;
+use crate::verify::coordinator::LocalVerification;
 
-pub use distance::timing_profiles;
-pub(crate) use gather::Gatherer;
+pub use rtt::timing_profiles;
+pub(crate) use aggregator::StatusAggregator;
 
 /// Maximum number of skipped entries listed in a group's status.
-const PASSED_OVER_MAX: usize = 16;
+const MAX_SKIPPED_ENTRIES: usize = 16;
 
 /// A member counts as reachable if it acknowledged its leader within this many milliseconds.
 pub(crate) const REACHABLE_MS: u64 = 2_000;
 
 /// Requests that peers send to a specific node about its own state and replicas.
 #[async_trait::async_trait]
-pub(crate) trait OwnAccount: Send + Sync + 'static {
+pub(crate) trait NodeStatusSource: Send + Sync + 'static {
     /// Returns this node's status.
-    fn account(&self) -> NodeStatusResponse;
+    fn local_status(&self) -> NodeStatusResponse;
     /// Returns the real-time statistics of a cell's local replica, if there is one.
-    fn floor(&self, cell: u32, detail: FloorDetail) -> Option<FloorView>;
+    fn realtime_stats(&self, cell: u32, detail: StatsDetail) -> Option<RealtimeStats>;
     /// Returns the archive of a cell's local replica, if there is one.
     fn archive(&self, cell: u32) -> Option<CellArchive>;
     /// Returns the state hashes of a cell's local replica at a log index, if there is a replica.
-    fn cell_mark(&self, cell: u32, index: u64) -> Option<CellMarkResponse>;
+    fn cell_state_hash(&self, cell: u32, index: u64) -> Option<ReplicaHashesResponse>;
     /// Starts verifying a cell's local replica, or reports the progress of that verification.
     /// Returns `None` if there is no replica.
-    fn prove(&self, cell: u32, ask: ProveRequest) -> Option<ReplicaProof>;
+    fn verify_replica(&self, cell: u32, request: VerifyReplicaRequest) -> Option<ReplicaVerification>;
     /// Appends a skip marker to a cell's log. The local replica must be the leader.
-    async fn skip(&self, cell: u32, word: SkipWordRequest) -> Result<SkipWordResponse, Refusal>;
+    async fn skip(&self, cell: u32, marker: SkipMarkerRequest) -> Result<SkipMarkerResponse, Refusal>;
     /// Stores a copy of a spooled customer message for another node at the same isolated site.
-    async fn keep_copy(&self, kept: SpooledMessage) -> CallAnswer;
+    async fn store_spool_copy(&self, message: SpoolRecord) -> CallResult;
     /// Responds to a poll from a site whose drill has been running for `ran`. Returns `None` if
     /// this node's log is unhealthy, because the node then cannot count toward a quorum.
     fn watch_drill(&self, site: &str, ran: Duration) -> Option<WatchDrillResponse>;
 }
 
 /// Builds this node's own status from its components.
-pub(crate) struct Account {
+pub(crate) struct NodeStatus {
     pub(crate) env: Env,
     pub(crate) node: u64,
     pub(crate) started: Instant,
-    pub(crate) control: StateWatch,
+    pub(crate) control: ControlStateWatch,
     pub(crate) group: GroupHandle<ControlMachine>,
-    pub(crate) doors: Doors,
-    pub(crate) cells: Cells,
-    pub(crate) streams: Streams,
+    pub(crate) forwarder: Forwarder,
+    pub(crate) cells: CellManager,
+    pub(crate) streams: StreamRegistry,
     pub(crate) wal: Wal,
     /// The latest clock and latency measurements, and the warnings derived from them.
-    pub(crate) notes: Notes,
+    pub(crate) observations: PeerObservations,
     /// The calendar clock, which is updated with the measured clock offsets.
-    pub(crate) calendar: Calendar,
+    pub(crate) calendar: CalendarClock,
     /// Customer messages that are waiting for the site to reconnect.
     pub(crate) spool: Spool,
     /// The last drill of this site, and the requests to end drills of other sites.
-    pub(crate) drills: Drills,
+    pub(crate) drills: DrillRegistry,
     /// The verifications of this node's replicas.
-    pub(crate) proofs: OwnProofs,
+    pub(crate) verifications: LocalVerification,
 }
 
 /// Shared access to the latest peer measurements and the warnings derived from them. Cheap to
 /// clone.
 #[derive(Clone, Default)]
-pub(crate) struct Notes(Arc<Mutex<Noted>>);
+pub(crate) struct PeerObservations(Arc<Mutex<PeerProbeResult>>);
 
 /// The result of one round of peer measurements.
 #[derive(Default)]
-struct Noted {
-    sentences: Vec<String>,
+struct PeerProbeResult {
+    warnings: Vec<String>,
     clock_ahead_ms: Option<i64>,
     /// The round-trip times from this node to other sites.
-    away_ms: Away,
+    site_rtts_ms: SiteRtts,
     /// The round-trip times from each other site, as measured by one of its nodes.
-    away_from: BTreeMap<SiteId, Away>,
+    remote_site_rtts: BTreeMap<SiteId, SiteRtts>,
     /// The highest control group index that any peer has applied.
     control_applied: u64,
 }
 
-impl Notes {
+impl PeerObservations {
     pub(crate) fn control_applied(&self) -> u64 {
         self.0.lock().control_applied
     }
 
-    fn set(&self, noted: Noted) {
-        *self.0.lock() = noted;
+    fn set(&self, probe: PeerProbeResult) {
+        *self.0.lock() = probe;
     }
 
     /// Returns the round-trip times between sites. This node's measurements are used for its own
     /// site, `own`.
-    pub(crate) fn distances(&self, own: &SiteId) -> BTreeMap<SiteId, Away> {
-        let noted = self.0.lock();
-        let mut all = noted.away_from.clone();
-        all.insert(own.clone(), noted.away_ms.clone());
+    pub(crate) fn rtts_by_site(&self, own: &SiteId) -> BTreeMap<SiteId, SiteRtts> {
+        let probe = self.0.lock();
+        let mut all = probe.remote_site_rtts.clone();
+        all.insert(own.clone(), probe.site_rtts_ms.clone());
         all
     }
 
@@ -151,18 +151,18 @@ impl Notes {
         self.0.lock().clock_ahead_ms
     }
 
-    fn away(&self) -> Vec<SiteDistance> {
-        away_to_wire(&self.0.lock().away_ms)
+    fn site_rtts_to_wire(&self) -> Vec<SiteRtt> {
+        away_to_wire(&self.0.lock().site_rtts_ms)
     }
 
-    fn all(&self) -> Vec<String> {
-        self.0.lock().sentences.clone()
+    fn warnings(&self) -> Vec<String> {
+        self.0.lock().warnings.clone()
     }
 }
 
 #[async_trait::async_trait]
-impl OwnAccount for Account {
-    fn account(&self) -> NodeStatusResponse {
+impl NodeStatusSource for NodeStatus {
+    fn local_status(&self) -> NodeStatusResponse {
         let control = self.control.latest();
         let known = control.nodes.get(&NodeId(self.node));
         let base = known
@@ -172,7 +172,7 @@ impl OwnAccount for Account {
             node_id: self.node,
             reachable: true,
             version: crate::VERSION.to_owned(),
-            up_ms: crate::doors::millis(self.started.elapsed()),
+            uptime_ms: crate::forward::millis(self.started.elapsed()),
             streams: u32::try_from(self.streams.count()).unwrap_or(u32::MAX),
             resident_mib: resident_mib(&*self.env.usage),
             problems: self.problems(),
@@ -183,22 +183,22 @@ impl OwnAccount for Account {
         };
         let status = self.group.status();
         let mut own = group_view(CONTROL_NAME, &status, self.node, &control);
-        note_halt(&mut own, &node.node, &self.group.halted());
+        add_halt(&mut own, &node.node, &self.group.halted());
         let mut groups = vec![own];
         groups.extend(self.cells.group_views());
         NodeStatusResponse {
             node: Some(node),
             groups,
             wall_ms: self.env.clock.now_ms(),
-            hears: self.doors.connected(),
-            away: self.notes.away(),
+            connected_nodes: self.forwarder.connected(),
+            site_rtts: self.observations.site_rtts_to_wire(),
             stalled: self.stalled(),
-            no_room: matches!(*self.wal.health().borrow(), Health::NoSpace { .. }),
+            disk_full: matches!(*self.wal.health().borrow(), WalHealth::NoSpace { .. }),
         }
     }
 
-    fn floor(&self, cell: u32, detail: FloorDetail) -> Option<FloorView> {
-        Some(self.cells.get(CellId(cell))?.floor.counted(detail))
+    fn realtime_stats(&self, cell: u32, detail: StatsDetail) -> Option<RealtimeStats> {
+        Some(self.cells.get(CellId(cell))?.realtime_stats.cell_stats(detail))
     }
 
     fn archive(&self, cell: u32) -> Option<CellArchive> {
@@ -206,65 +206,65 @@ impl OwnAccount for Account {
         Some(local.archive.clone())
     }
 
-    fn cell_mark(&self, cell: u32, index: u64) -> Option<CellMarkResponse> {
+    fn cell_state_hash(&self, cell: u32, index: u64) -> Option<ReplicaHashesResponse> {
         let cell = self.cells.get(CellId(cell))?;
         let log = cell.group.chain(index);
-        Some(crate::voters::answer(cell.view.seen(LogIndex(index), log)))
+        Some(crate::voters::to_response(cell.view.hashes_at(LogIndex(index), log)))
     }
 
-    fn prove(&self, cell: u32, ask: ProveRequest) -> Option<ReplicaProof> {
+    fn verify_replica(&self, cell: u32, request: VerifyReplicaRequest) -> Option<ReplicaVerification> {
         let cell = self.cells.get(CellId(cell))?;
-        let (proofs, sources) = &*self.proofs;
-        Some(proofs.ask(&ask.proof, &cell, ask.index, sources))
+        let (verifications, sources) = &*self.verifications;
+        Some(verifications.start_or_poll(&request.verification_id, &cell, request.index, sources))
     }
 
-    async fn skip(&self, cell: u32, word: SkipWordRequest) -> Result<SkipWordResponse, Refusal> {
+    async fn skip(&self, cell: u32, marker: SkipMarkerRequest) -> Result<SkipMarkerResponse, Refusal> {
         let cell = self.cells.get(CellId(cell));
-        let cell = cell.ok_or_else(|| refuse::not_leader(None))?;
-        crate::skip::write(&cell, word, self.env.clock.now_ms()).await
+        let cell = cell.ok_or_else(|| errors::not_leader(None))?;
+        crate::skip::write_marker(&cell, marker, self.env.clock.now_ms()).await
     }
 
-    async fn keep_copy(&self, kept: SpooledMessage) -> CallAnswer {
-        self.spool.keep_copy(kept).await
+    async fn store_spool_copy(&self, message: SpoolRecord) -> CallResult {
+        self.spool.handle_peer_request(message).await
     }
 
     fn watch_drill(&self, site: &str, ran: Duration) -> Option<WatchDrillResponse> {
-        let is_sound = *self.wal.health().borrow() == Health::Good;
-        is_sound.then(|| WatchDrillResponse {
-            hears: self.doors.connected(),
+        let is_healthy = *self.wal.health().borrow() == WalHealth::Healthy;
+        is_healthy.then(|| WatchDrillResponse {
+            connected_nodes: self.forwarder.connected(),
             ended_by: self.drills.ended_by(site, ran).unwrap_or_default(),
         })
     }
 }
 
-impl Account {
+impl NodeStatus {
     /// Returns the names of the groups whose local replica is stalled on disk I/O.
     fn stalled(&self) -> Vec<String> {
-        let control = self.group.waits_for_disk().then(|| CONTROL_NAME.to_owned());
+        let control = self.group.is_blocked_on_disk().then(|| CONTROL_NAME.to_owned());
         let mut cells = self.cells.all();
-        cells.retain(|cell| cell.group.waits_for_disk());
+        cells.retain(|cell| cell.group.is_blocked_on_disk());
         let cells = cells.iter().map(|cell| cell.name.clone());
         control.into_iter().chain(cells).collect()
     }
 
     fn problems(&self) -> Vec<String> {
-        let mut problems = self.notes.all();
+        let mut problems = self.observations.warnings();
         match &*self.wal.health().borrow() {
-            Health::Good => {}
-            Health::NoSpace { reason } => problems.push(format!("the disk is full ({reason}); free up space or enlarge the disk")),
-            Health::Failed { reason } => {
+            WalHealth::Healthy => {}
+            WalHealth::NoSpace { reason } => problems.push(format!("the disk is full ({reason}); free up space or enlarge the disk")),
+            WalHealth::Failed { reason } => {
                 problems.push(format!("the write-ahead log has failed, so this node cannot acknowledge writes: {reason}"))
             }
         }
         problems.extend(self.wal.journal().and_then(journal::problem));
-        problems.extend(match self.spool.waiting() {
+        problems.extend(match self.spool.pending_count() {
             0 => None,
             1 => Some("1 customer message is spooled on this node, awaiting delivery".to_owned()),
             count => Some(format!(
                 "{count} customer messages are spooled on this node, awaiting delivery"
             )),
         });
-        problems.extend(match self.spool.refused() {
+        problems.extend(match self.spool.refused_count() {
             0 => None,
             count => Some(format!(
                 "{count} of the spooled messages may be undeliverable; run `antiphon spool list` for details"
@@ -281,22 +281,22 @@ impl Account {
                 .iter()
                 .filter_map(|cell| halted(&cell.name, cell.group.halted())),
         );
-        let unread = |name: &str, reason: Option<Arc<str>>| {
+        let read_error = |name: &str, reason: Option<Arc<str>>| {
             let reason = reason?;
             Some(format!(
                 "the replica of {name} cannot read from disk ({reason}); replace this node if \
                  the error persists"
             ))
         };
-        problems.extend(unread(CONTROL_NAME, self.group.unread()));
+        problems.extend(read_error(CONTROL_NAME, self.group.disk_read_error()));
         problems.extend(
             self.cells
                 .all()
                 .iter()
-                .filter_map(|cell| unread(&cell.name, cell.group.unread())),
+                .filter_map(|cell| read_error(&cell.name, cell.group.disk_read_error())),
         );
         problems.extend(self.cells.all().iter().filter_map(|cell| {
-            let alarm = cell.view.alarm()?;
+            let alarm = cell.view.checkpoint_alarm()?;
             Some(format!(
                 "the checkpoint of {} is missing: {alarm}",
                 cell.name
@@ -307,26 +307,26 @@ impl Account {
 }
 
 /// Marks the member named `local_node` as halted in a group view, if its replica has halted.
-pub(crate) fn note_halt(
+pub(crate) fn add_halt(
     view: &mut GroupView,
-    us: &str,
+    local_node: &str,
     halted: &watch::Receiver<Option<Arc<Halt>>>,
 ) {
-    let member = view.members.iter_mut().find(|member| member.node == us);
+    let member = view.members.iter_mut().find(|member| member.node == local_node);
     if let (Some(halt), Some(member)) = (halted.borrow().as_deref(), member) {
         member.halted = Some(HaltView {
             index: halt.index,
             reason: halt.reason.to_string(),
-            skippable: halt.cure == Cure::Skip,
+            skippable: halt.remedy == HaltRemedy::Skip,
         });
     }
 }
 
 /// Adds the entries that the replica knows were skipped to a group view.
-pub(crate) fn note_passed_over<M: Machine>(view: &mut GroupView, group: &GroupHandle<M>) {
-    let passed = group.passed(PASSED_OVER_MAX).into_iter();
-    view.passed_over = passed
-        .map(|(index, logged)| PassedOver { index, logged })
+pub(crate) fn add_skipped_entries<M: StateMachine>(view: &mut GroupView, group: &GroupHandle<M>) {
+    let skipped = group.skipped_entries(MAX_SKIPPED_ENTRIES).into_iter();
+    view.skipped_entries = skipped
+        .map(|(index, marker_index)| SkippedEntry { index, marker_index })
         .collect();
 }
 
@@ -335,8 +335,8 @@ pub(crate) fn note_passed_over<M: Machine>(view: &mut GroupView, group: &GroupHa
 pub(crate) fn group_view(
     name: &str,
     status: &GroupStatus,
-    us: u64,
-    control: &ControlParts,
+    local_node: u64,
+    control: &ControlState,
 ) -> GroupView {
     let node_name = |id: u64| {
         control
@@ -347,12 +347,12 @@ pub(crate) fn group_view(
     let named = |voters: &Vec<u64>| VoterSet {
         nodes: voters.iter().copied().map(node_name).collect(),
     };
-    let leads = status.leader == Some(us);
+    let leads = status.leader == Some(local_node);
     let member = |(id, voter): (u64, bool)| {
         let follower = status.followers.iter().find(|one| one.node == id);
-        let trails = match follower {
+        let lag = match follower {
             Some(one) if one.matched > 0 => Some(status.last_log.saturating_sub(one.matched)),
-            _ if leads && id == us => Some(0),
+            _ if leads && id == local_node => Some(0),
             _ => None,
         };
         let acked = follower
@@ -361,8 +361,8 @@ pub(crate) fn group_view(
         MemberView {
             node: node_name(id),
             voter,
-            trails,
-            reachable: id == us || acked,
+            lag,
+            reachable: id == local_node || acked,
             halted: None,
         }
     };
@@ -376,7 +376,7 @@ pub(crate) fn group_view(
         applied: status.applied,
         snapshot: status.snapshot,
         members: voters.chain(learners).map(member).collect(),
-        changing: match status.is_joint {
+        joint_voters: match status.is_joint {
             true => status.voter_sets.iter().map(named).collect(),
             false => Vec::new(),
         },
@@ -385,7 +385,7 @@ pub(crate) fn group_view(
 }
 
 /// Returns the process's resident memory in MiB, or 0 if the operating system does not report it.
-fn resident_mib(usage: &dyn Usage) -> u32 {
+fn resident_mib(usage: &dyn ResourceUsage) -> u32 {
     let bytes = usage.resident_bytes().unwrap_or(0);
     u32::try_from(bytes / (1024 * 1024)).unwrap_or(u32::MAX)
 }

@@ -5,13 +5,13 @@
 
 use std::collections::BTreeMap;
 
-use domain::control::ControlParts;
-use domain::control::placement::wanted_members;
+use domain::control::ControlState;
+use domain::control::placement::desired_members;
 
 /// Returns a message for each account that has no compliant cell, and for each voter that residency
 /// rules prevent from moving.
-pub(super) fn problems(control: &ControlParts) -> Vec<String> {
-    let homeless = control.without_home().map(|(account, residency)| {
+pub(super) fn problems(control: &ControlState) -> Vec<String> {
+    let unplaced = control.accounts_without_home().map(|(account, residency)| {
         format!(
             "customers of account {account} cannot start conversations: data residency limits \
              their data to {residency}, but their cell has voters outside those sites; run nodes \
@@ -21,14 +21,14 @@ pub(super) fn problems(control: &ControlParts) -> Vec<String> {
     let running = control.cells.iter().filter(|(_, cell)| cell.running);
     let stuck = running.flat_map(|(id, cell)| {
         let residency = control.residency_of(*id);
-        let lost = cell.members.keys().filter(|site| !control.is_to_vote(site));
+        let lost = cell.members.keys().filter(|site| !control.is_voting_site(site));
         let lost: Vec<_> = match residency.is_anywhere() {
             true => Vec::new(),
             false => lost.collect(),
         };
         let wanted = match lost.is_empty() {
             true => BTreeMap::new(),
-            false => wanted_members(control, *id),
+            false => desired_members(control, *id),
         };
         let kept = lost.into_iter().filter(move |site| wanted.contains_key(*site));
         kept.map(move |site| {
@@ -40,7 +40,7 @@ pub(super) fn problems(control: &ControlParts) -> Vec<String> {
             )
         })
     });
-    homeless.chain(stuck).collect()
+    unplaced.chain(stuck).collect()
 }
 
 #[cfg(test)]
@@ -48,10 +48,10 @@ mod tests {
     use std::sync::Arc;
 
     use domain::control::SiteState;
-    use domain::control::sites::Lost;
-    use domain::control::state::{Cell, Site, StoredPlan};
-    use domain::ids::{AccountId, CellId, CellTime, NodeId, PlanVersion, SiteId, StaffId};
-    use domain::plan::Residency;
+    use domain::control::sites::SiteFailover;
+    use domain::control::state::{CellRecord, SiteRecord, StoredRoutingConfig};
+    use domain::ids::{AccountId, CellId, CellTimeChecker, NodeId, RoutingConfigVersion, SiteId, StaffId};
+    use domain::routing_config::Residency;
 
     use super::*;
 
@@ -61,45 +61,45 @@ mod tests {
 
     /// Builds a single-cell cluster with voters at the given sites, the last of which is lost. The
     /// account `web-de` has a residency rule.
-    fn voting(names: [&str; 3]) -> ControlParts {
-        let mut plan = wire::floor::parse(wire::floor::SAMPLE).unwrap();
+    fn voting(names: [&str; 3]) -> ControlState {
+        let mut plan = wire::routing_toml::parse(wire::routing_toml::SAMPLE).unwrap();
         let account = AccountId::new("web-de").unwrap();
-        let account = plan.accounts.get_mut(&account).unwrap();
-        account.residency = Residency::at(["dub", "fra", "muc"].map(site).into());
-        let stored = StoredPlan {
-            version: PlanVersion(1),
+        let account = plan.channel_accounts.get_mut(&account).unwrap();
+        account.residency = Residency::restricted_to(["dub", "fra", "muc"].map(site).into());
+        let stored = StoredRoutingConfig {
+            version: RoutingConfigVersion(1),
             wall_ms: 0,
             by: StaffId::new("op").unwrap(),
             plan: Arc::new(plan),
         };
         let members = names.iter().zip(1..);
-        let cell = Cell {
+        let cell = CellRecord {
             name: "main".to_owned(),
             home: site("fra"),
             members: members.map(|(name, id)| (site(name), NodeId(id))).collect(),
-            deputies: BTreeMap::new(),
+            secondary_voters: BTreeMap::new(),
             running: true,
         };
-        let known = |name: &str| Site {
+        let known = |name: &str| SiteRecord {
             time_zone: "Europe/Berlin".to_owned(),
             state: SiteState::Up,
             since_wall_ms: 0,
-            since: CellTime(0),
-            lost: if name == names[2] {
-                Lost::Votes
+            since: CellTimeChecker(0),
+            failover: if name == names[2] {
+                SiteFailover::Votes
             } else {
-                Lost::Nothing
+                SiteFailover::Inactive
             },
             drained: None,
-            away_ms: BTreeMap::new(),
+            rtt_ms: BTreeMap::new(),
         };
-        let mut parts = ControlParts {
+        let mut parts = ControlState {
             sites: names.iter().map(|name| (site(name), known(name))).collect(),
             cells: BTreeMap::from([(CellId(1), cell)]),
-            plans: vec![Arc::new(stored)],
-            ..ControlParts::default()
+            routing_configs: vec![Arc::new(stored)],
+            ..ControlState::default()
         };
-        parts.buckets.first = Some(CellId(1));
+        parts.buckets.default_cell = Some(CellId(1));
         parts
     }
 

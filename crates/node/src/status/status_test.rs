@@ -1,12 +1,12 @@
 //! Tests for fault tolerance calculations and status diagnostics.
 
 use pb::api::v1::{
-    ArchiveView, FloorView, GetStatusResponse, GroupView, Health, MemberView, NodeView, SiteState,
+    ArchiveView, RealtimeStats, GetStatusResponse, GroupView, Health, MemberView, NodeView, SiteState,
     SiteView, VoterSet,
 };
 
-use super::sentences::conclude;
-use super::survive::{Survives, Voter, survives};
+use super::diagnostics::diagnose;
+use super::fault_tolerance::{FaultTolerance, Voter, fault_tolerance};
 
 fn voters(of: &[(&str, bool)]) -> Vec<Voter> {
     of.iter()
@@ -17,22 +17,22 @@ fn voters(of: &[(&str, bool)]) -> Vec<Voter> {
         .collect()
 }
 
-fn outcome(nodes: u32, sites: u32, serves: bool) -> Survives {
-    Survives {
+fn outcome(nodes: u32, sites: u32, has_quorum: bool) -> FaultTolerance {
+    FaultTolerance {
         nodes,
         sites,
-        serves,
+        has_quorum,
     }
 }
 
 #[test]
 fn three_voters_at_three_sites_survive_one_node_and_one_site() {
     let all = [("sha", true), ("fra", true), ("iad", true)];
-    assert_eq!(survives(&voters(&all)), outcome(1, 1, true));
+    assert_eq!(fault_tolerance(&voters(&all)), outcome(1, 1, true));
     let one_lost = [("sha", true), ("fra", false), ("iad", true)];
-    assert_eq!(survives(&voters(&one_lost)), outcome(0, 0, true));
+    assert_eq!(fault_tolerance(&voters(&one_lost)), outcome(0, 0, true));
     let two_lost = [("sha", true), ("fra", false), ("iad", false)];
-    assert_eq!(survives(&voters(&two_lost)), outcome(0, 0, false));
+    assert_eq!(fault_tolerance(&voters(&two_lost)), outcome(0, 0, false));
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn five_voters_at_three_sites_survive_two_nodes_but_one_site() {
         ("fra", true),
         ("iad", true),
     ];
-    assert_eq!(survives(&voters(&all)), outcome(2, 1, true));
+    assert_eq!(fault_tolerance(&voters(&all)), outcome(2, 1, true));
     let far_lost = [
         ("sha", true),
         ("sha", true),
@@ -52,7 +52,7 @@ fn five_voters_at_three_sites_survive_two_nodes_but_one_site() {
         ("fra", true),
         ("iad", false),
     ];
-    assert_eq!(survives(&voters(&far_lost)), outcome(1, 0, true));
+    assert_eq!(fault_tolerance(&voters(&far_lost)), outcome(1, 0, true));
 }
 
 #[test]
@@ -61,19 +61,19 @@ fn joint_consensus_tolerates_the_minimum_of_both_voter_sets() {
     let set = |names: &[&str]| VoterSet {
         nodes: names.iter().map(ToString::to_string).collect(),
     };
-    let mut status = of_three([true; 3]);
+    let mut status = three_node_status([true; 3]);
     status
         .nodes
         .extend([node("sha-n2", true), node("fra-n2", true)]);
     status.groups[1] = group("main", "sha-n1", &all);
-    let mut survived = |changing| {
-        status.groups[1].changing = changing;
-        conclude(&mut status);
+    let mut tolerance = |changing| {
+        status.groups[1].joint_voters = changing;
+        diagnose(&mut status);
         let main = &status.groups[1];
-        (main.survives_nodes, main.survives_sites)
+        (main.tolerated_node_failures, main.tolerated_site_failures)
     };
-    assert_eq!(survived(Vec::new()), (2, 1));
-    assert_eq!(survived(vec![set(&THREE), set(&all)]), (1, 1));
+    assert_eq!(tolerance(Vec::new()), (2, 1));
+    assert_eq!(tolerance(vec![set(&THREE), set(&all)]), (1, 1));
 }
 
 #[test]
@@ -85,13 +85,13 @@ fn five_sites_survive_two() {
         ("d", true),
         ("e", true),
     ];
-    assert_eq!(survives(&voters(&all)), outcome(2, 2, true));
+    assert_eq!(fault_tolerance(&voters(&all)), outcome(2, 2, true));
 }
 
 #[test]
 fn one_or_zero_voters_tolerate_no_failures() {
-    assert_eq!(survives(&voters(&[("sha", true)])), outcome(0, 0, true));
-    assert_eq!(survives(&[]), outcome(0, 0, false));
+    assert_eq!(fault_tolerance(&voters(&[("sha", true)])), outcome(0, 0, true));
+    assert_eq!(fault_tolerance(&[]), outcome(0, 0, false));
 }
 
 fn node(name: &str, reachable: bool) -> NodeView {
@@ -111,7 +111,7 @@ fn group(name: &str, leader: &str, members: &[&str]) -> GroupView {
         halted: None,
         node: (*name).to_owned(),
         voter: true,
-        trails: None,
+        lag: None,
         reachable: true,
     };
     GroupView {
@@ -124,7 +124,7 @@ fn group(name: &str, leader: &str, members: &[&str]) -> GroupView {
 
 const THREE: [&str; 3] = ["sha-n1", "fra-n1", "iad-n1"];
 
-fn of_three(reachable: [bool; 3]) -> GetStatusResponse {
+fn three_node_status(reachable: [bool; 3]) -> GetStatusResponse {
     let nodes = THREE
         .iter()
         .zip(reachable)
@@ -137,22 +137,22 @@ fn of_three(reachable: [bool; 3]) -> GetStatusResponse {
     GetStatusResponse {
         nodes,
         groups,
-        plan_version: 1,
+        routing_config_version: 1,
         ..GetStatusResponse::default()
     }
 }
 
 #[test]
 fn healthy_cluster_has_no_problems_or_suggestions() {
-    let mut status = of_three([true; 3]);
-    conclude(&mut status);
+    let mut status = three_node_status([true; 3]);
+    diagnose(&mut status);
     assert_eq!(status.health(), Health::Ok);
     assert_eq!(status.problems, Vec::<String>::new());
-    assert_eq!(status.next, Vec::<String>::new());
+    assert_eq!(status.next_steps, Vec::<String>::new());
     assert_eq!(
         (
-            status.groups[1].survives_nodes,
-            status.groups[1].survives_sites
+            status.groups[1].tolerated_node_failures,
+            status.groups[1].tolerated_site_failures
         ),
         (1, 1)
     );
@@ -160,8 +160,8 @@ fn healthy_cluster_has_no_problems_or_suggestions() {
 
 #[test]
 fn one_lost_node_degrades_the_cluster_and_two_take_it_down() {
-    let mut status = of_three([true, false, true]);
-    conclude(&mut status);
+    let mut status = three_node_status([true, false, true]);
+    diagnose(&mut status);
     assert_eq!(status.health(), Health::Degraded);
     assert_eq!(
         status.problems[0],
@@ -171,8 +171,8 @@ fn one_lost_node_degrades_the_cluster_and_two_take_it_down() {
         status.problems[2],
         "group main would lose its quorum if one more site failed"
     );
-    let mut status = of_three([true, false, false]);
-    conclude(&mut status);
+    let mut status = three_node_status([true, false, false]);
+    diagnose(&mut status);
     assert_eq!(status.health(), Health::Down);
     assert!(
         status
@@ -186,27 +186,27 @@ fn two_site_cluster_is_reported_with_a_join_suggestion() {
     let mut status = GetStatusResponse {
         nodes: vec![node("sha-n1", true), node("fra-n1", true)],
         groups: vec![group("control", "sha-n1", &["sha-n1"])],
-        plan_version: 1,
+        routing_config_version: 1,
         ..GetStatusResponse::default()
     };
-    conclude(&mut status);
+    diagnose(&mut status);
     assert_eq!(
         status.problems,
         ["the cluster has only two sites (sha, fra) and cannot survive the loss of either; add a third site".to_owned()]
             .map(|sentence| sentence.replace("sha, fra", "fra, sha"))
     );
     assert!(
-        status.next[0].starts_with("antiphon join 127.0.0.1:7401 "),
+        status.next_steps[0].starts_with("antiphon join 127.0.0.1:7401 "),
         "{:?}",
-        status.next
+        status.next_steps
     );
 }
 
 #[test]
 fn clock_skew_over_500_ms_is_reported() {
-    let mut status = of_three([true; 3]);
+    let mut status = three_node_status([true; 3]);
     status.nodes[2].clock_offset_ms = -501;
-    conclude(&mut status);
+    diagnose(&mut status);
     assert_eq!(
         status.problems,
         ["the wall clock of node iad-n1 differs from the reporting node's by -501 ms; check time \
@@ -215,20 +215,20 @@ fn clock_skew_over_500_ms_is_reported() {
 }
 
 fn problems_with(change: impl FnOnce(&mut GetStatusResponse)) -> Vec<String> {
-    let mut status = of_three([true; 3]);
+    let mut status = three_node_status([true; 3]);
     change(&mut status);
-    conclude(&mut status);
+    diagnose(&mut status);
     status.problems
 }
 
 #[test]
 fn archive_backlog_is_reported_before_new_conversations_are_refused() {
     let quiet = problems_with(|status| {
-        status.groups[1].ended_waiting = 7_999;
-        status.groups[1].ended_waiting_bytes = 53_687_091;
+        status.groups[1].archive_backlog = 7_999;
+        status.groups[1].archive_backlog_bytes = 53_687_091;
     });
     assert_eq!(quiet, Vec::<String>::new());
-    let many = problems_with(|status| status.groups[1].ended_waiting = 8_000);
+    let many = problems_with(|status| status.groups[1].archive_backlog = 8_000);
     assert_eq!(
         many,
         [
@@ -236,7 +236,7 @@ fn archive_backlog_is_reported_before_new_conversations_are_refused() {
              archived; new conversations are refused at 10000 conversations or 64 MiB"
         ]
     );
-    let large = problems_with(|status| status.groups[1].ended_waiting_bytes = 53_687_092);
+    let large = problems_with(|status| status.groups[1].archive_backlog_bytes = 53_687_092);
     assert!(large[0].contains("(51 MiB) are waiting"), "{large:?}");
 }
 
@@ -257,8 +257,8 @@ fn conversations_lost_from_every_archive_are_reported_once() {
     assert_eq!(lost(&[], 0), Vec::<String>::new());
     let one = lost(&["c1-7"], 1);
     assert_eq!(one.len(), 1);
-    let said = "1 archived conversation is lost (corrupt in every node's archive): c1-7; ";
-    assert!(one[0].starts_with(said), "{one:?}");
+    let expected = "1 archived conversation is lost (corrupt in every node's archive): c1-7; ";
+    assert!(one[0].starts_with(expected), "{one:?}");
     let many = lost(&["c1-7", "c1-9"], 5);
     assert!(many[0].contains(": c1-7, c1-9 and 3 more; "), "{many:?}");
 }
@@ -267,34 +267,34 @@ fn conversations_lost_from_every_archive_are_reported_once() {
 fn archive_over_its_size_limit_is_reported_for_that_node() {
     let over = problems_with(|status| {
         status.nodes[1].archive = Some(ArchiveView {
-            keeps_gib: 2,
-            over_bytes: 3 << 29,
+            max_gib: 2,
+            over_limit_bytes: 3 << 29,
             ..ArchiveView::default()
         });
     });
     assert_eq!(over.len(), 1);
-    let said = "the archive of node fra-n1 is 1.5 GiB over its 2 GiB limit because the newest day of data";
-    assert!(over[0].starts_with(said), "{over:?}");
+    let expected = "the archive of node fra-n1 is 1.5 GiB over its 2 GiB limit because the newest day of data";
+    assert!(over[0].starts_with(expected), "{over:?}");
 }
 
 #[test]
 fn site_replacement_is_suggested_only_while_the_site_is_unreachable() {
-    let said = |is_back| {
-        let mut status = of_three([true, is_back, true]);
+    let expected = |is_back| {
+        let mut status = three_node_status([true, is_back, true]);
         let mut fra = SiteView {
             site: "fra".to_owned(),
             ..SiteView::default()
         };
         fra.set_state(SiteState::Down);
-        status.floor = Some(FloorView {
+        status.stats = Some(RealtimeStats {
             sites: vec![fra],
-            ..FloorView::default()
+            ..RealtimeStats::default()
         });
-        conclude(&mut status);
-        let mut next = status.next.into_iter();
+        diagnose(&mut status);
+        let mut next = status.next_steps.into_iter();
         next.any(|line| line.starts_with("antiphon site replace fra "))
     };
-    assert_eq!([false, true].map(said), [true, false]);
+    assert_eq!([false, true].map(expected), [true, false]);
 }
 
 #[test]
@@ -309,11 +309,11 @@ fn abandoning_a_cell_without_quorum_is_suggested_while_other_groups_work() {
             group("gru-c1", "", &["gru-n1", "iad-n1", "sha-n1"]),
             group("sha-c1", "sha-n1", &THREE),
         ],
-        plan_version: 1,
+        routing_config_version: 1,
         ..GetStatusResponse::default()
     };
-    conclude(&mut status);
+    diagnose(&mut status);
     let wanted = "antiphon cell abandon gru-c1 --accept-data-loss ";
-    let named = status.next.iter().filter(|line| line.starts_with(wanted));
-    assert_eq!(named.count(), 1, "{:?}", status.next);
+    let named = status.next_steps.iter().filter(|line| line.starts_with(wanted));
+    assert_eq!(named.count(), 1, "{:?}", status.next_steps);
 }

@@ -17,15 +17,15 @@ use std::time::Duration;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_client::TraceServiceClient;
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use runtime::mailbox::Receiver;
-use runtime::measure::{Counter, Kind, Series};
+use runtime::metrics::{Counter, MetricKind, MetricDesc};
 use runtime::trace::{Span, Tracer};
-use runtime::{Env, Stop};
+use runtime::{Env, CancellationToken};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::transport::Channel;
 
 use crate::config::Config;
 use crate::error::NodeError;
-use crate::outside::{Outside, reason_of};
+use crate::outbound::{ExternalService, root_cause_of};
 
 /// Maximum number of spans per export. At 300 bytes each, a batch is 150 KiB, far below the 4 MiB
 /// receive limit of collectors.
@@ -33,23 +33,23 @@ const BATCH_MAX: usize = 512;
 /// How long a batch waits for more spans before it is exported.
 const BATCH_WAIT: Duration = Duration::from_secs(1);
 /// Timeout for one export call.
-const EXPORT_WAIT: Duration = Duration::from_secs(5);
+const EXPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay after a failed export. New spans queue in the meantime, up to the tracer's limit.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Timeout for the final export at shutdown.
-const LAST_WAIT: Duration = Duration::from_millis(500);
+const FINAL_EXPORT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The metric for spans that the collector accepted.
-pub(crate) const SPANS_SENT: Series = Series {
+pub(crate) const SPANS_SENT: MetricDesc = MetricDesc {
     name: "antiphon_trace_spans_sent_total",
-    kind: Kind::Counter,
+    kind: MetricKind::Counter,
     help: "Spans accepted by the collector (`telemetry.otlp`).",
     labels: &[],
 };
 /// The metric for spans that were dropped.
-pub(crate) const SPANS_DROPPED: Series = Series {
+pub(crate) const SPANS_DROPPED: MetricDesc = MetricDesc {
     name: "antiphon_trace_spans_dropped_total",
-    kind: Kind::Counter,
+    kind: MetricKind::Counter,
     help: "Spans dropped because the collector did not accept them in time.",
     labels: &[],
 };
@@ -58,11 +58,11 @@ pub(crate) const SPANS_DROPPED: Series = Series {
 #[derive(Clone, Default)]
 pub(crate) struct Telemetry {
     tracer: Tracer,
-    counted: Arc<Counts>,
+    counters: Arc<ExportCounters>,
 }
 
 #[derive(Default)]
-struct Counts {
+struct ExportCounters {
     sent: Counter,
     dropped: Counter,
 }
@@ -77,33 +77,33 @@ impl Telemetry {
     pub(crate) async fn start(
         config: &Config,
         mut env: Env,
-        stop: Stop,
+        stop: CancellationToken,
     ) -> Result<(Self, Env), NodeError> {
         if config.telemetry.otlp.is_empty() {
             return Ok((Self::default(), env));
         }
-        let collector = Outside {
+        let collector = ExternalService {
             key: "telemetry.otlp",
             address: &config.telemetry.otlp,
             ca_file: &config.telemetry.otlp_ca_file,
-            connect_within: EXPORT_WAIT,
+            connect_timeout: EXPORT_TIMEOUT,
         };
-        let way = collector.way(&env).await?;
-        let (tracer, spans) = Tracer::new(&env, config.telemetry.sample.millionths());
+        let endpoint = collector.connector(&env).await?;
+        let (tracer, spans) = Tracer::new(&env, config.telemetry.sample_ratio.millionths());
         let telemetry = Self {
             tracer: tracer.clone(),
-            counted: Arc::default(),
+            counters: Arc::default(),
         };
-        let export = Export {
-            client: TraceServiceClient::new(way.connection()),
+        let export = Exporter {
+            client: TraceServiceClient::new(endpoint.connection()),
             resource: otlp::resource(config),
             spans,
-            counted: telemetry.counted.clone(),
-            next: match collector.is_encrypted() {
-                true => NEXT_WITH_TLS,
-                false => NEXT,
+            counters: telemetry.counters.clone(),
+            failure_hint: match collector.is_encrypted() {
+                true => TLS_FAILURE_HINT,
+                false => FAILURE_HINT,
             },
-            is_told: false,
+            failure_logged: false,
         };
         env.edge.spawn("trace export", export.run(stop)).detach();
         env.tracer = tracer;
@@ -112,46 +112,46 @@ impl Telemetry {
 
     /// Returns the number of spans that the collector accepted and the number that were dropped.
     pub(crate) fn counts(&self) -> (u64, u64) {
-        let dropped = self.counted.dropped.get() + self.tracer.dropped();
-        (self.counted.sent.get(), dropped)
+        let dropped = self.counters.dropped.get() + self.tracer.dropped();
+        (self.counters.sent.get(), dropped)
     }
 }
 
 /// The advice that is logged when an export fails.
-const NEXT: &str = "check that a collector is listening at the address in telemetry.otlp";
+const FAILURE_HINT: &str = "check that a collector is listening at the address in telemetry.otlp";
 /// The advice that is logged when an export over TLS fails, possibly because of the certificate.
-const NEXT_WITH_TLS: &str = "check that a collector is listening with TLS at the address in telemetry.otlp, and that its \
+const TLS_FAILURE_HINT: &str = "check that a collector is listening with TLS at the address in telemetry.otlp, and that its \
  certificate is valid for that host and signed by a CA in telemetry.otlp_ca_file";
 
 /// The task that batches spans and sends them to the collector.
-struct Export {
+struct Exporter {
     client: TraceServiceClient<Channel>,
     resource: Resource,
     spans: Receiver<Span>,
-    counted: Arc<Counts>,
+    counters: Arc<ExportCounters>,
     /// The advice to log when an export fails.
-    next: &'static str,
+    failure_hint: &'static str,
     /// True if a failure was logged and no export has succeeded since.
-    is_told: bool,
+    failure_logged: bool,
 }
 
-impl Export {
-    async fn run(mut self, stop: Stop) {
+impl Exporter {
+    async fn run(mut self, stop: CancellationToken) {
         loop {
             let first = tokio::select! {
                 biased;
-                () = stop.stopped() => break,
+                () = stop.cancelled() => break,
                 first = self.spans.recv() => first,
             };
             let Some(first) = first else { return };
-            let batch = self.gather(first, &stop).await;
+            let batch = self.collect_batch(first, &stop).await;
             let count = batch.len();
-            if !self.export(batch, EXPORT_WAIT).await {
-                (0..count).for_each(|_| self.counted.dropped.count());
+            if !self.export(batch, EXPORT_TIMEOUT).await {
+                (0..count).for_each(|_| self.counters.dropped.increment());
                 tokio::select! {
                     biased;
-                    () = stop.stopped() => break,
-                    () = sleep(RETRY_PAUSE) => {}
+                    () = stop.cancelled() => break,
+                    () = sleep(RETRY_DELAY) => {}
                 }
             }
         }
@@ -162,20 +162,20 @@ impl Export {
             last.push(span);
         }
         if !last.is_empty() {
-            self.export(last, LAST_WAIT).await;
+            self.export(last, FINAL_EXPORT_TIMEOUT).await;
         }
     }
 
     /// Collects a batch that starts with `first`, until it is full, its deadline passes or the node
     /// stops.
-    async fn gather(&mut self, first: Span, stop: &Stop) -> Vec<Span> {
-        let by = Instant::now() + BATCH_WAIT;
+    async fn collect_batch(&mut self, first: Span, stop: &CancellationToken) -> Vec<Span> {
+        let deadline = Instant::now() + BATCH_WAIT;
         let mut batch = vec![first];
         while batch.len() < BATCH_MAX {
             let next = tokio::select! {
                 biased;
-                () = stop.stopped() => return batch,
-                next = timeout_at(by, self.spans.recv()) => next,
+                () = stop.cancelled() => return batch,
+                next = timeout_at(deadline, self.spans.recv()) => next,
             };
             match next {
                 Ok(Some(span)) => batch.push(span),
@@ -191,17 +191,17 @@ impl Export {
         let request = otlp::request(&self.resource, batch);
         let reason = match timeout(within, self.client.export(request)).await {
             Ok(Ok(_)) => {
-                (0..count).for_each(|_| self.counted.sent.count());
-                if std::mem::take(&mut self.is_told) {
+                (0..count).for_each(|_| self.counters.sent.increment());
+                if std::mem::take(&mut self.failure_logged) {
                     tracing::info!("trace export has recovered");
                 }
                 return true;
             }
-            Ok(Err(status)) => reason_of(&status),
+            Ok(Err(status)) => root_cause_of(&status),
             Err(_) => format!("no response within {within:?}"),
         };
-        if !std::mem::replace(&mut self.is_told, true) {
-            let next = self.next;
+        if !std::mem::replace(&mut self.failure_logged, true) {
+            let next = self.failure_hint;
             tracing::warn!(
                 reason,
                 next,

@@ -9,7 +9,7 @@ use opentelemetry_proto::tonic::resource::v1::Resource;
 use opentelemetry_proto::tonic::trace::v1::{
     ResourceSpans, ScopeSpans, Span as Exported, Status, span, status,
 };
-use runtime::trace::{Fact, Span, SpanKind, Trace};
+use runtime::trace::{AttributeValue, Span, SpanKind, TraceContext};
 
 use crate::config::Config;
 
@@ -18,15 +18,15 @@ const SAMPLED: u32 = 1;
 
 /// Builds the OTLP resource that identifies this node.
 pub(super) fn resource(config: &Config) -> Resource {
-    let facts = [
+    let attributes = [
         ("service.name", "antiphon".to_owned()),
         ("service.version", crate::VERSION.to_owned()),
         ("service.instance.id", config.node_name()),
         ("antiphon.site", config.site.name.clone()),
     ];
     Resource {
-        attributes: facts
-            .map(|(key, text)| fact(key, Fact::Text(text)))
+        attributes: attributes
+            .map(|(key, text)| attribute(key, AttributeValue::Text(text)))
             .to_vec(),
         ..Resource::default()
     }
@@ -44,7 +44,7 @@ pub(super) fn request(resource: &Resource, spans: Vec<Span>) -> ExportTraceServi
             resource: Some(resource.clone()),
             scope_spans: vec![ScopeSpans {
                 scope: Some(scope),
-                spans: spans.into_iter().map(exported).collect(),
+                spans: spans.into_iter().map(encode_span).collect(),
                 ..ScopeSpans::default()
             }],
             ..ResourceSpans::default()
@@ -52,35 +52,35 @@ pub(super) fn request(resource: &Resource, spans: Vec<Span>) -> ExportTraceServi
     }
 }
 
-fn exported(ended: Span) -> Exported {
-    let parent = match ended.parent {
+fn encode_span(finished: Span) -> Exported {
+    let parent = match finished.parent {
         0 => Vec::new(),
         parent => parent.to_be_bytes().to_vec(),
     };
     Exported {
-        trace_id: trace_id(ended.trace),
-        span_id: ended.trace.span.to_be_bytes().to_vec(),
+        trace_id: trace_id(finished.trace),
+        span_id: finished.trace.span.to_be_bytes().to_vec(),
         parent_span_id: parent,
         flags: SAMPLED,
-        name: ended.name,
-        kind: kind(ended.kind).into(),
-        start_time_unix_nano: ended.begun_ns,
-        end_time_unix_nano: ended.ended_ns,
-        attributes: ended
-            .facts
+        name: finished.name,
+        kind: kind(finished.kind).into(),
+        start_time_unix_nano: finished.start_ns,
+        end_time_unix_nano: finished.end_ns,
+        attributes: finished
+            .attributes
             .into_iter()
-            .map(|(key, value)| fact(key, value))
+            .map(|(key, value)| attribute(key, value))
             .collect(),
-        links: ended.link.map(link).into_iter().collect(),
-        status: ended.failed.map(|why| Status {
-            message: why.to_owned(),
+        links: finished.link.map(link).into_iter().collect(),
+        status: finished.error.map(|error| Status {
+            message: error.to_owned(),
             code: status::StatusCode::Error.into(),
         }),
         ..Exported::default()
     }
 }
 
-fn link(cause: Trace) -> span::Link {
+fn link(cause: TraceContext) -> span::Link {
     span::Link {
         trace_id: trace_id(cause),
         span_id: cause.span.to_be_bytes().to_vec(),
@@ -89,7 +89,7 @@ fn link(cause: Trace) -> span::Link {
     }
 }
 
-fn trace_id(trace: Trace) -> Vec<u8> {
+fn trace_id(trace: TraceContext) -> Vec<u8> {
     trace.id.to_be_bytes().to_vec()
 }
 
@@ -101,10 +101,10 @@ fn kind(kind: SpanKind) -> span::SpanKind {
     }
 }
 
-fn fact(key: &str, value: Fact) -> KeyValue {
+fn attribute(key: &str, value: AttributeValue) -> KeyValue {
     let value = match value {
-        Fact::Text(text) => any_value::Value::StringValue(text),
-        Fact::Number(number) => any_value::Value::IntValue(number),
+        AttributeValue::Text(text) => any_value::Value::StringValue(text),
+        AttributeValue::Number(number) => any_value::Value::IntValue(number),
     };
     KeyValue {
         key: key.to_owned(),

@@ -18,10 +18,10 @@ use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
 use super::*;
-use crate::dev::canary_test::{dialogue, sung};
-use crate::dev::talk_test::{by_role, client_of, formed_with, opened, texts};
-use crate::dev::{Dev, DevOptions};
-use crate::listener::{Bounds, Callers, Served, Server};
+use crate::dev::canary_test::{dialogue, find_canaries};
+use crate::dev::talk_test::{addresses_leader_last, client_of, formed_with, open_conversation, texts};
+use crate::dev::{DevCluster, DevOptions};
+use crate::listener::{ListenerLimits, ListenerRole, ServiceSet, Server};
 
 const COLLECTOR: &str = "127.0.0.1:4317";
 const TRACEPARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
@@ -32,7 +32,7 @@ pub(super) const WAIT: Duration = Duration::from_secs(60);
 
 /// A received span and the node that exported it.
 #[derive(Debug, Clone)]
-struct Seen {
+struct ReceivedSpan {
     node: String,
     span: Span,
 }
@@ -40,8 +40,8 @@ struct Seen {
 /// A fake collector that stores everything it receives.
 #[derive(Clone, Default)]
 pub(super) struct Collector {
-    seen: Arc<Mutex<Vec<Seen>>>,
-    said: Arc<Mutex<String>>,
+    received: Arc<Mutex<Vec<ReceivedSpan>>>,
+    raw_requests: Arc<Mutex<String>>,
 }
 
 #[tonic::async_trait]
@@ -51,18 +51,18 @@ impl TraceService for Collector {
         request: Request<ExportTraceServiceRequest>,
     ) -> Result<Response<ExportTraceServiceResponse>, Status> {
         let request = request.into_inner();
-        self.said.lock().push_str(&format!("{request:?}\n"));
-        for of_node in request.resource_spans {
-            let facts = of_node.resource.unwrap_or_default().attributes;
-            let node = facts.iter().find(|fact| fact.key == "service.instance.id");
+        self.raw_requests.lock().push_str(&format!("{request:?}\n"));
+        for node_spans in request.resource_spans {
+            let attributes = node_spans.resource.unwrap_or_default().attributes;
+            let node = attributes.iter().find(|attribute| attribute.key == "service.instance.id");
             let node = format!("{:?}", node.and_then(|node| node.value.clone()));
-            for span in of_node
+            for span in node_spans
                 .scope_spans
                 .into_iter()
                 .flat_map(|scope| scope.spans)
             {
                 let node = node.clone();
-                self.seen.lock().push(Seen { node, span });
+                self.received.lock().push(ReceivedSpan { node, span });
             }
         }
         Ok(Response::new(ExportTraceServiceResponse::default()))
@@ -72,8 +72,8 @@ impl TraceService for Collector {
 impl Collector {
     /// Returns the names of the received spans.
     pub(super) fn names(&self) -> Vec<String> {
-        let seen = self.seen.lock();
-        seen.iter().map(|seen| seen.span.name.clone()).collect()
+        let received = self.received.lock();
+        received.iter().map(|received| received.span.name.clone()).collect()
     }
 
     /// Starts a collector on the network of `env`.
@@ -84,30 +84,30 @@ impl Collector {
             .listen(COLLECTOR.parse().unwrap())
             .await
             .unwrap();
-        let callers = Callers::Clients(Served {
-            calls: None,
+        let callers = ListenerRole::Clients(ServiceSet {
+            metrics: None,
             routes: Routes::new(TraceServiceServer::new(collector.clone())).prepare(),
-            lane: env.edge.clone(),
+            executor: env.edge.clone(),
         });
-        let server = Server::start(listener, callers, Bounds::api(16, WAIT), &env.random);
+        let server = Server::start(listener, callers, ListenerLimits::api(16, WAIT), &env.random);
         (collector, server)
     }
 
     /// Waits until the spans that belong or link to the test trace satisfy `enough`, and returns
     /// them.
-    async fn of_trace(&self, enough: impl Fn(&[Seen]) -> bool) -> Vec<Seen> {
-        let looking = async {
+    async fn wait_for_trace(&self, enough: impl Fn(&[ReceivedSpan]) -> bool) -> Vec<ReceivedSpan> {
+        let polling = async {
             loop {
-                let all = self.seen.lock().clone();
-                let ours: Vec<Seen> = all.into_iter().filter(is_ours).collect();
+                let all = self.received.lock().clone();
+                let ours: Vec<ReceivedSpan> = all.into_iter().filter(is_in_test_trace).collect();
                 if enough(&ours) {
                     return ours;
                 }
                 sleep(Duration::from_millis(100)).await;
             }
         };
-        let seen = timeout(WAIT, looking).await;
-        seen.unwrap_or_else(|_| panic!("{:#?}", self.seen.lock()))
+        let received = timeout(WAIT, polling).await;
+        received.unwrap_or_else(|_| panic!("{:#?}", self.received.lock()))
     }
 }
 
@@ -115,34 +115,34 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn is_ours(seen: &Seen) -> bool {
-    let linked = seen
+fn is_in_test_trace(received: &ReceivedSpan) -> bool {
+    let linked = received
         .span
         .links
         .iter()
         .any(|link| hex(&link.trace_id) == TRACE_ID);
-    linked || hex(&seen.span.trace_id) == TRACE_ID
+    linked || hex(&received.span.trace_id) == TRACE_ID
 }
 
-fn named<'s>(seen: &'s [Seen], name: &str) -> Vec<&'s Seen> {
-    seen.iter().filter(|seen| seen.span.name == name).collect()
+fn spans_named<'s>(received: &'s [ReceivedSpan], name: &str) -> Vec<&'s ReceivedSpan> {
+    received.iter().filter(|received| received.span.name == name).collect()
 }
 
-async fn traced_cluster(env: &Env, sample: f64) -> Dev {
+async fn traced_cluster(env: &Env, sample: f64) -> DevCluster {
     let mut options = DevOptions::default();
     options.telemetry.otlp = format!("http://{COLLECTOR}");
-    options.telemetry.sample = sample.try_into().unwrap();
+    options.telemetry.sample_ratio = sample.try_into().unwrap();
     formed_with(env, options).await
 }
 
 /// Returns true if there are spans from the edge, from the leader, and from all three replicas that
 /// applied the entry.
-fn is_whole(seen: &[Seen], edge: &str, owner: &str) -> bool {
-    let nodes: BTreeSet<&str> = named(seen, "apply")
+fn is_trace_complete(received: &[ReceivedSpan], edge: &str, owner: &str) -> bool {
+    let nodes: BTreeSet<&str> = spans_named(received, "apply")
         .iter()
-        .map(|seen| &*seen.node)
+        .map(|received| &*received.node)
         .collect();
-    !named(seen, edge).is_empty() && !named(seen, owner).is_empty() && nodes.len() == 3
+    !spans_named(received, edge).is_empty() && !spans_named(received, owner).is_empty() && nodes.len() == 3
 }
 
 #[tokio::test(start_paused = true)]
@@ -150,22 +150,22 @@ async fn call_is_traced_through_edge_leader_and_replicas() {
     let env = memory::env(51);
     let (collector, _server) = Collector::start(&env).await;
     let dev = traced_cluster(&env, 0.0).await;
-    let (order, leader) = by_role(&dev).await;
+    let (order, leader) = addresses_leader_last(&dev).await;
     let client = client_of(&env, &order[..1]);
-    opened(&client.traced(TRACEPARENT).unwrap()).await;
+    open_conversation(&client.traced(TRACEPARENT).unwrap()).await;
     let edge = "/antiphon.api.v1.ConversationService/Open";
-    let seen = collector
-        .of_trace(|seen| is_whole(seen, edge, "handle request"))
+    let received = collector
+        .wait_for_trace(|received| is_trace_complete(received, edge, "handle request"))
         .await;
     // A request that arrives before the cell has its routing configuration is refused and retried,
     // so follow the span IDs of the successful attempt.
-    let of = |name: &str, span_id: &[u8]| {
-        let found = named(&seen, name).into_iter();
+    let find_span = |name: &str, span_id: &[u8]| {
+        let found = spans_named(&received, name).into_iter();
         let mut found = found.filter(|one| one.span.span_id == span_id);
-        found.next().unwrap_or_else(|| panic!("{name}: {seen:#?}"))
+        found.next().unwrap_or_else(|| panic!("{name}: {received:#?}"))
     };
-    let answer = of("handle request", &named(&seen, "apply")[0].span.links[0].span_id);
-    let call = of(edge, &answer.span.parent_span_id);
+    let answer = find_span("handle request", &spans_named(&received, "apply")[0].span.links[0].span_id);
+    let call = find_span(edge, &answer.span.parent_span_id);
     assert_eq!(hex(&call.span.parent_span_id), CLIENT_SPAN);
     assert_eq!(answer.span.parent_span_id, call.span.span_id);
     assert_eq!(hex(&answer.span.trace_id), TRACE_ID);
@@ -175,7 +175,7 @@ async fn call_is_traced_through_edge_leader_and_replicas() {
         !call.node.contains(&leading),
         "the call entered through a follower"
     );
-    for apply in named(&seen, "apply") {
+    for apply in spans_named(&received, "apply") {
         assert_ne!(
             hex(&apply.span.trace_id),
             TRACE_ID,
@@ -183,7 +183,7 @@ async fn call_is_traced_through_edge_leader_and_replicas() {
         );
         assert_eq!(apply.span.links[0].span_id, answer.span.span_id);
     }
-    assert_eq!(named(&seen, "apply").len(), 3, "{seen:#?}");
+    assert_eq!(spans_named(&received, "apply").len(), 3, "{received:#?}");
     dev.shutdown().await;
 }
 
@@ -192,25 +192,25 @@ async fn stream_message_has_a_span_on_each_node_it_passes() {
     let env = memory::env(52);
     let (collector, _server) = Collector::start(&env).await;
     let dev = traced_cluster(&env, 0.0).await;
-    let (order, _) = by_role(&dev).await;
+    let (order, _) = addresses_leader_last(&dev).await;
     let client = client_of(&env, &order[..1]);
-    let id = opened(&client).await;
+    let id = open_conversation(&client).await;
     let conversation = client
         .traced(TRACEPARENT)
         .unwrap()
         .customer()
-        .attach(&id, 0);
+        .stream_conversation(&id, 0);
     conversation.send("one").await.unwrap();
     conversation.send("two").await.unwrap();
-    let enough = |seen: &[Seen]| named(seen, "apply").len() >= 6 && named(seen, "handle action").len() >= 2;
-    let seen = collector.of_trace(enough).await;
-    let (up, acts) = (named(&seen, "stream send"), named(&seen, "handle action"));
-    assert_eq!((up.len(), acts.len()), (2, 2), "{seen:#?}");
-    for act in acts {
+    let enough = |received: &[ReceivedSpan]| spans_named(received, "apply").len() >= 6 && spans_named(received, "handle action").len() >= 2;
+    let received = collector.wait_for_trace(enough).await;
+    let (up, actions) = (spans_named(&received, "stream send"), spans_named(&received, "handle action"));
+    assert_eq!((up.len(), actions.len()), (2, 2), "{received:#?}");
+    for action in actions {
         let parent = up
             .iter()
-            .find(|up| up.span.span_id == act.span.parent_span_id);
-        assert!(parent.is_some_and(|up| up.node != act.node), "{seen:#?}");
+            .find(|up| up.span.span_id == action.span.parent_span_id);
+        assert!(parent.is_some_and(|up| up.node != action.node), "{received:#?}");
     }
     dev.shutdown().await;
 }
@@ -221,42 +221,42 @@ async fn sampling_follows_ratio_and_spans_contain_no_personal_data() {
         let env = memory::env(seed);
         let (collector, _server) = Collector::start(&env).await;
         let dev = traced_cluster(&env, sample).await;
-        let (order, _) = by_role(&dev).await;
+        let (order, _) = addresses_leader_last(&dev).await;
         let (customers, agents) = (client_of(&env, &order[..1]), client_of(&env, &order[1..2]));
         dialogue(&env, &customers, &agents).await;
         dev.shutdown().await;
         sleep(BATCH_WAIT * 2).await;
-        let seen = collector.seen.lock().clone();
-        let ours = seen
+        let received = collector.received.lock().clone();
+        let ours = received
             .iter()
-            .filter(|seen| seen.span.name.contains("stream"))
+            .filter(|received| received.span.name.contains("stream"))
             .count();
-        assert_eq!(ours > 0, sample > 0.0, "{seen:#?}");
-        let found = sung(&collector.said.lock());
+        assert_eq!(ours > 0, sample > 0.0, "{received:#?}");
+        let found = find_canaries(&collector.raw_requests.lock());
         assert!(found.is_empty(), "{found:#?}");
     }
 }
 
 /// Sends ten messages in sequence through a follower and returns the highest latency.
-async fn ten_messages(env: &Env, dev: &Dev) -> Duration {
-    let (order, _) = by_role(dev).await;
+async fn max_message_latency(env: &Env, dev: &DevCluster) -> Duration {
+    let (order, _) = addresses_leader_last(dev).await;
     let client = client_of(env, &order[..1]);
-    let id = opened(&client).await;
-    let conversation = client.customer().attach(&id, 0);
+    let id = open_conversation(&client).await;
+    let conversation = client.customer().stream_conversation(&id, 0);
     let mut longest = Duration::ZERO;
-    let mut said = vec!["hello".to_owned()];
+    let mut sent = vec!["hello".to_owned()];
     for turn in 0..10 {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         conversation.send(&turn.to_string()).await.unwrap();
-        longest = longest.max(begun.elapsed());
-        said.push(turn.to_string());
+        longest = longest.max(started_at.elapsed());
+        sent.push(turn.to_string());
     }
-    assert_eq!(texts(&client, &id).await, said);
+    assert_eq!(texts(&client, &id).await, sent);
     longest
 }
 
 /// Starts a collector that accepts connections but never reads or responds.
-async fn hanging(env: &Env) {
+async fn start_hanging_collector(env: &Env) {
     let listener = env.network.listen(COLLECTOR.parse().unwrap()).await;
     let mut listener = listener.unwrap();
     let holding = async move {
@@ -273,30 +273,30 @@ async fn missing_or_hanging_collector_only_drops_spans() {
     let untraced = {
         let env = memory::env(55);
         let dev = formed_with(&env, DevOptions::default()).await;
-        let longest = ten_messages(&env, &dev).await;
+        let longest = max_message_latency(&env, &dev).await;
         dev.shutdown().await;
         longest
     };
     for hangs in [false, true] {
         let env = memory::env(55);
         if hangs {
-            hanging(&env).await;
+            start_hanging_collector(&env).await;
         }
         let dev = traced_cluster(&env, 1.0).await;
-        let longest = ten_messages(&env, &dev).await;
+        let longest = max_message_latency(&env, &dev).await;
         // Virtual time advances only during waits, so blocking on the collector would add its
         // timeout to the latency.
         assert!(
             longest <= untraced + Duration::from_millis(20),
             "latency is {longest:?} with tracing and {untraced:?} without; hangs: {hangs}"
         );
-        sleep(EXPORT_WAIT + BATCH_WAIT * 2).await;
+        sleep(EXPORT_TIMEOUT + BATCH_WAIT * 2).await;
         let counts = dev.nodes().iter().map(|node| node.telemetry().counts());
         let (sent, dropped) = counts.fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
         assert_eq!(sent, 0, "hangs: {hangs}");
         assert!(dropped > 0, "dropped spans must be counted; hangs: {hangs}");
-        let begun = Instant::now();
+        let started_at = Instant::now();
         dev.shutdown().await;
-        assert!(begun.elapsed() < Duration::from_secs(5), "hangs: {hangs}");
+        assert!(started_at.elapsed() < Duration::from_secs(5), "hangs: {hangs}");
     }
 }

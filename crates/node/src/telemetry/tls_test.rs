@@ -10,14 +10,14 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::TraceServiceServer;
 use runtime::trace::SpanKind;
-use runtime::{BoxConn, Create, DiskLane, Open, StopSource, memory};
+use runtime::{BoxConn, CreateMode, DiskQueue, OpenFileOptions, CancellationSource, memory};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 use tonic::transport::{Identity, Server, ServerTlsConfig};
 
 use super::telemetry_test::{Collector, WAIT};
 use super::*;
-use crate::log::{Logs, Place, subscriber};
+use crate::log::{LogHandles, LogContext, subscriber};
 
 const CA: &[u8] = include_bytes!("certificates/ca.pem");
 const OTHER_CA: &[u8] = include_bytes!("certificates/other-ca.pem");
@@ -27,15 +27,15 @@ const CA_FILE: &str = "/etc/antiphon/ca.pem";
 const ADDRESS: &str = "127.0.0.1:4317";
 
 /// Wraps an accepted connection for tonic's server.
-struct Taken(BoxConn);
+struct AcceptedConn(BoxConn);
 
-impl Connected for Taken {
+impl Connected for AcceptedConn {
     type ConnectInfo = ();
 
     fn connect_info(&self) {}
 }
 
-impl AsyncRead for Taken {
+impl AsyncRead for AcceptedConn {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -45,7 +45,7 @@ impl AsyncRead for Taken {
     }
 }
 
-impl AsyncWrite for Taken {
+impl AsyncWrite for AcceptedConn {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -64,12 +64,12 @@ impl AsyncWrite for Taken {
 }
 
 /// Starts a TLS-only collector on the network of `env`.
-async fn collecting(env: &Env) -> Collector {
+async fn start_collector(env: &Env) -> Collector {
     let collector = Collector::default();
     let listener = env.network.listen(ADDRESS.parse().unwrap()).await;
     let accepted = futures::stream::unfold(listener.unwrap(), |mut listener| async move {
         let accepted = listener.accept().await;
-        Some((accepted.map(|(connection, _)| Taken(connection)), listener))
+        Some((accepted.map(|(connection, _)| AcceptedConn(connection)), listener))
     });
     let tls = ServerTlsConfig::new().identity(Identity::from_pem(CERTIFICATE, KEY));
     let serving = Server::builder()
@@ -82,10 +82,10 @@ async fn collecting(env: &Env) -> Collector {
     collector
 }
 
-async fn with_file(env: &Env, content: &[u8]) {
-    let open = Open {
-        create: Create::New,
-        lane: DiskLane::Bulk,
+async fn write_ca_file(env: &Env, content: &[u8]) {
+    let open = OpenFileOptions {
+        create: CreateMode::New,
+        queue: DiskQueue::Bulk,
     };
     let path = std::path::Path::new(CA_FILE);
     let dir = path.parent().unwrap();
@@ -101,22 +101,22 @@ fn config() -> Config {
     config.site.name = "fra".to_owned();
     config.telemetry.otlp = format!("https://{ADDRESS}");
     config.telemetry.otlp_ca_file = CA_FILE.to_owned();
-    config.telemetry.sample = 1.0.try_into().unwrap();
+    config.telemetry.sample_ratio = 1.0.try_into().unwrap();
     assert_eq!(config.problems(), []);
     config
 }
 
 /// Starts capturing this thread's log output.
-fn logged() -> (Logs, tracing::subscriber::DefaultGuard) {
+fn capture_logs() -> (LogHandles, tracing::subscriber::DefaultGuard) {
     let config = Config::default();
-    let (subscriber, logs) = subscriber(&config, Place::default(), false, io::sink).unwrap();
+    let (subscriber, logs) = subscriber(&config, LogContext::default(), false, io::sink).unwrap();
     (logs, tracing::subscriber::set_default(subscriber))
 }
 
 /// Creates a span and waits until it is exported or dropped. Returns the (sent, dropped) counts.
-async fn traced(telemetry: &Telemetry, env: &Env) -> (u64, u64) {
+async fn export_one_span(telemetry: &Telemetry, env: &Env) -> (u64, u64) {
     let before = telemetry.counts();
-    drop(env.tracer.begin(None, "work", SpanKind::Server));
+    drop(env.tracer.start_span(None, "work", SpanKind::Server));
     let counted = async {
         while telemetry.counts() == before {
             sleep(BATCH_WAIT).await;
@@ -129,65 +129,65 @@ async fn traced(telemetry: &Telemetry, env: &Env) -> (u64, u64) {
 #[tokio::test(start_paused = true)]
 async fn collector_signed_by_configured_ca_receives_spans() {
     let env = memory::env(71);
-    let collector = collecting(&env).await;
-    with_file(&env, CA).await;
-    let (logs, _guard) = logged();
-    let stop = StopSource::new();
+    let collector = start_collector(&env).await;
+    write_ca_file(&env, CA).await;
+    let (logs, _guard) = capture_logs();
+    let stop = CancellationSource::new();
     let started = Telemetry::start(&config(), env, stop.token()).await;
     let (telemetry, env) = started.unwrap();
     assert_eq!(
-        traced(&telemetry, &env).await,
+        export_one_span(&telemetry, &env).await,
         (1, 0),
         "{}",
         logs.ring.text().0
     );
     assert_eq!(collector.names(), ["work"]);
-    stop.stop();
+    stop.cancel();
 }
 
 #[tokio::test(start_paused = true)]
 async fn untrusted_collector_is_logged_once_with_advice() {
     let env = memory::env(72);
-    let collector = collecting(&env).await;
-    with_file(&env, OTHER_CA).await;
-    let (logs, _guard) = logged();
-    let stop = StopSource::new();
+    let collector = start_collector(&env).await;
+    write_ca_file(&env, OTHER_CA).await;
+    let (logs, _guard) = capture_logs();
+    let stop = CancellationSource::new();
     let started = Telemetry::start(&config(), env, stop.token()).await;
     let (telemetry, env) = started.unwrap();
     for dropped in 1..=3 {
-        assert_eq!(traced(&telemetry, &env).await, (0, dropped));
+        assert_eq!(export_one_span(&telemetry, &env).await, (0, dropped));
     }
     assert_eq!(collector.names(), Vec::<String>::new());
-    let (said, _) = logs.ring.text();
-    let told = said.lines().filter(|line| line.contains("trace export failed"));
-    let told: Vec<&str> = told.collect();
-    assert_eq!(told.len(), 1, "{said}");
-    assert!(told[0].contains("certificate"), "{said}");
-    assert!(told[0].contains("UnknownIssuer"), "{said}");
-    assert!(told[0].contains("telemetry.otlp_ca_file"), "{said}");
-    stop.stop();
+    let (output, _) = logs.ring.text();
+    let warnings = output.lines().filter(|line| line.contains("trace export failed"));
+    let warnings: Vec<&str> = warnings.collect();
+    assert_eq!(warnings.len(), 1, "{output}");
+    assert!(warnings[0].contains("certificate"), "{output}");
+    assert!(warnings[0].contains("UnknownIssuer"), "{output}");
+    assert!(warnings[0].contains("telemetry.otlp_ca_file"), "{output}");
+    stop.cancel();
 }
 
 #[tokio::test(start_paused = true)]
 async fn unreadable_ca_file_fails_startup() {
-    for (file, why) in [
+    for (file, expected) in [
         (None, "file not found"),
         (Some("none"), "no PEM certificate"),
     ] {
-        for named in ["", CA_FILE] {
+        for ca_file in ["", CA_FILE] {
             let env = memory::env(73);
             let mut config = config();
-            config.telemetry.otlp_ca_file = named.to_owned();
+            config.telemetry.otlp_ca_file = ca_file.to_owned();
             if let Some(content) = file {
-                with_file(&env, content.as_bytes()).await;
+                write_ca_file(&env, content.as_bytes()).await;
             }
-            let started = Telemetry::start(&config, env, StopSource::new().token()).await;
+            let started = Telemetry::start(&config, env, CancellationSource::new().token()).await;
             let refused = started.map(drop).expect_err("startup must fail without a usable CA");
-            let said = refused.to_string();
-            assert!(said.contains("telemetry.otlp_ca_file"), "{said}");
-            match named.is_empty() {
-                true => assert!(said.contains("ca-certificates.crt"), "{said}"),
-                false => assert!(said.contains(CA_FILE) && said.contains(why), "{said}"),
+            let output = refused.to_string();
+            assert!(output.contains("telemetry.otlp_ca_file"), "{output}");
+            match ca_file.is_empty() {
+                true => assert!(output.contains("ca-certificates.crt"), "{output}"),
+                false => assert!(output.contains(CA_FILE) && output.contains(expected), "{output}"),
             }
         }
     }

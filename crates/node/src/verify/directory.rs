@@ -12,20 +12,20 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use domain::cell::Cell;
-use domain::control::Control;
+use domain::control::ControlStateMachine;
 use domain::ids::{CellId, NodeId};
 use pb::raft::v1::SnapshotMeta;
 use prost::Message;
-use raft::command_of;
+use raft::decode_command;
 use runtime::{Disk, DiskLock};
-use store::{Chain, Found, GroupId, LogScan, OpenError, SnapshotError, SnapshotStore, identity_of};
+use store::{ChainHash, ScannedRecord, GroupId, LogScan, WalOpenError, SnapshotError, SnapshotStore, read_identity_from};
 use tokio::time::Instant;
 use wire::snapshot::{ControlChunks, StateHash};
 
-use super::journal::{self, JournalProof};
-use super::prover::{Hear, Prover};
-use super::survey::{Standing, Survey};
-use super::{Breach, GroupProof, hex, rules};
+use super::journal::{self, JournalReport};
+use super::verifier::{ReplayObserver, Verifier};
+use super::survey::{CommittedFilter, LogSurvey};
+use super::{RuleViolation, VerifyReport, hex, rules};
 use crate::control::CONTROL_GROUP;
 
 /// Names of the entries in a node's data directory.
@@ -48,7 +48,7 @@ pub enum VerifyError {
     },
     /// The directory contains no log.
     #[error("{} is not a node's data directory: its `log` subdirectory is missing or empty", path.display())]
-    NotThere {
+    NotFound {
         /// Path of the data directory.
         path: PathBuf,
     },
@@ -57,46 +57,46 @@ pub enum VerifyError {
     Io(#[from] io::Error),
     /// The log is corrupt.
     #[error(transparent)]
-    Log(#[from] OpenError),
+    Log(#[from] WalOpenError),
     /// A snapshot is corrupt.
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
 }
 
 /// A snapshot loaded from disk.
-struct Kept {
+struct LoadedSnapshot {
     index: u64,
-    chain: Option<Chain>,
+    chain: Option<ChainHash>,
     hash: [u8; 32],
-    state: State,
+    state: SnapshotState,
 }
 
-enum State {
+enum SnapshotState {
     Cell(Box<Cell>),
-    Control(Box<Control>),
+    Control(Box<ControlStateMachine>),
     Unreadable(String),
 }
 
 /// Result of verifying a data directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DirectoryProof {
+pub struct DirectoryReport {
     /// The verification result for each Raft group, from its snapshot and log.
-    pub groups: Vec<GroupProof>,
+    pub groups: Vec<VerifyReport>,
     /// The node's copy of the control state, or `None` if it has no control group replica.
-    pub control: Option<Control>,
+    pub control: Option<ControlStateMachine>,
     /// The verification result for the audit journal. The groups' results do not depend on it.
-    pub journal: JournalProof,
+    pub journal: JournalReport,
 }
 
 /// Result of replaying the log and audit journal of a data directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Replayed {
+pub struct ReplayResult {
     /// The node that the directory belongs to, or `None` if it has no identity file.
     pub node: Option<NodeId>,
     /// The verification result for each replayed group.
-    pub groups: Vec<GroupProof>,
+    pub groups: Vec<VerifyReport>,
     /// The node's copy of the control state, or `None` if it has no control group replica.
-    pub control: Option<Control>,
+    pub control: Option<ControlStateMachine>,
 }
 
 /// Verifies every Raft group and the audit journal in a data directory.
@@ -107,15 +107,15 @@ pub struct Replayed {
 pub async fn verify_directory(
     disk: Arc<dyn Disk>,
     dir: &Path,
-) -> Result<DirectoryProof, VerifyError> {
-    let mut directory = DataDirectory::read(disk.clone(), dir, Reach::Log).await?;
-    let Replayed {
+) -> Result<DirectoryReport, VerifyError> {
+    let mut directory = DataDirectory::read(disk.clone(), dir, ScanScope::Log).await?;
+    let ReplayResult {
         groups, control, ..
     } = directory.apply(None, &mut |_, _, _| {}).await?;
-    Ok(DirectoryProof {
+    Ok(DirectoryReport {
         groups,
         control,
-        journal: journal::prove(disk, &dir.join(LOG)).await,
+        journal: journal::verify_journal(disk, &dir.join(LOG)).await,
     })
 }
 
@@ -124,8 +124,8 @@ pub async fn verify_directory(
 pub struct DataDirectory {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    reach: Reach,
-    surveyed: Surveyed,
+    scope: ScanScope,
+    first_pass: FirstPass,
     _lock: Option<DiskLock>,
 }
 
@@ -136,29 +136,29 @@ impl DataDirectory {
     /// # Errors
     /// See [`verify_directory`].
     pub async fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<Self, VerifyError> {
-        Self::read(disk, dir, Reach::Journal).await
+        Self::read(disk, dir, ScanScope::Journal).await
     }
 
-    async fn read(disk: Arc<dyn Disk>, dir: &Path, reach: Reach) -> Result<Self, VerifyError> {
+    async fn read(disk: Arc<dyn Disk>, dir: &Path, scope: ScanScope) -> Result<Self, VerifyError> {
         let lock = lock(&*disk, dir).await?;
-        let snapshots = SnapshotStore::as_they_stand(disk.clone(), &dir.join(SNAPSHOTS));
-        let surveyed = survey(&disk, (&dir.join(LOG), reach), &snapshots).await?;
+        let snapshots = SnapshotStore::open_read_only(disk.clone(), &dir.join(SNAPSHOTS));
+        let first_pass = survey(&disk, (&dir.join(LOG), scope), &snapshots).await?;
         Ok(Self {
             disk,
             dir: dir.to_owned(),
-            reach,
-            surveyed,
+            scope,
+            first_pass,
             _lock: lock,
         })
     }
 
     /// Returns the range of log indexes that can be replayed for each cell.
     pub fn cells(&self) -> BTreeMap<CellId, RangeInclusive<u64>> {
-        let Surveyed { groups, kept, .. } = &self.surveyed;
+        let FirstPass { groups, loaded, .. } = &self.first_pass;
         let cells = groups.iter().filter(|(group, _)| group.0 != CONTROL_GROUP);
         let held = cells.map(|(group, survey)| {
-            let from = kept.get(group).filter(|_| survey.is_cut_short);
-            let first = from.map_or(0, |kept| kept.index + 1);
+            let from = loaded.get(group).filter(|_| survey.is_compacted);
+            let first = from.map_or(0, |loaded| loaded.index + 1);
             let last = survey.committed.min(survey.last).unwrap_or(0);
             (CellId(group.0), first..=last)
         });
@@ -168,7 +168,7 @@ impl DataDirectory {
     /// Returns the latest wall-clock time in any cell's entries, in Unix milliseconds, or 0 if
     /// there is none.
     pub fn newest_wall_ms(&self) -> u64 {
-        self.surveyed.newest_wall_ms
+        self.first_pass.newest_wall_ms
     }
 
     /// Replays all entries of the given cells and of the control group. Calls `observer` with the
@@ -179,44 +179,44 @@ impl DataDirectory {
     pub async fn replay(
         mut self,
         cells: &BTreeSet<CellId>,
-        hear: Hear<'_>,
-    ) -> Result<Replayed, VerifyError> {
-        self.apply(Some(cells), hear).await
+        observer: ReplayObserver<'_>,
+    ) -> Result<ReplayResult, VerifyError> {
+        self.apply(Some(cells), observer).await
     }
 
     /// Replays the given cells, or all cells if `cells` is `None`.
     async fn apply(
         &mut self,
         cells: Option<&BTreeSet<CellId>>,
-        hear: Hear<'_>,
-    ) -> Result<Replayed, VerifyError> {
-        let Surveyed {
-            mut groups, kept, ..
-        } = std::mem::take(&mut self.surveyed);
+        observer: ReplayObserver<'_>,
+    ) -> Result<ReplayResult, VerifyError> {
+        let FirstPass {
+            mut groups, loaded, ..
+        } = std::mem::take(&mut self.first_pass);
         groups.retain(|group, _| {
-            let is_asked_for = cells.is_none_or(|cells| cells.contains(&CellId(group.0)));
-            is_asked_for || group.0 == CONTROL_GROUP
+            let is_selected = cells.is_none_or(|cells| cells.contains(&CellId(group.0)));
+            is_selected || group.0 == CONTROL_GROUP
         });
         let mut replays = BTreeMap::new();
         for (group, survey) in &mut groups {
-            replays.insert(*group, Replay::new(*group, survey, kept.get(group)));
+            replays.insert(*group, GroupReplay::new(*group, survey, loaded.get(group)));
         }
         // Each replay has copied what it needs from its snapshot, so free the memory.
-        drop(kept);
-        let mut scan = self.reach.scan(&self.disk, &self.dir.join(LOG)).await?;
+        drop(loaded);
+        let mut scan = self.scope.scan(&self.disk, &self.dir.join(LOG)).await?;
         while scan
             .next_segment(&mut |group, found, _| {
                 if let Some(replay) = replays.get_mut(&group) {
-                    replay.take(found, hear);
+                    replay.process(found, observer);
                 }
             })
             .await?
         {}
-        let (proofs, control) = finish(replays, groups);
-        let identity = identity_of(&*self.disk, &self.dir).await?;
-        Ok(Replayed {
+        let (reports, control) = finish(replays, groups);
+        let identity = read_identity_from(&*self.disk, &self.dir).await?;
+        Ok(ReplayResult {
             node: identity.map(|identity| NodeId(identity.node_id)),
-            groups: proofs,
+            groups: reports,
             control,
         })
     }
@@ -224,15 +224,15 @@ impl DataDirectory {
 
 /// Which files a scan reads.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Reach {
+enum ScanScope {
     /// Only the Raft log, which is all that a node needs to run.
     Log,
     /// The Raft log and the older segments in the audit journal.
     Journal,
 }
 
-impl Reach {
-    async fn scan(self, disk: &Arc<dyn Disk>, log: &Path) -> Result<LogScan, OpenError> {
+impl ScanScope {
+    async fn scan(self, disk: &Arc<dyn Disk>, log: &Path) -> Result<LogScan, WalOpenError> {
         match self {
             Self::Log => LogScan::open(disk.clone(), log).await,
             Self::Journal => LogScan::with_journal(disk.clone(), log).await,
@@ -242,21 +242,21 @@ impl Reach {
 
 /// Finishes all replays. Returns the result for each group and the control state.
 fn finish(
-    replays: BTreeMap<GroupId, Replay>,
-    mut surveys: BTreeMap<GroupId, Survey>,
-) -> (Vec<GroupProof>, Option<Control>) {
+    replays: BTreeMap<GroupId, GroupReplay>,
+    mut surveys: BTreeMap<GroupId, LogSurvey>,
+) -> (Vec<VerifyReport>, Option<ControlStateMachine>) {
     let mut control = None;
     let finished = replays.into_iter().map(|(group, replay)| {
         let survey = surveys.remove(&group).unwrap_or_default();
-        if let Some(state) = replay.prover.control_state() {
+        if let Some(state) = replay.verifier.control_state() {
             control = Some(state.clone());
         }
         replay.finish(group, survey)
     });
-    let mut groups: Vec<GroupProof> = finished.collect();
+    let mut groups: Vec<VerifyReport> = finished.collect();
     // Ignore the remains of abandoned cells, because their logs are not retained.
     if let Some(control) = &control {
-        groups.retain(|proof| !control.parts().is_given_up(CellId(proof.group)));
+        groups.retain(|report| !control.state().is_abandoned(CellId(report.group)));
     }
     (groups, control)
 }
@@ -266,10 +266,10 @@ fn finish(
 async fn lock(disk: &dyn Disk, dir: &Path) -> Result<Option<DiskLock>, VerifyError> {
     let path = dir.to_owned();
     let names = disk.list(dir).await;
-    let names = names.map_err(|_| VerifyError::NotThere { path: path.clone() })?;
+    let names = names.map_err(|_| VerifyError::NotFound { path: path.clone() })?;
     let segments = disk.list(&dir.join(LOG)).await.unwrap_or_default();
     if segments.is_empty() {
-        return Err(VerifyError::NotThere { path });
+        return Err(VerifyError::NotFound { path });
     }
     if !names.iter().any(|name| name == LOCK) {
         return Ok(None);
@@ -283,66 +283,66 @@ async fn lock(disk: &dyn Disk, dir: &Path) -> Result<Option<DiskLock>, VerifyErr
 
 /// Results of the first pass over the log.
 #[derive(Default)]
-struct Surveyed {
-    groups: BTreeMap<GroupId, Survey>,
+struct FirstPass {
+    groups: BTreeMap<GroupId, LogSurvey>,
     /// The current snapshot of each group.
-    kept: BTreeMap<GroupId, Kept>,
+    loaded: BTreeMap<GroupId, LoadedSnapshot>,
     newest_wall_ms: u64,
 }
 
 /// Loads each group's snapshot and makes the first pass over the log.
 async fn survey(
     disk: &Arc<dyn Disk>,
-    (log, reach): (&Path, Reach),
+    (log, scope): (&Path, ScanScope),
     snapshots: &SnapshotStore,
-) -> Result<Surveyed, VerifyError> {
-    let mut surveyed = Surveyed::default();
+) -> Result<FirstPass, VerifyError> {
+    let mut first_pass = FirstPass::default();
     for group in snapshots.groups().await? {
         if let Some(found) = read_snapshot(snapshots, group).await? {
-            surveyed.kept.insert(group, found);
+            first_pass.loaded.insert(group, found);
         }
     }
-    let Surveyed {
+    let FirstPass {
         groups,
-        kept,
+        loaded,
         newest_wall_ms,
-    } = &mut surveyed;
-    let mut scan = reach.scan(disk, log).await?;
+    } = &mut first_pass;
+    let mut scan = scope.scan(disk, log).await?;
     loop {
         // Decode only each cell's last command in a segment, because wall-clock times rarely go
         // backward.
         let mut last = BTreeMap::new();
-        let is_more = scan
-            .next_segment(&mut |group, found, place| {
-                if let Found::Entry { record, .. } = &found
+        let has_more = scan
+            .next_segment(&mut |group, found, location| {
+                if let ScannedRecord::Entry { record, .. } = &found
                     && group.0 != CONTROL_GROUP
-                    && command_of(&record.payload).is_some()
+                    && decode_command(&record.payload).is_some()
                 {
                     last.insert(group, record.payload.clone());
                 }
                 let survey = groups.entry(group).or_default();
-                let snapshot = kept.get(&group).map(|kept| kept.index);
-                survey.take(found, snapshot, place);
+                let snapshot = loaded.get(&group).map(|loaded| loaded.index);
+                survey.process(found, snapshot, location);
             })
             .await?;
         let clocks = last.values().map(wall_ms_of);
         *newest_wall_ms = clocks.fold(*newest_wall_ms, u64::max);
-        if !is_more {
-            return Ok(surveyed);
+        if !has_more {
+            return Ok(first_pass);
         }
     }
 }
 
 /// Returns the wall-clock time of a cell entry in Unix milliseconds, or 0 if it has none.
 fn wall_ms_of(payload: &Bytes) -> u64 {
-    let entry = command_of(payload).and_then(|command| wire::cell::decode_entry(command).ok());
+    let entry = decode_command(payload).and_then(|command| wire::cell::decode_entry(command).ok());
     entry.map_or(0, |entry| entry.wall_ms)
 }
 
 async fn read_snapshot(
     snapshots: &SnapshotStore,
     group: GroupId,
-) -> Result<Option<Kept>, VerifyError> {
+) -> Result<Option<LoadedSnapshot>, VerifyError> {
     let Some(file) = snapshots.current(group).await? else {
         return Ok(None);
     };
@@ -354,90 +354,90 @@ async fn read_snapshot(
     }
     let state = if group.0 == CONTROL_GROUP {
         match wire::snapshot::decode_control(&chunks) {
-            Ok(control) => State::Control(Box::new(control)),
-            Err(error) => State::Unreadable(error.to_string()),
+            Ok(control) => SnapshotState::Control(Box::new(control)),
+            Err(error) => SnapshotState::Unreadable(error.to_string()),
         }
     } else {
         match wire::snapshot::decode_cell(&chunks) {
-            Ok(cell) => State::Cell(Box::new(cell)),
-            Err(error) => State::Unreadable(error.to_string()),
+            Ok(cell) => SnapshotState::Cell(Box::new(cell)),
+            Err(error) => SnapshotState::Unreadable(error.to_string()),
         }
     };
-    let chain = <[u8; 16]>::try_from(header.chain.as_ref()).ok().map(Chain);
-    Ok(Some(Kept {
+    let chain = <[u8; 16]>::try_from(header.chain.as_ref()).ok().map(ChainHash);
+    Ok(Some(LoadedSnapshot {
         index: header.last_log_id.map_or(0, |id| id.index),
         chain,
-        hash: StateHash::of_chunks(&chunks),
+        hash: StateHash::hash_chunks(&chunks),
         state,
     }))
 }
 
 /// State of the replay of one Raft group.
-struct Replay {
-    prover: Prover,
-    standing: Standing,
+struct GroupReplay {
+    verifier: Verifier,
+    filter: CommittedFilter,
     from_snapshot: Option<u64>,
     /// Index and hash of a snapshot to compare the replayed state with. Set if the log reaches back
     /// past the snapshot.
     compare_at: Option<(u64, [u8; 32])>,
     first: Option<u64>,
-    breach: Option<Breach>,
-    took_ms: u64,
+    violation: Option<RuleViolation>,
+    elapsed_us: u64,
 }
 
-impl Replay {
-    fn new(group: GroupId, survey: &mut Survey, kept: Option<&Kept>) -> Self {
-        let standing = survey.finish();
-        let skips = Arc::new(standing.skips.clone());
+impl GroupReplay {
+    fn new(group: GroupId, survey: &mut LogSurvey, loaded: Option<&LoadedSnapshot>) -> Self {
+        let filter = survey.finish();
+        let skips = Arc::new(filter.skips.clone());
         let is_control = group.0 == CONTROL_GROUP;
         // If the log is complete, replay all of it and compare the snapshot along the way.
-        let from = kept.filter(|_| survey.is_cut_short);
-        let breach = kept.and_then(|kept| check_snapshot(kept, survey));
-        let prover = match (
+        let from = loaded.filter(|_| survey.is_compacted);
+        let violation = loaded.and_then(|loaded| check_snapshot(loaded, survey));
+        let verifier = match (
             is_control,
-            from.map(|kept| (&kept.state, kept.index, kept.chain)),
+            from.map(|loaded| (&loaded.state, loaded.index, loaded.chain)),
         ) {
-            (true, Some((State::Control(control), index, _))) => {
-                Prover::control(Some(((**control).clone(), index)), skips)
+            (true, Some((SnapshotState::Control(control), index, _))) => {
+                Verifier::control(Some(((**control).clone(), index)), skips)
             }
-            (true, _) => Prover::control(None, skips),
-            (false, Some((State::Cell(cell), index, chain))) => Prover::cell(
+            (true, _) => Verifier::control(None, skips),
+            (false, Some((SnapshotState::Cell(cell), index, chain))) => Verifier::cell(
                 CellId(group.0),
                 Some(((**cell).clone(), index, chain)),
                 skips,
             ),
-            (false, _) => Prover::cell(CellId(group.0), None, skips),
+            (false, _) => Verifier::cell(CellId(group.0), None, skips),
         };
-        let compared = kept.filter(|_| !survey.is_cut_short);
+        let compared = loaded.filter(|_| !survey.is_compacted);
         Self {
-            prover,
-            standing,
-            from_snapshot: from.map(|kept| kept.index),
-            compare_at: compared.map(|kept| (kept.index, kept.hash)),
+            verifier,
+            filter,
+            from_snapshot: from.map(|loaded| loaded.index),
+            compare_at: compared.map(|loaded| (loaded.index, loaded.hash)),
             first: None,
-            breach,
-            took_ms: 0,
+            violation,
+            elapsed_us: 0,
         }
     }
 
-    fn take(&mut self, found: Found, hear: Hear<'_>) {
-        let Found::Entry { record, chain } = found else {
-            self.standing.stands(None);
+    fn process(&mut self, found: ScannedRecord, observer: ReplayObserver<'_>) {
+        let ScannedRecord::Entry { record, chain } = found else {
+            self.filter.accept_next(None);
             return;
         };
-        let stands = self.standing.stands(Some(record.index));
-        if !stands || self.breach.is_some() {
+        let is_committed = self.filter.accept_next(Some(record.index));
+        if !is_committed || self.violation.is_some() {
             return;
         }
-        if self.prover.applied() < Some(record.index) {
+        if self.verifier.applied() < Some(record.index) {
             self.first.get_or_insert(record.index);
         }
         let start = Instant::now();
-        if let Err(breach) = self.prover.take_hearing(&record, chain, hear) {
-            self.breach = Some(breach);
+        if let Err(violation) = self.verifier.replay_with_observer(&record, chain, observer) {
+            self.violation = Some(violation);
         }
         self.compare(record.index);
-        self.took_ms += u64::try_from(start.elapsed().as_micros()).unwrap_or(u64::MAX);
+        self.elapsed_us += u64::try_from(start.elapsed().as_micros()).unwrap_or(u64::MAX);
     }
 
     /// Compares the replayed state with the snapshot if the snapshot was taken at `index`.
@@ -445,62 +445,62 @@ impl Replay {
         let Some((_, theirs)) = self.compare_at.filter(|(at, _)| *at == index) else {
             return;
         };
-        let cell = self.prover.state().map(hash_of);
-        let Some(ours) = cell.or_else(|| self.prover.control_state().map(hash_of_control)) else {
+        let cell = self.verifier.state().map(hash_of);
+        let Some(ours) = cell.or_else(|| self.verifier.control_state().map(hash_of_control)) else {
             return;
         };
-        if ours != theirs && self.breach.is_none() {
-            let seen = format!(
+        if ours != theirs && self.violation.is_none() {
+            let detail = format!(
                 "the replayed state has hash {}, but the snapshot has {}",
                 hex(&ours),
                 hex(&theirs)
             );
-            self.breach = Some(Breach::new(index, rules::SNAPSHOT, seen));
+            self.violation = Some(RuleViolation::new(index, rules::SNAPSHOT, detail));
         }
     }
 
-    fn finish(mut self, group: GroupId, survey: Survey) -> GroupProof {
-        let breach = earliest(survey.breach, self.breach.take());
-        let breach = breach.or_else(|| self.prover.finish().err());
-        let (committed, last) = (self.standing.committed, self.standing.last);
-        let tally = &self.prover.tally;
-        let cell = self.prover.state();
-        GroupProof {
+    fn finish(mut self, group: GroupId, survey: LogSurvey) -> VerifyReport {
+        let violation = earliest(survey.violation, self.violation.take());
+        let violation = violation.or_else(|| self.verifier.finish().err());
+        let (committed, last) = (self.filter.committed, self.filter.last);
+        let stats = &self.verifier.stats;
+        let cell = self.verifier.state();
+        VerifyReport {
             group: group.0,
             first: self.first.unwrap_or(0),
-            last: self.prover.applied().unwrap_or(0),
-            entries: tally.entries,
+            last: self.verifier.applied().unwrap_or(0),
+            entries: stats.entries,
             uncommitted: last.unwrap_or(0).saturating_sub(committed.unwrap_or(0)),
             from_snapshot: self.from_snapshot,
-            skipped: self.standing.skips.iter().copied().collect(),
-            checkpoints: tally.checkpoints,
+            skipped: self.filter.skips.iter().copied().collect(),
+            checkpoints: stats.checkpoints,
             conversations: cell.map_or(0, |cell| cell.state().meta().conversations),
-            messages: tally.messages,
-            first_wall_ms: tally.first_wall_ms,
-            last_wall_ms: tally.last_wall_ms,
+            messages: stats.messages,
+            first_wall_ms: stats.first_wall_ms,
+            last_wall_ms: stats.last_wall_ms,
             log_chain: survey.at_committed.map(|c| hex(&c.0)).unwrap_or_default(),
             machine_chain: cell.map_or(String::new(), |cell| cell.state().meta().chain.to_string()),
             state_hash: cell.map_or(String::new(), |cell| hex(&hash_of(cell))),
-            took_ms: self.took_ms / 1_000,
-            breach,
+            duration_ms: self.elapsed_us / 1_000,
+            violation,
         }
     }
 }
 
 /// Checks that a snapshot can be decoded and that its log chain hash matches the log.
-fn check_snapshot(kept: &Kept, survey: &Survey) -> Option<Breach> {
-    if let State::Unreadable(reason) = &kept.state {
-        let seen = format!("cannot decode the snapshot: {reason}");
-        return Some(Breach::new(kept.index, rules::READABLE, seen));
+fn check_snapshot(loaded: &LoadedSnapshot, survey: &LogSurvey) -> Option<RuleViolation> {
+    if let SnapshotState::Unreadable(reason) = &loaded.state {
+        let detail = format!("cannot decode the snapshot: {reason}");
+        return Some(RuleViolation::new(loaded.index, rules::READABLE, detail));
     }
-    let (ours, theirs) = survey.at_snapshot.zip(kept.chain)?;
+    let (ours, theirs) = survey.at_snapshot.zip(loaded.chain)?;
     (ours != theirs).then(|| {
-        let seen = format!("the log chain at this index is {ours}, but the snapshot has {theirs}");
-        Breach::new(kept.index, rules::SNAPSHOT, seen)
+        let detail = format!("the log chain at this index is {ours}, but the snapshot has {theirs}");
+        RuleViolation::new(loaded.index, rules::SNAPSHOT, detail)
     })
 }
 
-fn earliest(one: Option<Breach>, other: Option<Breach>) -> Option<Breach> {
+fn earliest(one: Option<RuleViolation>, other: Option<RuleViolation>) -> Option<RuleViolation> {
     match (one, other) {
         (Some(one), Some(other)) if other.index < one.index => Some(other),
         (Some(one), _) => Some(one),
@@ -517,7 +517,7 @@ fn hash_of(cell: &Cell) -> [u8; 32] {
     }
 }
 
-fn hash_of_control(control: &Control) -> [u8; 32] {
-    let chunks: Vec<Vec<u8>> = ControlChunks::new(control.parts()).collect();
-    StateHash::of_chunks(&chunks)
+fn hash_of_control(control: &ControlStateMachine) -> [u8; 32] {
+    let chunks: Vec<Vec<u8>> = ControlChunks::new(control.state()).collect();
+    StateHash::hash_chunks(&chunks)
 }

@@ -15,7 +15,7 @@ use store::{JournalContent, JournalFault, JournalProblem, read_journal};
 
 /// Result of verifying an audit journal.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct JournalProof {
+pub struct JournalReport {
     /// Number of segments in the journal.
     pub segments: u64,
     /// Total size of the segments, in bytes.
@@ -26,18 +26,18 @@ pub struct JournalProof {
     /// The latest UTC day on which a segment moved to the journal.
     pub newest_day: Option<u32>,
     /// A summary for each group that has entries in the journal.
-    pub groups: Vec<JournalledGroup>,
+    pub groups: Vec<JournalGroupSummary>,
     /// The violations found, in file order.
-    pub breaches: Vec<JournalBreach>,
+    pub violations: Vec<JournalViolation>,
     /// Number of further violations that are not listed individually.
-    pub more_breaches: u64,
+    pub more_violations: u64,
     /// The reason that the journal could not be read, or `None` if it was read.
     pub unreadable: Option<String>,
 }
 
 /// The entries of one Raft group in the audit journal.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct JournalledGroup {
+pub struct JournalGroupSummary {
     /// The group ID. The control group is 0.
     pub group: u32,
     /// Index of the group's first entry in the journal.
@@ -53,42 +53,42 @@ pub struct JournalledGroup {
 
 /// An integrity violation in the audit journal.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct JournalBreach {
+pub struct JournalViolation {
     /// The group ID and the first and last affected index, or `None` if they cannot be determined.
     pub entries: Option<(u32, u64, u64)>,
     /// Description of the problem.
-    pub seen: &'static str,
+    pub detail: &'static str,
     /// The file and byte offset of the problem.
-    pub place: String,
+    pub location: String,
 }
 
-impl fmt::Display for JournalBreach {
+impl fmt::Display for JournalViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.entries {
             Some((_, first, last)) if first == last => write!(f, "at entry {first}: ")?,
             Some((_, first, last)) => write!(f, "at entries {first} to {last}: ")?,
             None => {}
         }
-        write!(f, "{} ({})", self.seen, self.place)
+        write!(f, "{} ({})", self.detail, self.location)
     }
 }
 
 /// Verifies the audit journal that belongs to the log directory `log`.
-pub(super) async fn prove(disk: Arc<dyn Disk>, log: &Path) -> JournalProof {
+pub(super) async fn verify_journal(disk: Arc<dyn Disk>, log: &Path) -> JournalReport {
     match read_journal(disk, log).await {
-        Ok(content) => proof_of(content),
-        Err(error) => JournalProof {
+        Ok(content) => to_report(content),
+        Err(error) => JournalReport {
             unreadable: Some(error.to_string()),
-            ..JournalProof::default()
+            ..JournalReport::default()
         },
     }
 }
 
-fn proof_of(content: JournalContent) -> JournalProof {
+fn to_report(content: JournalContent) -> JournalReport {
     let ends = |range: &RangeInclusive<u64>| (*range.start(), *range.end());
     let groups = content.groups.into_iter().map(|held| {
         let (first, last) = ends(&held.indexes);
-        JournalledGroup {
+        JournalGroupSummary {
             group: held.group.0,
             first,
             last,
@@ -96,30 +96,30 @@ fn proof_of(content: JournalContent) -> JournalProof {
             gap: held.gap.as_ref().map(ends),
         }
     });
-    JournalProof {
+    JournalReport {
         segments: content.segments,
         bytes: content.bytes,
         oldest_day: content.oldest_day,
         newest_day: content.newest_day,
         groups: groups.collect(),
-        breaches: content.problems.into_iter().map(breach_of).collect(),
-        more_breaches: content.more_problems,
+        violations: content.problems.into_iter().map(to_violation).collect(),
+        more_violations: content.more_problems,
         unreadable: None,
     }
 }
 
-fn breach_of(problem: JournalProblem) -> JournalBreach {
-    let seen = match problem.fault {
+fn to_violation(problem: JournalProblem) -> JournalViolation {
+    let detail = match problem.fault {
         JournalFault::Checksum => "a record does not match its checksum",
         JournalFault::Chain => "the content does not match the hash chain: it was altered",
         JournalFault::Missing => "a segment is missing from the middle of the journal",
         JournalFault::Unreadable => "a segment header is corrupt or was written by a newer version",
     };
     let entries = problem.entries;
-    let place = problem.place;
-    JournalBreach {
+    let location = problem.location;
+    JournalViolation {
         entries: entries.map(|(group, range)| (group.0, *range.start(), *range.end())),
-        seen,
-        place: format!("file {}, byte {}", place.file.display(), place.offset),
+        detail,
+        location: format!("file {}, byte {}", location.file.display(), location.offset),
     }
 }

@@ -8,22 +8,22 @@
 //!
 //! The cell invariants are in the `acd` crate, and the log format is in `storage`.
 
-pub(crate) mod ask;
+pub(crate) mod coordinator;
 mod directory;
 mod journal;
 pub(crate) mod live;
-mod prover;
+mod verifier;
 #[cfg(test)]
-mod prover_test;
+mod verifier_test;
 mod survey;
 #[cfg(test)]
 mod verify_test;
 
 use std::fmt;
 
-pub use directory::{DataDirectory, DirectoryProof, Replayed, VerifyError, verify_directory};
-pub use journal::{JournalBreach, JournalProof, JournalledGroup};
-pub use prover::{Prover, Tally};
+pub use directory::{DataDirectory, DirectoryReport, ReplayResult, VerifyError, verify_directory};
+pub use journal::{JournalViolation, JournalReport, JournalGroupSummary};
+pub use verifier::{Verifier, ReplayStats};
 
 /// Names of the rules that the verifier checks in addition to the state machine's invariants.
 mod rules {
@@ -31,60 +31,60 @@ mod rules {
     pub(super) const MACHINE_CHAIN: &str = "the state machine chain matches the checkpoint";
     pub(super) const READABLE: &str = "every entry can be decoded";
     pub(super) const VERSION: &str = "no entry is newer than the active state machine version";
-    pub(super) const GOES_ON: &str = "the state machine does not panic";
+    pub(super) const NO_PANIC: &str = "the state machine does not panic";
     pub(super) const NO_GAP: &str = "the log has no gap";
     pub(super) const BARRIER: &str = "each term begins with a leader start command";
-    pub(super) const SERVED: &str = "the replica's live state matches its replayed log";
+    pub(super) const LIVE_STATE: &str = "the replica's live state matches its replayed log";
     pub(super) const SNAPSHOT: &str = "the snapshot matches the replayed log";
 }
 
 /// A violated rule and where it was found.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Breach {
+pub struct RuleViolation {
     /// Index of the log entry at which the violation was detected.
     pub index: u64,
     /// Name of the violated rule.
     pub rule: String,
     /// Description of what was observed.
-    pub seen: String,
+    pub detail: String,
     /// The entry's file and byte offset, if known.
-    pub place: Option<String>,
+    pub location: Option<String>,
     /// The affected entity, if a cell invariant was violated.
-    pub about: Option<Box<About>>,
+    pub subject: Option<Box<AffectedEntity>>,
 }
 
 /// The entity that a violated cell invariant refers to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct About {
+pub struct AffectedEntity {
     /// The conversation, agent or queue, or the cell as a whole.
-    pub who: String,
+    pub name: String,
     /// The most recent log entries that affected the entity, oldest first.
-    pub before: Vec<String>,
+    pub recent_entries: Vec<String>,
 }
 
-impl Breach {
+impl RuleViolation {
     /// Returns the most recent log entries that affected the violation's subject, oldest first.
     #[must_use]
-    pub fn before(&self) -> &[String] {
-        self.about.as_ref().map_or(&[], |about| &about.before)
+    pub fn recent_entries(&self) -> &[String] {
+        self.subject.as_ref().map_or(&[], |subject| &subject.recent_entries)
     }
 
-    pub(crate) fn new(index: u64, rule: impl Into<String>, seen: impl Into<String>) -> Self {
+    pub(crate) fn new(index: u64, rule: impl Into<String>, detail: impl Into<String>) -> Self {
         Self {
             index,
             rule: rule.into(),
-            seen: seen.into(),
-            place: None,
-            about: None,
+            detail: detail.into(),
+            location: None,
+            subject: None,
         }
     }
 }
 
-impl fmt::Display for Breach {
+impl fmt::Display for RuleViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "at entry {}: {} - {}", self.index, self.rule, self.seen)?;
-        match &self.place {
-            Some(place) => write!(f, " ({place})"),
+        write!(f, "at entry {}: {} - {}", self.index, self.rule, self.detail)?;
+        match &self.location {
+            Some(location) => write!(f, " ({location})"),
             None => Ok(()),
         }
     }
@@ -92,7 +92,7 @@ impl fmt::Display for Breach {
 
 /// Result of verifying one Raft group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct GroupProof {
+pub struct VerifyReport {
     /// The group ID. The control group is 0.
     pub group: u32,
     /// Index of the first replayed entry.
@@ -126,9 +126,9 @@ pub struct GroupProof {
     /// Hash of the entire final state, in hexadecimal. Empty for the control group.
     pub state_hash: String,
     /// Duration of the replay, in milliseconds.
-    pub took_ms: u64,
+    pub duration_ms: u64,
     /// The first violation found, if any.
-    pub breach: Option<Breach>,
+    pub violation: Option<RuleViolation>,
 }
 
 pub(crate) fn hex(bytes: &[u8]) -> String {

@@ -10,9 +10,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use bytes::Bytes;
 use pb::raft::v1::{EntryBody, LogId, entry_body};
 use prost::Message;
-use store::{Chain, Found, FoundAt, Record};
+use store::{ChainHash, ScannedRecord, FoundAt, LogRecord};
 
-use super::{Breach, rules};
+use super::{RuleViolation, rules};
 
 /// Number of recent chain hashes kept for handling a truncation. Only uncommitted entries are
 /// truncated, and a leader has at most a few thousand of those. At 24 bytes each, they take 1.5 MiB
@@ -23,94 +23,94 @@ const TAG_SKIP: u8 = 0x1a;
 
 /// Results of the first pass for one Raft group.
 #[derive(Default)]
-pub(crate) struct Survey {
+pub(crate) struct LogSurvey {
     /// True if the log was compacted, so that it cannot be replayed from the beginning.
-    pub(crate) is_cut_short: bool,
+    pub(crate) is_compacted: bool,
     /// The highest index that is known to be committed.
     pub(crate) committed: Option<u64>,
     /// Index of the last entry.
     pub(crate) last: Option<u64>,
     /// Skip markers: maps the index of each marker to the index of the entry that it skips.
-    words: BTreeMap<u64, u64>,
+    skip_markers: BTreeMap<u64, u64>,
     /// For each truncation, its position among this group's log records and the last index that it
     /// kept.
-    cuts: Vec<(u64, Option<u64>)>,
+    truncations: Vec<(u64, Option<u64>)>,
     /// Number of this group's log records read so far.
-    read: u64,
-    known: bool,
-    tail: Chain,
-    chains: VecDeque<(u64, Chain)>,
+    records_read: u64,
+    has_records: bool,
+    tail: ChainHash,
+    chains: VecDeque<(u64, ChainHash)>,
     /// The chain hash at the index of the group's snapshot, if the log covers it.
-    pub(crate) at_snapshot: Option<Chain>,
+    pub(crate) at_snapshot: Option<ChainHash>,
     /// The chain hash at the last committed entry.
-    pub(crate) at_committed: Option<Chain>,
-    pub(crate) breach: Option<Breach>,
+    pub(crate) at_committed: Option<ChainHash>,
+    pub(crate) violation: Option<RuleViolation>,
 }
 
-impl Survey {
+impl LogSurvey {
     /// Processes the group's next log record. `snapshot` is the index of the group's snapshot.
-    pub(crate) fn take(
+    pub(crate) fn process(
         &mut self,
-        found: Found,
+        found: ScannedRecord,
         snapshot: Option<u64>,
-        place: &dyn Fn() -> FoundAt,
+        location: &dyn Fn() -> FoundAt,
     ) {
-        self.read += 1;
+        self.records_read += 1;
         match found {
-            Found::Entry { record, chain } => {
-                self.entry(&record, chain, place);
+            ScannedRecord::Entry { record, chain } => {
+                self.entry(&record, chain, location);
                 if Some(record.index) == snapshot {
                     self.at_snapshot = Some(self.tail);
                 }
             }
-            Found::Truncated { keep } => self.cut(keep),
-            Found::Purged { upto, chain } => {
+            ScannedRecord::Truncated { keep } => self.truncate(keep),
+            ScannedRecord::Purged { upto, chain } => {
                 if Some(upto.index) == snapshot {
                     self.at_snapshot.get_or_insert(chain);
                 }
                 // The replica installed a snapshot from the leader, and the log restarts after it.
                 if self.last.is_none_or(|last| last < upto.index) {
-                    self.is_cut_short = true;
-                    self.begin_at(upto.index, chain);
+                    self.is_compacted = true;
+                    self.restart_at(upto.index, chain);
                 }
             }
-            Found::Committed(mark) => self.note_committed(&mark),
-            Found::Restated {
+            ScannedRecord::Committed(mark) => self.record_commit(&mark),
+            ScannedRecord::Summary {
                 last, committed, ..
             } => {
-                if !self.known {
-                    self.is_cut_short = last.is_some();
+                if !self.has_records {
+                    self.is_compacted = last.is_some();
                     if let Some((id, chain)) = last {
-                        self.begin_at(id.index, chain);
+                        self.restart_at(id.index, chain);
                     }
                     if let Some(mark) = committed {
-                        self.note_committed(&mark);
+                        self.record_commit(&mark);
                     }
                 }
             }
         }
-        self.known = true;
+        self.has_records = true;
     }
 
-    fn begin_at(&mut self, index: u64, chain: Chain) {
+    fn restart_at(&mut self, index: u64, chain: ChainHash) {
         self.last = Some(index);
         self.tail = chain;
         self.chains.clear();
         self.chains.push_back((index, chain));
     }
 
-    fn note_committed(&mut self, mark: &[u8]) {
+    fn record_commit(&mut self, mark: &[u8]) {
         if let Ok(id) = LogId::decode(mark) {
             self.committed = self.committed.max(Some(id.index));
         }
     }
 
-    fn entry(&mut self, record: &Record, written: Chain, place: &dyn Fn() -> FoundAt) {
+    fn entry(&mut self, record: &LogRecord, written: ChainHash, location: &dyn Fn() -> FoundAt) {
         let index = record.index;
         let chain = self.tail.next(record.term, index, &record.payload);
         let follows = self.last.is_none_or(|last| last + 1 == index);
-        if self.breach.is_none() && (chain != written || !follows) {
-            let (rule, seen) = match follows {
+        if self.violation.is_none() && (chain != written || !follows) {
+            let (rule, detail) = match follows {
                 true => (
                     rules::LOG_CHAIN,
                     format!("the stored chain hash is {written}, but the content hashes to {chain}"),
@@ -120,10 +120,10 @@ impl Survey {
                     format!("the previous entry has index {}", self.last.unwrap_or(0)),
                 ),
             };
-            let at = place();
-            self.breach = Some(Breach {
-                place: Some(format!("file {}, byte {}", at.file.display(), at.offset)),
-                ..Breach::new(index, rule, seen)
+            let at = location();
+            self.violation = Some(RuleViolation {
+                location: Some(format!("file {}, byte {}", at.file.display(), at.offset)),
+                ..RuleViolation::new(index, rule, detail)
             });
         }
         // Continue from the stored hash, so that an altered record is reported only once. Later
@@ -134,15 +134,15 @@ impl Survey {
             self.chains.pop_front();
         }
         self.chains.push_back((index, written));
-        if let Some(entry) = skip_word(&record.payload) {
-            self.words.insert(index, entry);
+        if let Some(entry) = parse_skip_marker(&record.payload) {
+            self.skip_markers.insert(index, entry);
         }
     }
 
-    fn cut(&mut self, kept: Option<(u64, Chain)>) {
+    fn truncate(&mut self, kept: Option<(u64, ChainHash)>) {
         let keep = kept.map(|(index, _)| index);
-        self.cuts.push((self.read, keep));
-        self.words.retain(|index, _| Some(*index) <= keep);
+        self.truncations.push((self.records_read, keep));
+        self.skip_markers.retain(|index, _| Some(*index) <= keep);
         while self
             .chains
             .back()
@@ -155,12 +155,12 @@ impl Survey {
         if let Some(kept) = kept.filter(|_| self.chains.is_empty()) {
             self.chains.push_back(kept);
         }
-        self.tail = kept.map_or(Chain::default(), |(_, chain)| chain);
+        self.tail = kept.map_or(ChainHash::default(), |(_, chain)| chain);
         self.last = keep;
     }
 
     /// Finishes the first pass and returns a filter that selects the committed entries.
-    pub(crate) fn finish(&mut self) -> Standing {
+    pub(crate) fn finish(&mut self) -> CommittedFilter {
         let committed = self.committed.min(self.last);
         let found = self
             .chains
@@ -168,59 +168,59 @@ impl Survey {
             .rev()
             .find(|(index, _)| Some(*index) == committed);
         self.at_committed = found.map(|(_, chain)| *chain);
-        let words = self
-            .words
+        let skip_markers = self
+            .skip_markers
             .iter()
-            .filter(|(word, _)| Some(**word) <= committed);
-        let skips: BTreeSet<u64> = words.map(|(_, entry)| *entry).collect();
+            .filter(|(marker_index, _)| Some(**marker_index) <= committed);
+        let skips: BTreeSet<u64> = skip_markers.map(|(_, entry)| *entry).collect();
         // Working backward, compute the lowest index that any later truncation keeps.
         let mut least = None;
-        let mut cuts: Vec<(u64, Option<u64>)> = Vec::with_capacity(self.cuts.len());
-        for (at, keep) in self.cuts.iter().rev() {
+        let mut truncations: Vec<(u64, Option<u64>)> = Vec::with_capacity(self.truncations.len());
+        for (at, keep) in self.truncations.iter().rev() {
             let lowest = least.map_or(*keep, |least: Option<u64>| least.min(*keep));
             least = Some(lowest);
-            cuts.push((*at, lowest));
+            truncations.push((*at, lowest));
         }
-        cuts.reverse();
-        Standing {
+        truncations.reverse();
+        CommittedFilter {
             committed,
             last: self.last,
             skips,
-            cuts,
-            read: 0,
+            truncations,
+            records_read: 0,
         }
     }
 }
 
 /// Selects, during the second pass, the entries that are committed and were never truncated.
 #[derive(Default)]
-pub(crate) struct Standing {
+pub(crate) struct CommittedFilter {
     pub(crate) committed: Option<u64>,
     pub(crate) last: Option<u64>,
     pub(crate) skips: BTreeSet<u64>,
     /// For each truncation, its position among the log records and the lowest index that it or any
     /// later one keeps.
-    cuts: Vec<(u64, Option<u64>)>,
-    read: u64,
+    truncations: Vec<(u64, Option<u64>)>,
+    records_read: u64,
 }
 
-impl Standing {
+impl CommittedFilter {
     /// Advances past the next log record and returns true if it is a committed entry that was never
     /// truncated. Call this for every record, with `None` for those that are not entries.
-    pub(crate) fn stands(&mut self, index: Option<u64>) -> bool {
-        self.read += 1;
+    pub(crate) fn accept_next(&mut self, index: Option<u64>) -> bool {
+        self.records_read += 1;
         let Some(index) = index else { return false };
-        let next = self.cuts.partition_point(|(at, _)| *at <= self.read);
-        let cut = self
-            .cuts
+        let next = self.truncations.partition_point(|(at, _)| *at <= self.records_read);
+        let truncate = self
+            .truncations
             .get(next)
             .is_some_and(|(_, keep)| Some(index) > *keep);
-        !cut && Some(index) <= self.committed
+        !truncate && Some(index) <= self.committed
     }
 }
 
 /// Returns the index of the entry to skip if `body` is a skip marker.
-pub(super) fn skip_word(body: &Bytes) -> Option<u64> {
+pub(super) fn parse_skip_marker(body: &Bytes) -> Option<u64> {
     if body.first() != Some(&TAG_SKIP) {
         return None;
     }
@@ -236,30 +236,30 @@ mod tests {
 
     /// Builds a sequence of log records as a segment would contain them.
     #[derive(Default)]
-    struct Made {
-        found: Vec<Found>,
-        chains: Vec<Chain>,
+    struct LogBuilder {
+        found: Vec<ScannedRecord>,
+        chains: Vec<ChainHash>,
     }
 
-    impl Made {
+    impl LogBuilder {
         fn entry(&mut self, term: u64, payload: &'static [u8]) {
             let index = self.chains.len() as u64 + 1;
             let before = self.chains.last().copied().unwrap_or_default();
             let chain = before.next(term, index, payload);
             self.chains.push(chain);
-            let record = Record {
+            let record = LogRecord {
                 term,
                 leader_node: 1,
                 index,
                 payload: Bytes::from_static(payload),
             };
-            self.found.push(Found::Entry { record, chain });
+            self.found.push(ScannedRecord::Entry { record, chain });
         }
 
-        fn cut(&mut self, keep: u64) {
+        fn truncate(&mut self, keep: u64) {
             self.chains.truncate(keep as usize);
             let chain = self.chains.last().map(|chain| (keep, *chain));
-            self.found.push(Found::Truncated { keep: chain });
+            self.found.push(ScannedRecord::Truncated { keep: chain });
         }
 
         fn committed(&mut self, index: u64) {
@@ -269,30 +269,30 @@ mod tests {
                 index,
             };
             self.found
-                .push(Found::Committed(mark.encode_to_vec().into()));
+                .push(ScannedRecord::Committed(mark.encode_to_vec().into()));
         }
 
-        fn surveyed(&self) -> Survey {
-            let mut survey = Survey::default();
-            let place = || FoundAt {
+        fn surveyed(&self) -> LogSurvey {
+            let mut survey = LogSurvey::default();
+            let location = || FoundAt {
                 file: "segment".into(),
                 offset: 8,
             };
             for found in &self.found {
-                survey.take(found.clone(), None, &place);
+                survey.process(found.clone(), None, &location);
             }
             survey
         }
 
         /// Returns the payloads of the committed entries that were not truncated.
-        fn standing(&self) -> Vec<Bytes> {
+        fn committed_payloads(&self) -> Vec<Bytes> {
             let mut standing = self.surveyed().finish();
             let stand = self.found.iter().filter_map(|found| match found {
-                Found::Entry { record, .. } => standing
-                    .stands(Some(record.index))
+                ScannedRecord::Entry { record, .. } => standing
+                    .accept_next(Some(record.index))
                     .then(|| record.payload.clone()),
                 _ => {
-                    standing.stands(None);
+                    standing.accept_next(None);
                     None
                 }
             });
@@ -302,74 +302,74 @@ mod tests {
 
     #[test]
     fn truncated_and_uncommitted_entries_are_filtered_out() {
-        let mut made = Made::default();
-        made.entry(1, b"one");
-        made.entry(1, b"lost");
-        made.entry(1, b"lost too");
-        made.cut(1);
-        made.entry(2, b"two");
-        made.committed(2);
-        made.entry(2, b"not yet");
-        assert_eq!(made.surveyed().breach, None);
-        assert_eq!(made.standing(), [&b"one"[..], b"two"]);
+        let mut builder = LogBuilder::default();
+        builder.entry(1, b"one");
+        builder.entry(1, b"lost");
+        builder.entry(1, b"lost too");
+        builder.truncate(1);
+        builder.entry(2, b"two");
+        builder.committed(2);
+        builder.entry(2, b"not yet");
+        assert_eq!(builder.surveyed().violation, None);
+        assert_eq!(builder.committed_payloads(), [&b"one"[..], b"two"]);
     }
 
     #[test]
     fn log_copied_into_a_newer_segment_is_read_without_the_older_segments() {
-        let mut made = Made::default();
+        let mut builder = LogBuilder::default();
         for _ in 0..3 {
-            made.entry(1, b"carried");
+            builder.entry(1, b"carried");
         }
-        let last = made.chains[2];
+        let last = builder.chains[2];
         let id = store::EntryId {
             term: 1,
             leader_node: 1,
             index: 3,
         };
-        let again = made.found.split_off(1);
-        made.chains.truncate(3);
-        made.found = vec![
-            Found::Restated {
+        let again = builder.found.split_off(1);
+        builder.chains.truncate(3);
+        builder.found = vec![
+            ScannedRecord::Summary {
                 last: Some((id, last)),
                 purged: Some(1),
                 committed: None,
             },
-            Found::Truncated {
-                keep: Some((1, made.chains[0])),
+            ScannedRecord::Truncated {
+                keep: Some((1, builder.chains[0])),
             },
         ];
-        made.found.extend(again);
-        made.committed(3);
-        assert_eq!(made.surveyed().breach, None);
-        assert_eq!(made.standing(), [&b"carried"[..], b"carried"]);
+        builder.found.extend(again);
+        builder.committed(3);
+        assert_eq!(builder.surveyed().violation, None);
+        assert_eq!(builder.committed_payloads(), [&b"carried"[..], b"carried"]);
     }
 
     #[test]
     fn only_the_first_chain_mismatch_is_reported() {
-        let mut made = Made::default();
+        let mut builder = LogBuilder::default();
         for _ in 0..4 {
-            made.entry(1, b"as it was");
+            builder.entry(1, b"as it was");
         }
-        if let Found::Entry { record, .. } = &mut made.found[1] {
+        if let ScannedRecord::Entry { record, .. } = &mut builder.found[1] {
             record.payload = Bytes::from_static(b"as it is");
         }
-        let breach = made.surveyed().breach.expect("the altered record should be detected");
-        assert_eq!((breach.index, breach.rule.as_str()), (2, rules::LOG_CHAIN));
-        assert_eq!(breach.place.as_deref(), Some("file segment, byte 8"));
+        let violation = builder.surveyed().violation.expect("the altered record should be detected");
+        assert_eq!((violation.index, violation.rule.as_str()), (2, rules::LOG_CHAIN));
+        assert_eq!(violation.location.as_deref(), Some("file segment, byte 8"));
     }
 
     #[test]
     fn skip_marker_takes_effect_only_once_committed() {
         // An encoded `EntryBody` with a skip marker for entry 1.
-        const WORD: &[u8] = &[0x1a, 2, 8, 1];
-        let mut made = Made::default();
-        made.entry(1, b"poison");
-        made.entry(1, WORD);
-        made.committed(1);
-        assert!(made.surveyed().finish().skips.is_empty());
-        made.committed(2);
-        assert_eq!(made.surveyed().finish().skips, BTreeSet::from([1]));
-        made.cut(1);
-        assert!(made.surveyed().finish().skips.is_empty());
+        const SKIP_MARKER: &[u8] = &[0x1a, 2, 8, 1];
+        let mut builder = LogBuilder::default();
+        builder.entry(1, b"poison");
+        builder.entry(1, SKIP_MARKER);
+        builder.committed(1);
+        assert!(builder.surveyed().finish().skips.is_empty());
+        builder.committed(2);
+        assert_eq!(builder.surveyed().finish().skips, BTreeSet::from([1]));
+        builder.truncate(1);
+        assert!(builder.surveyed().finish().skips.is_empty());
     }
 }

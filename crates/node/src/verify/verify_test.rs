@@ -8,10 +8,10 @@ use std::time::Duration;
 use domain::cell::command::Entry;
 use domain::cell::event::Event;
 use domain::cell::{Applied, Cell};
-use domain::control::Control;
+use domain::control::ControlStateMachine;
 use domain::ids::CellId;
-use pb::api::v1::replica_proof::State;
-use pb::api::v1::{ReplicaProof, VerifyCellRequest};
+use pb::api::v1::replica_verification::State;
+use pb::api::v1::{ReplicaVerification, VerifyCellRequest};
 use pb::raft::v1::{LogId, SnapshotMeta};
 use prost::Message as _;
 use rpc::api::v1::cluster_service_client::ClusterServiceClient;
@@ -21,18 +21,18 @@ use store::{GroupId, SnapshotStore};
 use tokio::time::timeout;
 use wire::snapshot::ControlChunks;
 
-use super::{DataDirectory, GroupProof, rules, verify_directory};
+use super::{DataDirectory, VerifyReport, rules, verify_directory};
 use crate::control::CONTROL_GROUP;
-use crate::dev::proof_test::{cell, chained, said};
-use crate::dev::talk_test::{WAIT, client_of, opened};
-use crate::dev::{Dev, DevOptions, dev};
-use crate::doors::link;
+use crate::dev::divergence_test::{cell, wait_for_hash_chain, message};
+use crate::dev::talk_test::{WAIT, client_of, open_conversation};
+use crate::dev::{DevCluster, DevOptions, dev};
+use crate::forward::link;
 
 /// A message text that occurs exactly once in the log.
 const MARKED: &str = "the parcel is in Leipzig";
 
 /// Starts three sites on one disk and runs a conversation for more than a minute.
-async fn talked(env: &Env) -> (Dev, String) {
+async fn cluster_with_traffic(env: &Env) -> (DevCluster, String) {
     let options = DevOptions {
         port: 0,
         data: Some(PathBuf::from("/data")),
@@ -40,12 +40,12 @@ async fn talked(env: &Env) -> (Dev, String) {
     };
     let dev = dev(env.clone(), options).await.unwrap();
     timeout(WAIT, dev.ready()).await.expect("the cluster should form");
-    chained(&dev).await;
+    wait_for_hash_chain(&dev).await;
     let client = client_of(env, &dev.api_addresses());
-    let id = opened(&client).await;
-    said(&client, &id, MARKED).await;
+    let id = open_conversation(&client).await;
+    message(&client, &id, MARKED).await;
     for turn in 0..20 {
-        said(&client, &id, &format!("turn {turn}")).await;
+        message(&client, &id, &format!("turn {turn}")).await;
         tokio::time::sleep(Duration::from_secs(4)).await;
     }
     (dev, id)
@@ -65,18 +65,18 @@ fn contents(disk: &MemoryDisk) -> BTreeMap<PathBuf, Vec<u8>> {
         .collect()
 }
 
-async fn proven(disk: &Arc<MemoryDisk>, site: &str) -> Vec<GroupProof> {
+async fn verify_site(disk: &Arc<MemoryDisk>, site: &str) -> Vec<VerifyReport> {
     let disk: Arc<dyn Disk> = disk.clone();
     let dir = Path::new("/data").join(site);
     verify_directory(disk, &dir).await.unwrap().groups
 }
 
 /// Replays a site's data directory and returns the number of messages that the observer sees.
-async fn heard(disk: &Arc<MemoryDisk>, site: &str) -> usize {
+async fn observed_messages(disk: &Arc<MemoryDisk>, site: &str) -> usize {
     let disk: Arc<dyn Disk> = disk.clone();
     let dir = Path::new("/data").join(site);
     let mut messages = 0;
-    let mut hear = |_: &Cell, _: &Entry, applied: &Applied| {
+    let mut observer = |_: &Cell, _: &Entry, applied: &Applied| {
         let items = applied.events.iter().filter(|event| match event {
             Event::ItemAdded { item, .. } => item.message().is_some(),
             _ => false,
@@ -85,11 +85,11 @@ async fn heard(disk: &Arc<MemoryDisk>, site: &str) -> usize {
     };
     let directory = DataDirectory::open(disk, &dir).await.unwrap();
     let cells = directory.cells().into_keys().collect();
-    let replayed = directory.replay(&cells, &mut hear).await.unwrap();
+    let replayed = directory.replay(&cells, &mut observer).await.unwrap();
     let control = replayed.control.expect("every node should have the control state");
     let node = replayed.node.expect("the directory should have a node identity");
-    assert_eq!(control.parts().nodes[&node].site.as_str(), site);
-    assert_eq!(control.parts().cells.len() + 1, replayed.groups.len());
+    assert_eq!(control.state().nodes[&node].site.as_str(), site);
+    assert_eq!(control.state().cells.len() + 1, replayed.groups.len());
     messages
 }
 
@@ -97,26 +97,26 @@ async fn heard(disk: &Arc<MemoryDisk>, site: &str) -> usize {
 async fn intact_directory_passes_and_is_not_modified() {
     let disk = Arc::new(MemoryDisk::default());
     let env = env_on(&disk, 41);
-    let (dev, _) = talked(&env).await;
+    let (dev, _) = cluster_with_traffic(&env).await;
     dev.shutdown().await;
     let before = contents(&disk);
     let mut hashes = Vec::new();
     for site in ["sha", "fra", "iad"] {
-        let proofs = proven(&disk, site).await;
-        assert_eq!(proofs.len(), 2, "expected the control group and one cell");
-        for proof in &proofs {
-            assert_eq!(proof.breach, None);
+        let reports = verify_site(&disk, site).await;
+        assert_eq!(reports.len(), 2, "expected the control group and one cell");
+        for proof in &reports {
+            assert_eq!(proof.violation, None);
             assert!(
                 proof.entries > 0 && proof.from_snapshot.is_none(),
                 "{proof:?}"
             );
         }
-        let main = &proofs[1];
+        let main = &reports[1];
         assert_eq!((main.conversations, main.messages), (1, 22));
         assert!(main.checkpoints >= 1, "{main:?}");
         assert!(main.last_wall_ms >= main.first_wall_ms);
         hashes.push((main.last, main.state_hash.clone()));
-        assert_eq!(heard(&disk, site).await, 22);
+        assert_eq!(observed_messages(&disk, site).await, 22);
     }
     let same = |(last, hash): &(u64, String)| {
         hashes
@@ -131,19 +131,19 @@ async fn intact_directory_passes_and_is_not_modified() {
 async fn entry_ranges_are_known_before_replay_and_only_selected_cells_are_replayed() {
     let disk = Arc::new(MemoryDisk::default());
     let env = env_on(&disk, 43);
-    let (dev, _) = talked(&env).await;
+    let (dev, _) = cluster_with_traffic(&env).await;
     dev.shutdown().await;
-    let main = proven(&disk, "fra").await.remove(1);
+    let main = verify_site(&disk, "fra").await.remove(1);
     let directory = DataDirectory::open(disk.clone(), Path::new("/data/fra"));
     let directory = directory.await.unwrap();
     let cells = directory.cells().into_iter().collect::<Vec<_>>();
     assert_eq!(cells, [(CellId(main.group), main.first..=main.last)]);
     assert!(directory.newest_wall_ms() >= main.last_wall_ms);
-    let mut heard = 0;
-    let mut hear = |_: &Cell, _: &Entry, _: &Applied| heard += 1;
-    let replayed = directory.replay(&BTreeSet::new(), &mut hear).await;
+    let mut observed_messages = 0;
+    let mut observer = |_: &Cell, _: &Entry, _: &Applied| observed_messages += 1;
+    let replayed = directory.replay(&BTreeSet::new(), &mut observer).await;
     let replayed = replayed.unwrap();
-    assert_eq!(heard, 0);
+    assert_eq!(observed_messages, 0);
     assert!(replayed.control.is_some());
     assert_eq!(replayed.groups.len(), 1, "expected only the control group");
 }
@@ -177,8 +177,8 @@ fn rewrite(disk: &MemoryDisk, (path, at): &(PathBuf, usize)) -> u64 {
     frame[at - start] ^= 1;
     let crc = crc32c::crc32c_append(salt, &frame[4..]);
     let mask = (crc ^ word(start)).to_le_bytes();
-    disk.damage(path, *at as u64, &[1]);
-    disk.damage(path, start as u64, &mask);
+    disk.corrupt(path, *at as u64, &[1]);
+    disk.corrupt(path, start as u64, &mask);
     u64::from_le_bytes(content[start + 24..start + 32].try_into().unwrap())
 }
 
@@ -186,27 +186,27 @@ fn rewrite(disk: &MemoryDisk, (path, at): &(PathBuf, usize)) -> u64 {
 async fn altered_entry_with_a_valid_checksum_is_reported() {
     let disk = Arc::new(MemoryDisk::default());
     let env = env_on(&disk, 42);
-    let (dev, _) = talked(&env).await;
+    let (dev, _) = cluster_with_traffic(&env).await;
     dev.shutdown().await;
-    let place = find(&disk, "fra", MARKED);
-    let index = rewrite(&disk, &place);
-    let proofs = proven(&disk, "fra").await;
-    let breach = proofs[1].breach.clone().expect("the altered entry should be detected");
+    let location = find(&disk, "fra", MARKED);
+    let index = rewrite(&disk, &location);
+    let reports = verify_site(&disk, "fra").await;
+    let violation = reports[1].violation.clone().expect("the altered entry should be detected");
     assert_eq!(
-        (breach.index, breach.rule.as_str()),
+        (violation.index, violation.rule.as_str()),
         (index, rules::LOG_CHAIN)
     );
-    let file = format!("file {}", place.0.display());
+    let file = format!("file {}", location.0.display());
     assert!(
-        breach.place.as_ref().unwrap().starts_with(&file),
-        "{breach}"
+        violation.location.as_ref().unwrap().starts_with(&file),
+        "{violation}"
     );
-    assert_eq!(proofs[0].breach, None, "the control group should be unaffected");
-    assert_eq!(proven(&disk, "sha").await[1].breach, None);
+    assert_eq!(reports[0].violation, None, "the control group should be unaffected");
+    assert_eq!(verify_site(&disk, "sha").await[1].violation, None);
 }
 
 /// Writes a control group snapshot at log index `index` into a site's data directory.
-async fn snapshot_of_control(env: &Env, site: &str, (index, control): (u64, &Control)) {
+async fn snapshot_of_control(env: &Env, site: &str, (index, control): (u64, &ControlStateMachine)) {
     let dir = Path::new("/data").join(site).join("snapshots");
     let snapshots = SnapshotStore::open(env, &dir).await.unwrap();
     let last = LogId {
@@ -219,7 +219,7 @@ async fn snapshot_of_control(env: &Env, site: &str, (index, control): (u64, &Con
     };
     let meta = meta.encode_to_vec().into();
     let mut writer = snapshots.begin(GroupId(CONTROL_GROUP), meta).await.unwrap();
-    for chunk in ControlChunks::new(control.parts()) {
+    for chunk in ControlChunks::new(control.state()) {
         writer.write(chunk.into()).await.unwrap();
     }
     writer.finish().await.unwrap();
@@ -241,14 +241,14 @@ async fn control_snapshot_that_differs_from_the_log_is_reported() {
     let whole = whole.unwrap();
     let (index, control) = (whole.groups[0].last, whole.control.unwrap());
     snapshot_of_control(&env, "fra", (index, &control)).await;
-    assert_eq!(proven(&disk, "fra").await[0].breach, None);
-    let mut parts = control.parts().clone();
+    assert_eq!(verify_site(&disk, "fra").await[0].violation, None);
+    let mut parts = control.state().clone();
     parts.cluster.as_mut().unwrap().name.push_str(" of others");
-    snapshot_of_control(&env, "fra", (index, &Control::from_parts(parts))).await;
-    let proofs = proven(&disk, "fra").await;
-    let breach = proofs[0].breach.clone().expect("the altered snapshot should be detected");
+    snapshot_of_control(&env, "fra", (index, &ControlStateMachine::from_state(parts))).await;
+    let reports = verify_site(&disk, "fra").await;
+    let violation = reports[0].violation.clone().expect("the altered snapshot should be detected");
     assert_eq!(
-        (breach.index, breach.rule.as_str()),
+        (violation.index, violation.rule.as_str()),
         (index, rules::SNAPSHOT)
     );
 }
@@ -272,13 +272,13 @@ async fn directory_in_use_or_without_a_log_is_refused() {
 }
 
 /// Polls a verification until it has finished on every replica.
-async fn asked(env: &Env, dev: &Dev, proof: &str) -> Vec<ReplicaProof> {
+async fn poll_verification(env: &Env, dev: &DevCluster, proof: &str) -> Vec<ReplicaVerification> {
     let api = dev.nodes()[0].addresses().api.to_string();
     let channel = link::connect(env.network.clone(), api, None).await.unwrap();
     let mut client = ClusterServiceClient::new(channel);
     let mut request = VerifyCellRequest {
         cell: "main".to_owned(),
-        proof: proof.to_owned(),
+        verification_id: proof.to_owned(),
         index: 0,
     };
     loop {
@@ -288,7 +288,7 @@ async fn asked(env: &Env, dev: &Dev, proof: &str) -> Vec<ReplicaProof> {
             .unwrap()
             .into_inner();
         request.index = answer.index;
-        let runs = |one: &ReplicaProof| matches!(one.state(), State::Running | State::Busy);
+        let runs = |one: &ReplicaVerification| matches!(one.state(), State::Running | State::Busy);
         if !answer.replicas.iter().any(runs) {
             return answer.replicas;
         }
@@ -300,27 +300,27 @@ async fn asked(env: &Env, dev: &Dev, proof: &str) -> Vec<ReplicaProof> {
 async fn live_verification_compares_replicas_and_reports_the_diverged_one() {
     let disk = Arc::new(MemoryDisk::default());
     let env = env_on(&disk, 44);
-    let (dev, _) = talked(&env).await;
-    let proofs = timeout(WAIT, asked(&env, &dev, "one")).await.unwrap();
-    assert_eq!(proofs.len(), 3);
-    for proof in &proofs {
-        assert_eq!(proof.state(), State::Done, "{proof:?}");
-        assert_eq!(proof.state_hash, proofs[0].state_hash);
-        assert_eq!(proof.machine_chain, proofs[0].machine_chain);
-        assert_eq!(proof.log_chain, proofs[0].log_chain);
+    let (dev, _) = cluster_with_traffic(&env).await;
+    let reports = timeout(WAIT, poll_verification(&env, &dev, "one")).await.unwrap();
+    assert_eq!(reports.len(), 3);
+    for proof in &reports {
+        assert_eq!(proof.state(), State::Passed, "{proof:?}");
+        assert_eq!(proof.state_hash, reports[0].state_hash);
+        assert_eq!(proof.machine_chain, reports[0].machine_chain);
+        assert_eq!(proof.log_chain, reports[0].log_chain);
         assert!(
             !proof.state_hash.is_empty() && proof.messages == 22,
             "{proof:?}"
         );
     }
-    cell(&dev, 1).view.spoil(1);
-    let proofs = timeout(WAIT, asked(&env, &dev, "two")).await.unwrap();
-    let odd = dev.nodes()[1].identity().node_name.clone();
-    for proof in &proofs {
-        let wanted = if proof.node == odd {
-            State::Broken
+    cell(&dev, 1).view.corrupt_state_hash(1);
+    let reports = timeout(WAIT, poll_verification(&env, &dev, "two")).await.unwrap();
+    let diverged = dev.nodes()[1].identity().node_name.clone();
+    for proof in &reports {
+        let wanted = if proof.node == diverged {
+            State::Violation
         } else {
-            State::Done
+            State::Passed
         };
         assert_eq!(proof.state(), wanted, "{proof:?}");
     }
@@ -328,15 +328,15 @@ async fn live_verification_compares_replicas_and_reports_the_diverged_one() {
     for at in [0, 2] {
         cell(&dev, at).group.snapshot().await.unwrap();
     }
-    let proofs = timeout(WAIT, asked(&env, &dev, "three")).await.unwrap();
-    let whole: Vec<_> = proofs.iter().filter(|proof| proof.node != odd).collect();
+    let reports = timeout(WAIT, poll_verification(&env, &dev, "three")).await.unwrap();
+    let whole: Vec<_> = reports.iter().filter(|proof| proof.node != diverged).collect();
     assert!(
-        whole.iter().all(|proof| proof.state() == State::Done),
+        whole.iter().all(|proof| proof.state() == State::Passed),
         "{whole:?}"
     );
     dev.nodes()[2].kill().await;
-    let proofs = timeout(WAIT, asked(&env, &dev, "four")).await.unwrap();
-    let gone = proofs.iter().find(|proof| proof.node == "iad-n1").unwrap();
+    let reports = timeout(WAIT, poll_verification(&env, &dev, "four")).await.unwrap();
+    let gone = reports.iter().find(|proof| proof.node == "iad-n1").unwrap();
     assert_eq!(gone.state(), State::Unreachable);
     dev.nodes()[0].kill().await;
     dev.nodes()[1].kill().await;

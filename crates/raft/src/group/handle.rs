@@ -11,7 +11,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use ports::{
-    Committed, Group, GroupStatus, HandOverError, Leadership, Machine, ProposeError, ReadError,
+    Committed, Group, GroupStatus, TransferLeadershipError, Leadership, StateMachine, ProposeError, ReadError,
 };
 use tokio::sync::watch;
 
@@ -53,7 +53,7 @@ impl<M> fmt::Debug for GroupHandle<M> {
 }
 
 #[async_trait]
-impl<M: Machine> Group<M::Reply> for GroupHandle<M> {
+impl<M: StateMachine> Group<M::Reply> for GroupHandle<M> {
     async fn propose(
         &self,
         term: u64,
@@ -91,7 +91,7 @@ impl<M: Machine> Group<M::Reply> for GroupHandle<M> {
         self.running.has_quorum()
     }
 
-    async fn transfer_leadership(&self) -> Result<(), HandOverError> {
+    async fn transfer_leadership(&self) -> Result<(), TransferLeadershipError> {
         self.running.transfer_leadership().await
     }
 }

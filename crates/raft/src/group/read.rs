@@ -10,15 +10,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 ///
 /// openraft treats a synthesized acknowledgment as evidence that the voter is alive, so a leader
 /// that was frozen for a long time could otherwise confirm itself.
-pub(super) async fn confirmed<T, E, F: Future<Output = Result<T, E>>>(
-    answered_here: &AtomicU64,
-    mut ask: impl FnMut() -> F,
+pub(super) async fn confirm_leadership<T, E, F: Future<Output = Result<T, E>>>(
+    synthesized_acks: &AtomicU64,
+    mut check_quorum: impl FnMut() -> F,
 ) -> Result<T, E> {
     loop {
-        let before = answered_here.load(Ordering::Acquire);
-        let told = ask().await?;
-        if answered_here.load(Ordering::Acquire) == before {
-            return Ok(told);
+        let before = synthesized_acks.load(Ordering::Acquire);
+        let result = check_quorum().await?;
+        if synthesized_acks.load(Ordering::Acquire) == before {
+            return Ok(result);
         }
     }
 }
@@ -31,18 +31,18 @@ mod tests {
 
     #[tokio::test]
     async fn synthesized_ack_does_not_confirm_a_read() {
-        let answered_here = AtomicU64::new(3);
-        let mut asked = 0;
-        let told = confirmed(&answered_here, || {
-            asked += 1;
-            if asked < 3 {
+        let synthesized_acks = AtomicU64::new(3);
+        let mut attempts = 0;
+        let result = confirm_leadership(&synthesized_acks, || {
+            attempts += 1;
+            if attempts < 3 {
                 // Simulate an acknowledgment being synthesized during the quorum check.
-                answered_here.fetch_add(1, Ordering::AcqRel);
+                synthesized_acks.fetch_add(1, Ordering::AcqRel);
             }
-            ready(Ok::<_, ()>(asked))
+            ready(Ok::<_, ()>(attempts))
         });
-        assert_eq!(told.await, Ok(3));
-        let refused = confirmed(&answered_here, || ready(Err::<(), _>("no quorum")));
+        assert_eq!(result.await, Ok(3));
+        let refused = confirm_leadership(&synthesized_acks, || ready(Err::<(), _>("no quorum")));
         assert_eq!(refused.await, Err("no quorum"));
     }
 }

@@ -8,13 +8,13 @@ use std::io;
 use hyper_util::rt::TokioIo;
 use pb::raft::v1 as pb;
 use rpc::raft::v1::raft_service_client::RaftServiceClient;
-use runtime::{BoxConn, Purpose};
+use runtime::{BoxConn, ConnPurpose};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use tonic::transport::{Channel, Endpoint, Uri};
 
-use super::{KEEPALIVE_EVERY, Lane, RECEIVE_BYTES_MAX, STREAM_WINDOW_BYTES, Transport};
+use super::{KEEPALIVE_INTERVAL, PeerChannel, RECEIVE_BYTES_MAX, STREAM_WINDOW_BYTES, Transport};
 
 /// Maximum number of queued outbound frames. Senders wait when the queue is full.
 const OUT_FRAMES_MAX: usize = 256;
@@ -47,7 +47,7 @@ pub(crate) enum ConnectError {
 }
 
 /// An open stream to a peer that has completed the handshake.
-pub(crate) struct Opened {
+pub(crate) struct PeerStream {
     pub(crate) out: mpsc::Sender<pb::ExchangeRequest>,
     pub(crate) incoming: Streaming<pb::ExchangeResponse>,
 }
@@ -56,8 +56,8 @@ pub(crate) struct Opened {
 pub(crate) async fn open(
     transport: &Transport,
     peer: u64,
-    lane: Lane,
-) -> Result<Opened, ConnectError> {
+    kind: PeerChannel,
+) -> Result<PeerStream, ConnectError> {
     let address = transport
         .directory
         .address(peer)
@@ -68,13 +68,13 @@ pub(crate) async fn open(
         reason,
     };
     let within = transport.identity.profile.dial_deadline();
-    let dialling = Purpose::Consensus.reach(&*transport.env.network, &address, within);
-    let conn = dialling
+    let dialing = ConnPurpose::Consensus.dial_with_retry(&*transport.env.network, &address, within);
+    let conn = dialing
         .await
         .map_err(|error| unreachable(error.to_string()))?;
     // The handshake has its own timeout, so it gets the full time even if dialing succeeded late.
-    let greeting = greet(transport, (peer, lane), &address, conn);
-    match tokio::time::timeout(within, greeting).await {
+    let response = handshake(transport, (peer, kind), &address, conn);
+    match tokio::time::timeout(within, response).await {
         Ok(result) => result,
         Err(_) => Err(unreachable(format!(
             "no handshake response within {} ms",
@@ -83,25 +83,25 @@ pub(crate) async fn open(
     }
 }
 
-async fn greet(
+async fn handshake(
     transport: &Transport,
-    (peer, lane): (u64, Lane),
+    (peer, kind): (u64, PeerChannel),
     address: &str,
     conn: BoxConn,
-) -> Result<Opened, ConnectError> {
+) -> Result<PeerStream, ConnectError> {
     let unreachable = |reason: String| ConnectError::Unreachable {
         node: peer,
         address: address.to_owned(),
         reason,
     };
-    let channel = http2_over(&endpoint(lane), conn)
+    let channel = http2_over(&endpoint(kind), conn)
         .await
         .map_err(|error| unreachable(root_cause(&error)))?;
     let mut client = RaftServiceClient::new(channel)
         .max_decoding_message_size(RECEIVE_BYTES_MAX)
         .max_encoding_message_size(RECEIVE_BYTES_MAX);
     let (out, frames) = mpsc::channel(OUT_FRAMES_MAX);
-    out.try_send(hello(transport, peer, lane))
+    out.try_send(hello(transport, peer, kind))
         .map_err(|error| unreachable(error.to_string()))?;
     let answered = client.exchange(ReceiverStream::new(frames)).await;
     let mut incoming = answered
@@ -112,10 +112,10 @@ async fn greet(
         .await
         .map_err(|status| unreachable(status.to_string()))?;
     check_welcome(transport, peer, address, first)?;
-    Ok(Opened { out, incoming })
+    Ok(PeerStream { out, incoming })
 }
 
-fn hello(transport: &Transport, peer: u64, lane: Lane) -> pb::ExchangeRequest {
+fn hello(transport: &Transport, peer: u64, kind: PeerChannel) -> pb::ExchangeRequest {
     let identity = &transport.identity;
     pb::ExchangeRequest {
         call: 0,
@@ -125,7 +125,7 @@ fn hello(transport: &Transport, peer: u64, lane: Lane) -> pb::ExchangeRequest {
             from_node: identity.node_id,
             to_node: peer,
             profile: identity.profile.name().to_owned(),
-            lane: lane.to_wire().into(),
+            channel: kind.to_wire().into(),
         })),
     }
 }
@@ -164,10 +164,10 @@ fn check_welcome(
 }
 
 /// Returns the HTTP/2 settings for a peer channel.
-fn endpoint(lane: Lane) -> Endpoint {
+fn endpoint(kind: PeerChannel) -> Endpoint {
     Endpoint::from_static("http://peer")
-        .http2_keep_alive_interval(KEEPALIVE_EVERY)
-        .keep_alive_timeout(lane.keepalive_timeout())
+        .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
+        .keep_alive_timeout(kind.keepalive_timeout())
         .keep_alive_while_idle(true)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(STREAM_WINDOW_BYTES)

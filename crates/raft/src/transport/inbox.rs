@@ -20,35 +20,35 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::link::Answer;
+use super::link::PeerResponse;
 use super::{APPENDS_IN_FLIGHT_MAX, Transport};
-use crate::directory::Standing;
+use crate::directory::MembershipStatus;
 
 /// Maximum number of queued responses. The stream is not read while the queue is full.
 const OUT_FRAMES_MAX: usize = 256;
 /// How long a peer may take to send `Hello`.
-const HELLO_WITHIN: Duration = Duration::from_secs(5);
+const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of open append sessions per stream. Allows for tens of groups, each with one
 /// session ending and one starting.
 const SESSIONS_MAX: usize = 1_024;
 /// Maximum number of calls in progress per stream: the sessions, plus a heartbeat, two votes and a
 /// transfer for as many groups. Further calls are rejected.
-pub(super) const ANSWERING_MAX: usize = SESSIONS_MAX + 4 * SESSIONS_MAX;
+pub(super) const ACTIVE_CALLS_MAX: usize = SESSIONS_MAX + 4 * SESSIONS_MAX;
 /// How long an abandoned call keeps running. For a unary call this counts from its arrival and
-/// exceeds every caller's deadline. For a session it counts from the `Farewell`.
-pub(super) const UNWANTED_MAX: Duration = Duration::from_secs(5);
+/// exceeds every caller's deadline. For a session it counts from the `Cancel`.
+pub(super) const ABANDONED_CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of snapshots being received per stream. A peer sends one at a time, but earlier
 /// ones may still be finishing. Further snapshots are rejected.
 pub(super) const SNAPSHOTS_MAX: usize = 16;
 /// The ID of the control group, which stores the member list.
-const MEMBERS_GROUP: u32 = 0;
+const CONTROL_GROUP: u32 = 0;
 /// Maximum number of snapshot parts waiting to be written. Exceeds the sender's window of
 /// unacknowledged chunks.
-const PIECES_WAITING_MAX: usize = 8;
+const QUEUED_PARTS_MAX: usize = 8;
 
 /// A part of a snapshot being received.
 #[derive(Debug)]
-pub(crate) enum Piece {
+pub(crate) enum SnapshotPart {
     /// The next chunk of data.
     Chunk(pb::SnapshotChunk),
     /// The end of the snapshot.
@@ -57,19 +57,19 @@ pub(crate) enum Piece {
 
 /// Handles peer RPCs for one group.
 #[async_trait]
-pub(crate) trait Inbound: Send + Sync {
-    async fn vote(&self, call: pb::VoteCall) -> Answer;
-    async fn pre_vote(&self, call: pb::VoteCall) -> Answer;
-    async fn transfer(&self, call: pb::TransferCall) -> Answer;
-    async fn heartbeat(&self, call: pb::AppendCall) -> Answer;
+pub(crate) trait InboundHandler: Send + Sync {
+    async fn vote(&self, call: pb::VoteRequest) -> PeerResponse;
+    async fn pre_vote(&self, call: pb::VoteRequest) -> PeerResponse;
+    async fn transfer(&self, call: pb::TransferLeaderRequest) -> PeerResponse;
+    async fn heartbeat(&self, call: pb::AppendRequest) -> PeerResponse;
     /// Responds to appends in order. The stream ends after the first append that does not match.
-    fn appends(&self, calls: mpsc::Receiver<pb::AppendCall>) -> BoxStream<'static, Answer>;
+    fn appends(&self, calls: mpsc::Receiver<pb::AppendRequest>) -> BoxStream<'static, PeerResponse>;
     /// Receives a snapshot, acknowledging each chunk and then sending one final response.
     fn snapshot(
         self: Arc<Self>,
         begin: pb::SnapshotBegin,
-        pieces: mpsc::Receiver<Piece>,
-    ) -> BoxStream<'static, Answer>;
+        parts: mpsc::Receiver<SnapshotPart>,
+    ) -> BoxStream<'static, PeerResponse>;
 }
 
 /// The gRPC service that accepts Raft streams from peers.
@@ -93,10 +93,10 @@ impl RaftService for Inbox {
         request: Request<Streaming<pb::ExchangeRequest>>,
     ) -> Result<Response<Self::ExchangeStream>, Status> {
         let (out, answers) = mpsc::channel(OUT_FRAMES_MAX);
-        let stream = Stream {
+        let stream = InboundStream {
             transport: self.transport.clone(),
             from: 0,
-            standing: Standing::Gone,
+            membership: MembershipStatus::Removed,
             out,
             answers: SelectAll::new(),
             appends: BTreeMap::new(),
@@ -109,51 +109,51 @@ impl RaftService for Inbox {
 }
 
 /// The state of one inbound stream.
-struct Stream {
+struct InboundStream {
     transport: Transport,
     /// The sender's node ID.
     from: u64,
-    standing: Standing,
+    membership: MembershipStatus,
     out: mpsc::Sender<pb::ExchangeResponse>,
-    answers: SelectAll<BoxStream<'static, (u64, Answer)>>,
-    appends: BTreeMap<u64, Appending>,
-    snapshots: BTreeMap<u64, Arriving>,
+    answers: SelectAll<BoxStream<'static, (u64, PeerResponse)>>,
+    appends: BTreeMap<u64, InboundSession>,
+    snapshots: BTreeMap<u64, InboundSnapshot>,
 }
 
 /// An append session that the sender has not closed.
-struct Appending {
-    calls: mpsc::Sender<pb::AppendCall>,
+struct InboundSession {
+    calls: mpsc::Sender<pb::AppendRequest>,
     /// Dropping this signals that the sender no longer waits for responses.
-    _wanted: oneshot::Sender<()>,
+    _open: oneshot::Sender<()>,
 }
 
 /// A snapshot whose end has not been received yet.
-struct Arriving {
-    pieces: mpsc::Sender<Piece>,
+struct InboundSnapshot {
+    parts: mpsc::Sender<SnapshotPart>,
     /// Aborts the transfer without waiting for the disk.
-    give_up: AbortHandle,
+    abort_handle: AbortHandle,
 }
 
 /// The next event to handle on a stream.
 enum Event {
-    Answer((u64, Answer)),
+    Answer((u64, PeerResponse)),
     Frame(Option<pb::ExchangeRequest>),
     Members,
     Stop,
 }
 
-impl Stream {
+impl InboundStream {
     async fn serve(mut self, mut incoming: Streaming<pb::ExchangeRequest>) {
-        let hello = tokio::time::timeout(HELLO_WITHIN, incoming.message()).await;
+        let hello = tokio::time::timeout(HELLO_TIMEOUT, incoming.message()).await;
         let Ok(Ok(Some(first))) = hello else { return };
-        let greeting = self.greet(first);
-        let refused = matches!(greeting, Answer::Refused(_));
-        if send(&self.out, 0, greeting).await.is_err() || refused {
+        let hello_response = self.handshake(first);
+        let refused = matches!(hello_response, PeerResponse::Refused(_));
+        if send(&self.out, 0, hello_response).await.is_err() || refused {
             return;
         }
         let stop = self.transport.stop.clone();
         // Create this future only once, because it registers itself on the first poll.
-        let mut stopped = pin!(stop.stopped());
+        let mut stopped = pin!(stop.cancelled());
         let mut members = self.transport.directory.watch_members();
         members.mark_changed();
         loop {
@@ -172,7 +172,7 @@ impl Stream {
                 }
                 Event::Frame(Some(frame)) => {
                     let call = frame.call;
-                    if let Err(reason) = self.take(frame)
+                    if let Err(reason) = self.dispatch(frame)
                         && send(&self.out, call, failure(reason, String::new()))
                             .await
                             .is_err()
@@ -181,8 +181,8 @@ impl Stream {
                     }
                 }
                 Event::Members => {
-                    self.standing = self.transport.directory.standing(self.from);
-                    if self.standing == Standing::Gone {
+                    self.membership = self.transport.directory.membership_status(self.from);
+                    if self.membership == MembershipStatus::Removed {
                         // The peer learns the reason when it reconnects.
                         return;
                     }
@@ -192,80 +192,80 @@ impl Stream {
         }
     }
 
-    fn greet(&mut self, first: pb::ExchangeRequest) -> Answer {
-        let us = &self.transport.identity;
+    fn handshake(&mut self, first: pb::ExchangeRequest) -> PeerResponse {
+        let identity = &self.transport.identity;
         let Some(Body::Hello(hello)) = first.body else {
             return refusal(
                 pb::RefusedReason::NoHello,
                 "the first frame was not a Hello".into(),
             );
         };
-        if hello.cluster_id != us.cluster_id {
+        if hello.cluster_id != identity.cluster_id {
             let detail = format!(
                 "this is cluster {}, not {}",
-                us.cluster_id, hello.cluster_id
+                identity.cluster_id, hello.cluster_id
             );
-            return refusal(pb::RefusedReason::OtherCluster, detail);
+            return refusal(pb::RefusedReason::WrongCluster, detail);
         }
-        if hello.to_node != us.node_id {
-            let detail = format!("this is node {}, not {}", us.node_id, hello.to_node);
-            return refusal(pb::RefusedReason::OtherNode, detail);
+        if hello.to_node != identity.node_id {
+            let detail = format!("this is node {}, not {}", identity.node_id, hello.to_node);
+            return refusal(pb::RefusedReason::WrongNode, detail);
         }
-        if hello.profile != us.profile.name() {
-            let ours = us.profile.name();
+        if hello.profile != identity.profile.name() {
+            let ours = identity.profile.name();
             let detail = format!("this cluster uses timing profile {ours}, not {}", hello.profile);
-            return refusal(pb::RefusedReason::OtherProfile, detail);
+            return refusal(pb::RefusedReason::ProfileMismatch, detail);
         }
         self.from = hello.from_node;
-        self.standing = self.transport.directory.standing(self.from);
-        if self.standing == Standing::Gone {
+        self.membership = self.transport.directory.membership_status(self.from);
+        if self.membership == MembershipStatus::Removed {
             let detail = format!(
                 "node {} is not a member of the cluster (it was removed or never joined); stop \
                  it and rejoin with an empty data directory",
                 self.from
             );
-            return refusal(pb::RefusedReason::NoMember, detail);
+            return refusal(pb::RefusedReason::NotAMember, detail);
         }
-        Answer::Welcome(pb::Welcome {
-            cluster_id: us.cluster_id.clone(),
-            node_id: us.node_id,
+        PeerResponse::Welcome(pb::Welcome {
+            cluster_id: identity.cluster_id.clone(),
+            node_id: identity.node_id,
         })
     }
 
     /// Dispatches one frame without blocking, or returns the reason for rejecting it.
-    fn take(&mut self, frame: pb::ExchangeRequest) -> Result<(), pb::FailedReason> {
+    fn dispatch(&mut self, frame: pb::ExchangeRequest) -> Result<(), pb::FailedReason> {
         let call = frame.call;
         let Some(body) = frame.body else {
             return Ok(());
         };
-        if self.standing != Standing::Member && frame.group != MEMBERS_GROUP {
-            return Err(pb::FailedReason::NotKnownYet);
+        if self.membership != MembershipStatus::Member && frame.group != CONTROL_GROUP {
+            return Err(pb::FailedReason::UnknownSender);
         }
         match body {
-            Body::Farewell(_) => {
+            Body::Cancel(_) => {
                 self.appends.remove(&call);
-                if let Some(arriving) = self.snapshots.remove(&call) {
-                    arriving.give_up.abort();
+                if let Some(snapshot) = self.snapshots.remove(&call) {
+                    snapshot.abort_handle.abort();
                 }
                 Ok(())
             }
             Body::Append(append) => self.append(frame.group, call, append),
-            Body::SnapshotChunk(chunk) => self.piece(call, Piece::Chunk(chunk)),
-            Body::SnapshotEnd(end) => self.piece(call, Piece::End(end)),
+            Body::SnapshotChunk(chunk) => self.snapshot_part(call, SnapshotPart::Chunk(chunk)),
+            Body::SnapshotEnd(end) => self.snapshot_part(call, SnapshotPart::End(end)),
             other => {
                 let group = self.transport.group(frame.group);
-                self.ask(group.ok_or(pb::FailedReason::UnknownGroup)?, call, other)
+                self.begin_call(group.ok_or(pb::FailedReason::UnknownGroup)?, call, other)
             }
         }
     }
 
     /// Registers `answers` as the stream of responses to `call`.
-    fn answer(
+    fn register_call(
         &mut self,
         call: u64,
-        answers: BoxStream<'static, Answer>,
+        answers: BoxStream<'static, PeerResponse>,
     ) -> Result<(), pb::FailedReason> {
-        if self.answers.len() >= ANSWERING_MAX {
+        if self.answers.len() >= ACTIVE_CALLS_MAX {
             return Err(pb::FailedReason::TooManyCalls);
         }
         self.answers
@@ -273,9 +273,9 @@ impl Stream {
         Ok(())
     }
 
-    fn ask(
+    fn begin_call(
         &mut self,
-        group: Arc<dyn Inbound>,
+        group: Arc<dyn InboundHandler>,
         call: u64,
         body: Body,
     ) -> Result<(), pb::FailedReason> {
@@ -287,15 +287,15 @@ impl Stream {
             Body::SnapshotBegin(begin) => return self.begin_snapshot(group, call, begin),
             _ => return Err(pb::FailedReason::Protocol),
         };
-        let unwanted = tokio::time::sleep(UNWANTED_MAX);
-        self.answer(call, answering.into_stream().take_until(unwanted).boxed())
+        let abandoned = tokio::time::sleep(ABANDONED_CALL_TIMEOUT);
+        self.register_call(call, answering.into_stream().take_until(abandoned).boxed())
     }
 
     fn append(
         &mut self,
         group: u32,
         call: u64,
-        append: pb::AppendCall,
+        append: pb::AppendRequest,
     ) -> Result<(), pb::FailedReason> {
         let appends = match self.appends.get(&call) {
             Some(session) => session.calls.clone(),
@@ -314,7 +314,7 @@ impl Stream {
         &mut self,
         group: u32,
         call: u64,
-    ) -> Result<mpsc::Sender<pb::AppendCall>, pb::FailedReason> {
+    ) -> Result<mpsc::Sender<pb::AppendRequest>, pb::FailedReason> {
         let group = self
             .transport
             .group(group)
@@ -323,15 +323,15 @@ impl Stream {
         if self.appends.len() >= SESSIONS_MAX {
             return Err(pb::FailedReason::TooManyCalls);
         }
-        let (calls, taken) = mpsc::channel(APPENDS_IN_FLIGHT_MAX);
-        let (wanted, left) = oneshot::channel();
+        let (calls, receiver) = mpsc::channel(APPENDS_IN_FLIGHT_MAX);
+        let (open_tx, closed) = oneshot::channel();
         // Let appends that already arrived finish, so that the next session does not need to resend
         // them.
-        let unwanted = left.then(|_| tokio::time::sleep(UNWANTED_MAX));
-        self.answer(call, group.appends(taken).take_until(unwanted).boxed())?;
-        let session = Appending {
+        let abandoned = closed.then(|_| tokio::time::sleep(ABANDONED_CALL_TIMEOUT));
+        self.register_call(call, group.appends(receiver).take_until(abandoned).boxed())?;
+        let session = InboundSession {
             calls: calls.clone(),
-            _wanted: wanted,
+            _open: open_tx,
         };
         self.appends.insert(call, session);
         Ok(calls)
@@ -339,29 +339,29 @@ impl Stream {
 
     fn begin_snapshot(
         &mut self,
-        group: Arc<dyn Inbound>,
+        group: Arc<dyn InboundHandler>,
         call: u64,
         begin: pb::SnapshotBegin,
     ) -> Result<(), pb::FailedReason> {
         self.snapshots
-            .retain(|_, arriving| !arriving.pieces.is_closed());
+            .retain(|_, snapshot| !snapshot.parts.is_closed());
         if self.snapshots.len() >= SNAPSHOTS_MAX {
             return Err(pb::FailedReason::TooManyCalls);
         }
-        let (pieces, taken) = mpsc::channel(PIECES_WAITING_MAX);
-        let (answers, give_up) = abortable(group.snapshot(begin, taken));
-        self.answer(call, answers.boxed())?;
-        self.snapshots.insert(call, Arriving { pieces, give_up });
+        let (parts, receiver) = mpsc::channel(QUEUED_PARTS_MAX);
+        let (answers, abort_handle) = abortable(group.snapshot(begin, receiver));
+        self.register_call(call, answers.boxed())?;
+        self.snapshots.insert(call, InboundSnapshot { parts, abort_handle });
         Ok(())
     }
 
-    fn piece(&mut self, call: u64, piece: Piece) -> Result<(), pb::FailedReason> {
-        let last = matches!(piece, Piece::End(_));
-        let Some(arriving) = self.snapshots.get(&call) else {
+    fn snapshot_part(&mut self, call: u64, snapshot_part: SnapshotPart) -> Result<(), pb::FailedReason> {
+        let last = matches!(snapshot_part, SnapshotPart::End(_));
+        let Some(snapshot) = self.snapshots.get(&call) else {
             return Ok(());
         };
         let full = matches!(
-            arriving.pieces.try_send(piece),
+            snapshot.parts.try_send(snapshot_part),
             Err(mpsc::error::TrySendError::Full(_))
         );
         if full || last {
@@ -375,30 +375,30 @@ impl Stream {
 }
 
 /// The peer has stopped reading responses.
-struct Gone;
+struct PeerDisconnected;
 
 async fn send(
     out: &mpsc::Sender<pb::ExchangeResponse>,
     call: u64,
-    answer: Answer,
-) -> Result<(), Gone> {
+    answer: PeerResponse,
+) -> Result<(), PeerDisconnected> {
     let frame = pb::ExchangeResponse {
         call,
         body: Some(answer),
     };
-    out.send(frame).await.map_err(|_| Gone)
+    out.send(frame).await.map_err(|_| PeerDisconnected)
 }
 
-fn refusal(reason: pb::RefusedReason, detail: String) -> Answer {
-    Answer::Refused(pb::Refused {
+fn refusal(reason: pb::RefusedReason, detail: String) -> PeerResponse {
+    PeerResponse::Refused(pb::Refused {
         reason: reason.into(),
         detail,
     })
 }
 
 /// Builds a response that reports why a call failed.
-pub(crate) fn failure(reason: pb::FailedReason, detail: String) -> Answer {
-    Answer::Failed(pb::Failed {
+pub(crate) fn failure(reason: pb::FailedReason, detail: String) -> PeerResponse {
+    PeerResponse::Failed(pb::Failed {
         reason: reason.into(),
         detail,
     })

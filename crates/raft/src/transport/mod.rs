@@ -9,8 +9,8 @@
 
 mod connect;
 #[cfg(test)]
-mod given_up_test;
-mod held;
+mod cancellation_test;
+mod log_hint;
 mod inbox;
 mod link;
 mod peer;
@@ -24,13 +24,13 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 use pb::raft::v1 as pb;
-use runtime::{Env, Stop};
+use runtime::{Env, CancellationToken};
 
 pub use connect::http2_over;
 pub use inbox::Inbox;
-pub(crate) use inbox::{Inbound, Piece, failure};
-pub(crate) use link::{Answer, Link};
-pub(crate) use peer::Peers;
+pub(crate) use inbox::{InboundHandler, SnapshotPart, failure};
+pub(crate) use link::{PeerResponse, Link};
+pub(crate) use peer::PeerClientFactory;
 
 use crate::directory::Directory;
 use crate::profile::Profile;
@@ -38,7 +38,7 @@ use crate::profile::Profile;
 /// Maximum size of a received message: twice the append batch limit, so that a batch always fits.
 pub const RECEIVE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The interval between keepalive pings on connections between nodes.
-pub const KEEPALIVE_EVERY: Duration = Duration::from_millis(500);
+pub const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(500);
 /// How long to wait for the response to a keepalive ping.
 pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_millis(700);
 /// The keepalive timeout for the append and snapshot channels.
@@ -61,9 +61,9 @@ const STREAMS_MAX: u32 = 1_024;
 
 /// Configures keepalives, flow control windows and stream limits on the server for peer traffic.
 #[must_use]
-pub fn tune(server: tonic::transport::Server) -> tonic::transport::Server {
+pub fn configure_server(server: tonic::transport::Server) -> tonic::transport::Server {
     server
-        .http2_keepalive_interval(Some(KEEPALIVE_EVERY))
+        .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(STREAM_WINDOW_BYTES)
@@ -83,13 +83,13 @@ pub struct Identity {
 
 /// The kind of traffic that a peer connection carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Lane {
+pub(crate) enum PeerChannel {
     Signal,
     Append,
     Snapshot,
 }
 
-impl Lane {
+impl PeerChannel {
     /// Returns the keepalive timeout for this channel.
     pub(crate) fn keepalive_timeout(self) -> Duration {
         match self {
@@ -98,17 +98,17 @@ impl Lane {
         }
     }
 
-    pub(crate) fn to_wire(self) -> pb::Lane {
+    pub(crate) fn to_wire(self) -> pb::ChannelKind {
         match self {
-            Self::Signal => pb::Lane::Signal,
-            Self::Append => pb::Lane::Append,
-            Self::Snapshot => pb::Lane::Snapshot,
+            Self::Signal => pb::ChannelKind::Control,
+            Self::Append => pb::ChannelKind::Append,
+            Self::Snapshot => pb::ChannelKind::Snapshot,
         }
     }
 }
 
 /// A node's outbound links, keyed by peer ID and channel.
-type Links = BTreeMap<(u64, Lane), Arc<Link>>;
+type Links = BTreeMap<(u64, PeerChannel), Arc<Link>>;
 
 /// A node's peer transport: its outbound links and the handlers for inbound calls.
 #[derive(Clone)]
@@ -116,13 +116,13 @@ pub(crate) struct Transport {
     pub(crate) env: Env,
     pub(crate) identity: Arc<Identity>,
     pub(crate) directory: Directory,
-    pub(crate) stop: Stop,
-    groups: Arc<RwLock<BTreeMap<u32, Arc<dyn Inbound>>>>,
+    pub(crate) stop: CancellationToken,
+    groups: Arc<RwLock<BTreeMap<u32, Arc<dyn InboundHandler>>>>,
     links: Arc<Mutex<Links>>,
 }
 
 impl Transport {
-    pub(crate) fn new(env: Env, identity: Identity, directory: Directory, stop: Stop) -> Self {
+    pub(crate) fn new(env: Env, identity: Identity, directory: Directory, stop: CancellationToken) -> Self {
         Self {
             env,
             identity: Arc::new(identity),
@@ -134,34 +134,34 @@ impl Transport {
     }
 
     /// Registers the handler for peer calls to `group`.
-    pub(crate) fn serve(&self, group: u32, inbound: Arc<dyn Inbound>) {
+    pub(crate) fn register_group(&self, group: u32, inbound: Arc<dyn InboundHandler>) {
         self.groups.write().insert(group, inbound);
     }
 
     /// Removes the handler for `group`.
-    pub(crate) fn forget(&self, group: u32) {
+    pub(crate) fn unregister_group(&self, group: u32) {
         self.groups.write().remove(&group);
     }
 
-    pub(crate) fn group(&self, group: u32) -> Option<Arc<dyn Inbound>> {
+    pub(crate) fn group(&self, group: u32) -> Option<Arc<dyn InboundHandler>> {
         self.groups.read().get(&group).cloned()
     }
 
     /// Returns the link to `peer` for `channel`, creating it if necessary. It connects on first
     /// use.
-    pub(crate) fn link(&self, peer: u64, lane: Lane) -> Arc<Link> {
+    pub(crate) fn link(&self, peer: u64, channel: PeerChannel) -> Arc<Link> {
         let mut links = self.links.lock();
         let link = links
-            .entry((peer, lane))
-            .or_insert_with(|| Link::start(self, peer, lane));
+            .entry((peer, channel))
+            .or_insert_with(|| Link::start(self, peer, channel));
         Arc::clone(link)
     }
 
     /// Closes every append connection, so that the next append reconnects.
-    pub(crate) fn rebuild_appends(&self) {
-        for ((_, lane), link) in self.links.lock().iter() {
-            if *lane == Lane::Append {
-                link.cut("the commit index is not advancing");
+    pub(crate) fn reconnect_appends(&self) {
+        for ((_, channel), link) in self.links.lock().iter() {
+            if *channel == PeerChannel::Append {
+                link.disconnect("the commit index is not advancing");
             }
         }
     }

@@ -26,11 +26,11 @@ use pb::raft::v1 as pb;
 use store::{GroupLog, SnapshotError};
 use tokio::time::Instant;
 
-use super::held::Held;
-use super::link::{Answer, Call};
-use super::sessions::{Session, SessionItem, failed, refused};
-use super::{APPENDS_IN_FLIGHT_MAX, Lane, Transport};
-use crate::replica::{Shared, SnapshotBody, header_of};
+use super::log_hint::LogHints;
+use super::link::{PeerResponse, Call};
+use super::sessions::{AppendSession, SessionItem, network_error, rejection_error};
+use super::{APPENDS_IN_FLIGHT_MAX, PeerChannel, Transport};
+use crate::replica::{ReplicaShared, SnapshotBody, snapshot_header};
 use crate::types::{LeaderId, Member, Types, Vote};
 use crate::wire::{self, BadMessage};
 
@@ -38,111 +38,111 @@ use crate::wire::{self, BadMessage};
 const CHUNKS_IN_FLIGHT_MAX: usize = 4;
 /// How long a snapshot transfer may make no progress. The receiver needs time to write, sync and
 /// load the state.
-const SNAPSHOT_STILL_MAX: Duration = Duration::from_secs(60);
+const SNAPSHOT_STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Creates the peer clients for one group.
-pub(crate) struct Peers {
+pub(crate) struct PeerClientFactory {
     transport: Transport,
     group: u32,
-    held: Held,
+    hints: LogHints,
     /// The local replica's shared state. `None` only in tests.
-    shared: Option<Arc<Shared>>,
+    shared: Option<Arc<ReplicaShared>>,
 }
 
-impl Peers {
+impl PeerClientFactory {
     pub(crate) fn new(transport: Transport, group: u32) -> Self {
         Self {
             transport,
             group,
-            held: Held::default(),
+            hints: LogHints::default(),
             shared: None,
         }
     }
 
     /// Attaches the group's local log, which enables log hints so that entries a peer already has
     /// are not resent. Locally acknowledged appends are counted before openraft sees them.
-    pub(crate) fn over(self, log: GroupLog, shared: &Arc<Shared>) -> Self {
+    pub(crate) fn with_log(self, log: GroupLog, shared: &Arc<ReplicaShared>) -> Self {
         Self {
-            held: Held::over(log, &shared.answered_here),
+            hints: LogHints::new(log, &shared.synthesized_acks),
             shared: Some(Arc::clone(shared)),
             ..self
         }
     }
 
-    fn peer(&self, target: u64, appends: Appends) -> Peer {
-        Peer {
+    fn peer(&self, target: u64, appends: AppendMode) -> PeerClient {
+        PeerClient {
             transport: self.transport.clone(),
             group: self.group,
             target,
             appends,
-            held: self.held.clone(),
+            hints: self.hints.clone(),
             shared: self.shared.clone(),
-            has_paused: Arc::default(),
+            backoff_spent: Arc::default(),
         }
     }
 }
 
 /// How a client sends appends.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Appends {
+enum AppendMode {
     /// Pipelined through an append session.
     Pipelined,
     /// One at a time on the signal channel.
     AsHeartbeats,
 }
 
-impl RaftNetworkFactory<Types> for Peers {
-    type Network = Peer;
+impl RaftNetworkFactory<Types> for PeerClientFactory {
+    type Network = PeerClient;
 
-    async fn new_client(&mut self, target: u64, _node: &Member) -> Peer {
-        self.peer(target, Appends::Pipelined)
+    async fn new_client(&mut self, target: u64, _node: &Member) -> PeerClient {
+        self.peer(target, AppendMode::Pipelined)
     }
 
-    async fn new_heartbeat_client(&mut self, target: u64, _node: &Member) -> Peer {
-        self.peer(target, Appends::AsHeartbeats)
+    async fn new_heartbeat_client(&mut self, target: u64, _node: &Member) -> PeerClient {
+        self.peer(target, AppendMode::AsHeartbeats)
     }
 }
 
 /// One group's RPC client for one peer.
-pub(crate) struct Peer {
+pub(crate) struct PeerClient {
     transport: Transport,
     group: u32,
     target: u64,
-    appends: Appends,
-    held: Held,
-    shared: Option<Arc<Shared>>,
+    appends: AppendMode,
+    hints: LogHints,
+    shared: Option<Arc<ReplicaShared>>,
     /// Whether the backoff for the last error has already been spent trying to connect.
-    has_paused: Arc<AtomicBool>,
+    backoff_spent: Arc<AtomicBool>,
 }
 
 type Rpc<T> = Result<T, RPCError<Types>>;
 
-impl Peer {
+impl PeerClient {
     /// Starts a call on `channel`, connecting first if necessary.
-    async fn open(&self, lane: Lane, answers_max: usize, deadline: Instant) -> Rpc<Call> {
-        match self.transport.link(self.target, lane).conn(deadline).await {
-            Ok(conn) => Ok(conn.call(self.group, answers_max)),
+    async fn open(&self, channel: PeerChannel, responses_max: usize, deadline: Instant) -> Rpc<Call> {
+        match self.transport.link(self.target, channel).conn(deadline).await {
+            Ok(conn) => Ok(conn.call(self.group, responses_max)),
             Err(error) => Err(RPCError::Unreachable(Unreachable::new(&*error))),
         }
     }
 
     /// Performs a unary call on the signal channel.
-    async fn ask(&self, body: Body, within: Duration) -> Rpc<Answer> {
+    async fn unary_call(&self, body: Body, within: Duration) -> Rpc<PeerResponse> {
         let deadline = Instant::now() + within;
-        let asked = tokio::time::timeout_at(deadline, async {
-            let mut call = self.open(Lane::Signal, 1, deadline).await?;
+        let result = tokio::time::timeout_at(deadline, async {
+            let mut call = self.open(PeerChannel::Signal, 1, deadline).await?;
             call.send(body)
                 .await
-                .map_err(|_| failed("the connection closed"))?;
-            match call.answer().await {
-                Some(Answer::Failed(reason)) => Err(refused(&reason)),
+                .map_err(|_| network_error("the connection closed"))?;
+            match call.next_response().await {
+                Some(PeerResponse::Failed(reason)) => Err(rejection_error(&reason)),
                 Some(answer) => Ok(answer),
-                None => Err(failed("the connection closed")),
+                None => Err(network_error("the connection closed")),
             }
         });
-        asked
+        result
             .await
-            .unwrap_or_else(|_| Err(failed("the request timed out")))
+            .unwrap_or_else(|_| Err(network_error("the request timed out")))
     }
 
     async fn session<'s, S>(&self, input: S) -> Rpc<BoxStream<'s, SessionItem>>
@@ -152,34 +152,34 @@ impl Peer {
         let profile = self.transport.identity.profile;
         let began = Instant::now();
         let deadline = began + profile.dial_deadline();
-        let opened = self.open(Lane::Append, APPENDS_IN_FLIGHT_MAX + 1, deadline);
+        let opened = self.open(PeerChannel::Append, APPENDS_IN_FLIGHT_MAX + 1, deadline);
         let call = match opened.await {
             Ok(call) => call,
             Err(error) => {
                 // openraft applies its backoff when it produces the next append, which is never
                 // requested on this path. Connecting to a removed peer fails immediately, so
                 // without this delay the retry would spin.
-                tokio::time::sleep_until(began + profile.dial_pause()).await;
-                self.has_paused.store(true, Ordering::Relaxed);
+                tokio::time::sleep_until(began + profile.dial_backoff()).await;
+                self.backoff_spent.store(true, Ordering::Relaxed);
                 return Err(error);
             }
         };
-        let held = self.held.by(self.target);
-        Ok(Session::new(call, (input, held), profile.append_deadline())
-            .answers()
+        let hints = self.hints.for_peer(self.target);
+        Ok(AppendSession::new(call, (input, hints), profile.append_deadline())
+            .into_responses()
             .boxed())
     }
 }
 
-fn nonsense(what: &str) -> RPCError<Types> {
-    failed(&BadMessage::new(what).to_string())
+fn protocol_error(what: &str) -> RPCError<Types> {
+    network_error(&BadMessage::new(what).to_string())
 }
 
-fn unreadable(error: &BadMessage) -> RPCError<Types> {
-    failed(&error.to_string())
+fn decode_error(error: &BadMessage) -> RPCError<Types> {
+    network_error(&error.to_string())
 }
 
-impl RaftNetworkV2<Types> for Peer {
+impl RaftNetworkV2<Types> for PeerClient {
     type SnapshotData = SnapshotBody;
 
     async fn append_entries(
@@ -189,23 +189,23 @@ impl RaftNetworkV2<Types> for Peer {
     ) -> Rpc<AppendEntriesResponse<Types>> {
         let lease = self.transport.identity.profile.election_max();
         let leader = self.shared.as_ref();
-        let body = Body::Heartbeat(pb::AppendCall {
+        let body = Body::Heartbeat(pb::AppendRequest {
             without_quorum: leader.is_some_and(|leader| !leader.was_acked_within(lease)),
-            ..wire::append_to(&rpc)
+            ..wire::append_to_proto(&rpc)
         });
-        match self.ask(body, option.hard_ttl()).await? {
-            Answer::Append(mut answer) => {
+        match self.unary_call(body, option.hard_ttl()).await? {
+            PeerResponse::Append(mut answer) => {
                 if let Some(shared) = &self.shared {
-                    shared.note_disk(self.target, answer.held_up);
+                    shared.record_disk_stall(self.target, answer.disk_stalled);
                 }
                 let leader = rpc.vote.leader_id;
-                self.held
-                    .heard(self.target, leader, answer.committed.take());
-                wire::append_answer_from(answer)
-                    .map(wire::unary_append_answer)
-                    .map_err(|error| unreadable(&error))
+                self.hints
+                    .record_committed(self.target, leader, answer.committed.take());
+                wire::append_response_from_proto(answer)
+                    .map(wire::unary_append_response)
+                    .map_err(|error| decode_error(&error))
             }
-            _ => Err(nonsense("unexpected response to a heartbeat")),
+            _ => Err(protocol_error("unexpected response to a heartbeat")),
         }
     }
 
@@ -218,8 +218,8 @@ impl RaftNetworkV2<Types> for Peer {
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
         match self.appends {
-            Appends::AsHeartbeats => stream_append_sequential(self, input, option),
-            Appends::Pipelined => Box::pin(self.session(input)),
+            AppendMode::AsHeartbeats => stream_append_sequential(self, input, option),
+            AppendMode::Pipelined => Box::pin(self.session(input)),
         }
     }
 
@@ -228,9 +228,9 @@ impl RaftNetworkV2<Types> for Peer {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Rpc<VoteResponse<Types>> {
-        let body = Body::Vote(wire::vote_call_to(&rpc));
-        let answer = vote_answer(self.ask(body, option.hard_ttl()).await?)?;
-        self.held.note(self.target, &rpc, &answer);
+        let body = Body::Vote(wire::vote_request_to_proto(&rpc));
+        let answer = decode_vote_response(self.unary_call(body, option.hard_ttl()).await?)?;
+        self.hints.record_vote(self.target, &rpc, &answer);
         Ok(answer)
     }
 
@@ -239,8 +239,8 @@ impl RaftNetworkV2<Types> for Peer {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Rpc<VoteResponse<Types>> {
-        let body = Body::PreVote(wire::vote_call_to(&rpc));
-        vote_answer(self.ask(body, option.hard_ttl()).await?)
+        let body = Body::PreVote(wire::vote_request_to_proto(&rpc));
+        decode_vote_response(self.unary_call(body, option.hard_ttl()).await?)
     }
 
     async fn transfer_leader(
@@ -248,12 +248,12 @@ impl RaftNetworkV2<Types> for Peer {
         req: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Rpc<TransferLeaderResponse<Types>> {
-        let body = Body::Transfer(wire::transfer_to(&req));
-        match self.ask(body, option.hard_ttl()).await? {
-            Answer::Transfer(answer) => {
-                wire::transfer_answer_from(answer).map_err(|error| unreadable(&error))
+        let body = Body::Transfer(wire::transfer_to_proto(&req));
+        match self.unary_call(body, option.hard_ttl()).await? {
+            PeerResponse::Transfer(answer) => {
+                wire::transfer_response_from_proto(answer).map_err(|error| decode_error(&error))
             }
-            _ => Err(nonsense("unexpected response to a leadership transfer")),
+            _ => Err(protocol_error("unexpected response to a leadership transfer")),
         }
     }
 
@@ -273,10 +273,10 @@ impl RaftNetworkV2<Types> for Peer {
 
     fn backoff(&self) -> Option<Backoff> {
         let pause = self.transport.identity.profile.append_deadline();
-        let has_paused = Arc::clone(&self.has_paused);
+        let backoff_spent = Arc::clone(&self.backoff_spent);
         // If the backoff was already spent connecting, send the next append immediately.
         Some(Backoff::new(std::iter::repeat_with(
-            move || match has_paused.swap(false, Ordering::Relaxed) {
+            move || match backoff_spent.swap(false, Ordering::Relaxed) {
                 true => Duration::ZERO,
                 false => pause,
             },
@@ -284,97 +284,97 @@ impl RaftNetworkV2<Types> for Peer {
     }
 }
 
-fn vote_answer(answer: Answer) -> Rpc<VoteResponse<Types>> {
+fn decode_vote_response(answer: PeerResponse) -> Rpc<VoteResponse<Types>> {
     match answer {
-        Answer::Vote(answer) => wire::vote_answer_from(answer).map_err(|error| unreadable(&error)),
-        _ => Err(nonsense("unexpected response to a vote request")),
+        PeerResponse::Vote(answer) => wire::vote_response_from_proto(answer).map_err(|error| decode_error(&error)),
+        _ => Err(protocol_error("unexpected response to a vote request")),
     }
 }
 
-impl Peer {
-    fn unread(&self, error: &SnapshotError) -> RPCError<Types> {
+impl PeerClient {
+    fn on_snapshot_read_error(&self, error: &SnapshotError) -> RPCError<Types> {
         if let Some(shared) = &self.shared {
-            shared.want_snapshot();
+            shared.request_snapshot();
         }
-        failed(&error.to_string())
+        network_error(&error.to_string())
     }
 
     async fn send_snapshot(&self, vote: Vote, body: SnapshotBody) -> Rpc<SnapshotResponse<Types>> {
         let SnapshotBody::Stored(file) = body else {
-            return Err(failed("only a stored snapshot can be sent"));
+            return Err(network_error("only a stored snapshot can be sent"));
         };
-        let link = self.transport.link(self.target, Lane::Snapshot);
-        let turn = link.turn.lock().await;
+        let link = self.transport.link(self.target, PeerChannel::Snapshot);
+        let snapshot_guard = link.snapshot_lock.lock().await;
         let deadline = Instant::now() + self.transport.identity.profile.dial_deadline();
         let call = self
-            .open(Lane::Snapshot, CHUNKS_IN_FLIGHT_MAX + 1, deadline)
+            .open(PeerChannel::Snapshot, CHUNKS_IN_FLIGHT_MAX + 1, deadline)
             .await?;
-        let mut sending = SnapshotSending { call, unacked: 0 };
-        let meta = header_of(&file).map_err(|error| failed(&error.to_string()))?;
+        let mut transfer = SnapshotTransfer { call, unacked: 0 };
+        let meta = snapshot_header(&file).map_err(|error| network_error(&error.to_string()))?;
         let begin = pb::SnapshotBegin {
-            vote: Some(wire::vote_to(&vote)),
+            vote: Some(wire::vote_to_proto(&vote)),
             meta: Some(meta),
         };
-        sending.send(Body::SnapshotBegin(begin)).await?;
+        transfer.send(Body::SnapshotBegin(begin)).await?;
         let mut reader = file.reader();
         let mut sequence = 0;
         while let Some(data) = reader
             .next_chunk()
             .await
-            .map_err(|error| self.unread(&error))?
+            .map_err(|error| self.on_snapshot_read_error(&error))?
         {
-            sending.until_unacked(CHUNKS_IN_FLIGHT_MAX - 1).await?;
+            transfer.wait_for_acks(CHUNKS_IN_FLIGHT_MAX - 1).await?;
             let crc32c = crc32c::crc32c(&data);
             let chunk = pb::SnapshotChunk {
                 sequence,
                 crc32c,
                 data,
             };
-            sending.send(Body::SnapshotChunk(chunk)).await?;
-            sending.unacked += 1;
+            transfer.send(Body::SnapshotChunk(chunk)).await?;
+            transfer.unacked += 1;
             sequence += 1;
         }
-        sending
+        transfer
             .send(Body::SnapshotEnd(pb::SnapshotEnd { chunks: sequence }))
             .await?;
-        sending.until_unacked(0).await?;
+        transfer.wait_for_acks(0).await?;
         // The peer does not need the connection to install the snapshot, so let the next transfer
         // start.
-        drop(turn);
-        sending.finish().await.map(SnapshotResponse::new)
+        drop(snapshot_guard);
+        transfer.finish().await.map(SnapshotResponse::new)
     }
 }
 
 /// A snapshot transfer in progress.
-struct SnapshotSending {
+struct SnapshotTransfer {
     call: Call,
     unacked: usize,
 }
 
-impl SnapshotSending {
+impl SnapshotTransfer {
     async fn send(&mut self, body: Body) -> Rpc<()> {
-        match tokio::time::timeout(SNAPSHOT_STILL_MAX, self.call.send(body)).await {
+        match tokio::time::timeout(SNAPSHOT_STALL_TIMEOUT, self.call.send(body)).await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) => Err(failed("the connection closed")),
-            Err(_) => Err(failed("timed out waiting for space in the send queue")),
+            Ok(Err(_)) => Err(network_error("the connection closed")),
+            Err(_) => Err(network_error("timed out waiting for space in the send queue")),
         }
     }
 
-    async fn answer(&mut self) -> Rpc<Answer> {
-        match tokio::time::timeout(SNAPSHOT_STILL_MAX, self.call.answer()).await {
-            Ok(Some(Answer::Failed(reason))) => Err(refused(&reason)),
+    async fn next_response(&mut self) -> Rpc<PeerResponse> {
+        match tokio::time::timeout(SNAPSHOT_STALL_TIMEOUT, self.call.next_response()).await {
+            Ok(Some(PeerResponse::Failed(reason))) => Err(rejection_error(&reason)),
             Ok(Some(answer)) => Ok(answer),
-            Ok(None) => Err(failed("the connection closed")),
-            Err(_) => Err(failed("the snapshot transfer stalled")),
+            Ok(None) => Err(network_error("the connection closed")),
+            Err(_) => Err(network_error("the snapshot transfer stalled")),
         }
     }
 
     /// Waits until at most `limit` chunks are unacknowledged.
-    async fn until_unacked(&mut self, most: usize) -> Rpc<()> {
-        while self.unacked > most {
-            match self.answer().await? {
-                Answer::SnapshotAck(_) => self.unacked -= 1,
-                _ => return Err(nonsense("unexpected response to a snapshot chunk")),
+    async fn wait_for_acks(&mut self, limit: usize) -> Rpc<()> {
+        while self.unacked > limit {
+            match self.next_response().await? {
+                PeerResponse::SnapshotAck(_) => self.unacked -= 1,
+                _ => return Err(protocol_error("unexpected response to a snapshot chunk")),
             }
         }
         Ok(())
@@ -382,12 +382,12 @@ impl SnapshotSending {
 
     /// Waits until the receiver has installed the snapshot.
     async fn finish(&mut self) -> Rpc<Vote> {
-        match self.answer().await? {
-            Answer::Snapshot(answer) => {
-                let vote = answer.vote.map(wire::vote_from);
-                vote.ok_or_else(|| nonsense("snapshot response has no vote"))
+        match self.next_response().await? {
+            PeerResponse::Snapshot(answer) => {
+                let vote = answer.vote.map(wire::vote_from_proto);
+                vote.ok_or_else(|| protocol_error("snapshot response has no vote"))
             }
-            _ => Err(nonsense("unexpected response to a snapshot")),
+            _ => Err(protocol_error("unexpected response to a snapshot")),
         }
     }
 }

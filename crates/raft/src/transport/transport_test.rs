@@ -22,62 +22,62 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use super::connect::{self, ConnectError};
-use super::inbox::{ANSWERING_MAX, SNAPSHOTS_MAX};
-use super::{Answer, Identity, Inbound, Lane, Link, Peers, Piece};
-use crate::testing::{PATIENCE, identity, listen, member, port, serve};
+use super::inbox::{ACTIVE_CALLS_MAX, SNAPSHOTS_MAX};
+use super::{PeerResponse, Identity, InboundHandler, PeerChannel, Link, PeerClientFactory, SnapshotPart};
+use crate::testing::{TEST_TIMEOUT, identity, listen, member, port, serve};
 use crate::types::{Body, Entry, Types, Vote};
 use crate::{Directory, Host, Members, Profile, wire};
 
 /// A stub peer that withholds its responses until `respond_after` appends are pending.
-struct Hoarder {
-    answer_from: usize,
-    held_max: watch::Sender<usize>,
+struct DelayingPeer {
+    respond_after: usize,
+    pending_max: watch::Sender<usize>,
     heartbeats: AtomicUsize,
 }
 
 #[async_trait]
-impl Inbound for Hoarder {
-    async fn vote(&self, _call: pb::VoteCall) -> Answer {
+impl InboundHandler for DelayingPeer {
+    async fn vote(&self, _call: pb::VoteRequest) -> PeerResponse {
         std::future::pending().await
     }
 
-    async fn pre_vote(&self, _call: pb::VoteCall) -> Answer {
+    async fn pre_vote(&self, _call: pb::VoteRequest) -> PeerResponse {
         std::future::pending().await
     }
 
-    async fn transfer(&self, _call: pb::TransferCall) -> Answer {
-        Answer::Transfer(pb::TransferAnswer { refusal: None })
+    async fn transfer(&self, _call: pb::TransferLeaderRequest) -> PeerResponse {
+        PeerResponse::Transfer(pb::TransferLeaderResponse { refusal: None })
     }
 
-    async fn heartbeat(&self, _call: pb::AppendCall) -> Answer {
+    async fn heartbeat(&self, _call: pb::AppendRequest) -> PeerResponse {
         self.heartbeats.fetch_add(1, Ordering::Relaxed);
         matched(0)
     }
 
-    fn appends(&self, mut calls: mpsc::Receiver<pb::AppendCall>) -> BoxStream<'static, Answer> {
-        let (answer_from, held_max) = (self.answer_from, self.held_max.clone());
+    fn appends(&self, mut calls: mpsc::Receiver<pb::AppendRequest>) -> BoxStream<'static, PeerResponse> {
+        let (respond_after, pending_max) = (self.respond_after, self.pending_max.clone());
         let (answers, out) = mpsc::channel(64);
-        let lane = runtime::Lane::new("far", tokio::runtime::Handle::current());
-        let hoarding = async move {
-            let mut held = 0;
+        let executor = runtime::Executor::new("far", tokio::runtime::Handle::current());
+        let respond = async move {
+            let mut pending = 0;
             while let Some(_call) = calls.recv().await {
-                held += 1;
-                held_max.send_modify(|most| *most = held.max(*most));
-                while held_max.borrow().ge(&answer_from) && held > 0 {
-                    held -= 1;
+                pending += 1;
+                pending_max.send_modify(|most| *most = pending.max(*most));
+                while pending_max.borrow().ge(&respond_after) && pending > 0 {
+                    pending -= 1;
                     let _ = answers.send(matched(1)).await;
                 }
             }
         };
-        lane.spawn("hoarder", hoarding).detach();
+        executor.spawn("hoarder", respond).detach();
         tokio_stream::wrappers::ReceiverStream::new(out).boxed()
     }
 
     fn snapshot(
         self: Arc<Self>,
         _begin: pb::SnapshotBegin,
-        pieces: mpsc::Receiver<Piece>,
-    ) -> BoxStream<'static, Answer> {
+        pieces: mpsc::Receiver<SnapshotPart>,
+    ) -> BoxStream<'static, PeerResponse> {
         // Accept the snapshot but never respond.
         futures::stream::once(async move {
             let _pieces = pieces;
@@ -87,13 +87,13 @@ impl Inbound for Hoarder {
     }
 }
 
-fn matched(index: u64) -> Answer {
-    let log_id = Some(wire::log_id_to(&wire::log_id(1, 1, index)));
-    let outcome = pb::append_answer::Outcome::Matched(pb::AppendMatched { log_id });
-    Answer::Append(pb::AppendAnswer {
+fn matched(index: u64) -> PeerResponse {
+    let log_id = Some(wire::log_id_to_proto(&wire::log_id(1, 1, index)));
+    let outcome = pb::append_response::Outcome::Matched(pb::AppendMatched { log_id });
+    PeerResponse::Append(pb::AppendResponse {
         outcome: Some(outcome),
         committed: None,
-        held_up: false,
+        disk_stalled: false,
     })
 }
 
@@ -107,7 +107,7 @@ fn append() -> AppendEntriesRequest<Types> {
 }
 
 /// Builds an append with one entry of the given size.
-fn heavy(bytes: usize) -> AppendEntriesRequest<Types> {
+fn large_append(bytes: usize) -> AppendEntriesRequest<Types> {
     let command = pb::entry_body::Kind::Command(vec![0; bytes].into());
     let body = pb::EntryBody {
         kind: Some(command),
@@ -121,13 +121,13 @@ fn heavy(bytes: usize) -> AppendEntriesRequest<Types> {
 
 /// Two nodes on one network. Node 1 is the client and node 2 is the server.
 pub(super) struct Pair {
-    pub(super) near: Host,
-    pub(super) far: Host,
+    pub(super) local: Host,
+    pub(super) remote: Host,
     network: MemoryNetwork,
     server: Task<()>,
 }
 
-pub(super) async fn pair(near: Identity, far: Identity) -> Pair {
+pub(super) async fn pair(local: Identity, remote: Identity) -> Pair {
     let network = MemoryNetwork::default();
     let env = |seed| Env {
         network: Arc::new(network.clone()),
@@ -135,44 +135,44 @@ pub(super) async fn pair(near: Identity, far: Identity) -> Pair {
     };
     let directory = Directory::new();
     directory.set(2, format!("127.0.0.1:{}", port(2)));
-    let near = Host::new(env(1), near, directory.clone());
-    let far = Host::new(env(2), far, Directory::new());
-    let server = listen(&far, port(2)).await;
+    let local = Host::new(env(1), local, directory.clone());
+    let remote = Host::new(env(2), remote, Directory::new());
+    let server = listen(&remote, port(2)).await;
     Pair {
-        near,
-        far,
+        local,
+        remote,
         network,
         server,
     }
 }
 
-fn hoarder(answer_from: usize) -> Arc<Hoarder> {
-    Arc::new(Hoarder {
-        answer_from,
-        held_max: watch::Sender::new(0),
+fn delaying_peer(respond_after: usize) -> Arc<DelayingPeer> {
+    Arc::new(DelayingPeer {
+        respond_after,
+        pending_max: watch::Sender::new(0),
         heartbeats: AtomicUsize::new(0),
     })
 }
 
-fn members(living: &[u64], newest: u64) -> Members {
+fn members(active: &[u64], highest_id: u64) -> Members {
     Members {
-        living: living.iter().copied().collect(),
-        newest,
+        active: active.iter().copied().collect(),
+        highest_id,
     }
 }
 
 impl Pair {
-    async fn opened(&self) -> connect::Opened {
-        match connect::open(&self.near.transport, 2, Lane::Signal).await {
+    async fn opened(&self) -> connect::PeerStream {
+        match connect::open(&self.local.transport, 2, PeerChannel::Signal).await {
             Ok(opened) => opened,
             Err(error) => panic!("failed to connect: {error}"),
         }
     }
 }
 
-async fn refused(near: Identity, far: Identity) -> &'static str {
-    let pair = pair(near, far).await;
-    match connect::open(&pair.near.transport, 2, Lane::Signal).await {
+async fn refused(local: Identity, remote: Identity) -> &'static str {
+    let pair = pair(local, remote).await;
+    match connect::open(&pair.local.transport, 2, PeerChannel::Signal).await {
         Err(ConnectError::Refused { reason, .. }) => reason,
         Err(error) => panic!("unexpected error: {error}"),
         Ok(_) => "nothing",
@@ -181,13 +181,13 @@ async fn refused(near: Identity, far: Identity) -> &'static str {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_of_another_cluster_is_refused() {
-    let stranger = Identity {
+    let foreign = Identity {
         cluster_id: "elsewhere".to_owned(),
         ..identity(1)
     };
     assert_eq!(
-        refused(stranger, identity(2)).await,
-        "REFUSED_REASON_OTHER_CLUSTER"
+        refused(foreign, identity(2)).await,
+        "REFUSED_REASON_WRONG_CLUSTER"
     );
 }
 
@@ -195,7 +195,7 @@ async fn a_node_of_another_cluster_is_refused() {
 async fn connection_to_the_wrong_node_is_refused() {
     assert_eq!(
         refused(identity(1), identity(3)).await,
-        "REFUSED_REASON_OTHER_NODE"
+        "REFUSED_REASON_WRONG_NODE"
     );
 }
 
@@ -207,7 +207,7 @@ async fn a_node_with_another_profile_is_refused() {
     };
     assert_eq!(
         refused(slow, identity(2)).await,
-        "REFUSED_REASON_OTHER_PROFILE"
+        "REFUSED_REASON_PROFILE_MISMATCH"
     );
 }
 
@@ -219,15 +219,15 @@ async fn connection_to_the_expected_node_is_accepted() {
 #[tokio::test(start_paused = true)]
 async fn removed_node_is_refused_with_instructions() {
     let pair = pair(identity(1), identity(2)).await;
-    pair.far
+    pair.remote
         .transport
         .directory
         .set_members(members(&[2, 3], 3));
-    let answer = connect::open(&pair.near.transport, 2, Lane::Append).await;
+    let answer = connect::open(&pair.local.transport, 2, PeerChannel::Append).await;
     let Err(ConnectError::Refused { reason, detail, .. }) = answer else {
         panic!("the removed node was not refused")
     };
-    assert_eq!(reason, "REFUSED_REASON_NO_MEMBER");
+    assert_eq!(reason, "REFUSED_REASON_NOT_A_MEMBER");
     assert!(
         detail.contains("node 1") && detail.contains("empty data directory"),
         "{detail}"
@@ -237,15 +237,15 @@ async fn removed_node_is_refused_with_instructions() {
 #[tokio::test(start_paused = true)]
 async fn removing_a_node_closes_its_stream() {
     let pair = pair(identity(1), identity(2)).await;
-    let directory = &pair.far.transport.directory;
+    let directory = &pair.remote.transport.directory;
     directory.set_members(members(&[1, 2, 3], 3));
     let mut opened = pair.opened().await;
     directory.set_members(members(&[2, 3], 3));
-    let end = tokio::time::timeout(PATIENCE, opened.incoming.message());
+    let end = tokio::time::timeout(TEST_TIMEOUT, opened.incoming.message());
     let end = end.await.expect("the stream did not close");
     assert!(matches!(end, Ok(None) | Err(_)), "{end:?}");
     assert!(matches!(
-        connect::open(&pair.near.transport, 2, Lane::Signal).await,
+        connect::open(&pair.local.transport, 2, PeerChannel::Signal).await,
         Err(ConnectError::Refused { .. })
     ));
 }
@@ -253,15 +253,15 @@ async fn removing_a_node_closes_its_stream() {
 #[tokio::test(start_paused = true)]
 async fn node_newer_than_member_list_may_only_call_the_control_group() {
     let pair = pair(identity(1), identity(2)).await;
-    let directory = &pair.far.transport.directory;
+    let directory = &pair.remote.transport.directory;
     directory.set_members(members(&[], 0));
     for group in [0, 7] {
-        pair.far.transport.serve(group, hoarder(1));
+        pair.remote.transport.register_group(group, delaying_peer(1));
     }
-    let option = RPCOption::new(PATIENCE);
-    let mut control = Peers::new(pair.near.transport.clone(), 0);
+    let option = RPCOption::new(TEST_TIMEOUT);
+    let mut control = PeerClientFactory::new(pair.local.transport.clone(), 0);
     let mut control = control.new_client(2, &member(2)).await;
-    let mut cell = Peers::new(pair.near.transport.clone(), 7);
+    let mut cell = PeerClientFactory::new(pair.local.transport.clone(), 7);
     let mut cell = cell.new_client(2, &member(2)).await;
     let heard = control.append_entries(append(), option.clone()).await;
     assert!(heard.is_ok(), "{heard:?}");
@@ -277,13 +277,13 @@ async fn node_newer_than_member_list_may_only_call_the_control_group() {
 async fn unreachable_peer_is_reconnected_within_250_ms_of_returning() {
     let pair = pair(identity(1), identity(2)).await;
     for silent_ms in (1_000..2_000).step_by(70) {
-        pair.network.cut();
-        let link = Link::start(&pair.near.transport, 2, Lane::Signal);
+        pair.network.partition();
+        let link = Link::start(&pair.local.transport, 2, PeerChannel::Signal);
         let back = Instant::now() + Duration::from_millis(silent_ms);
         while Instant::now() < back {
             assert!(link.conn(back).await.is_err());
         }
-        pair.network.mend();
+        pair.network.heal();
         let soon = back + Duration::from_millis(260);
         let mut is_reached = false;
         while !is_reached && Instant::now() < soon {
@@ -296,8 +296,8 @@ async fn unreachable_peer_is_reconnected_within_250_ms_of_returning() {
 #[tokio::test(start_paused = true)]
 async fn late_dial_leaves_the_full_timeout_for_the_handshake() {
     let Pair {
-        near,
-        far,
+        local,
+        remote,
         network,
         server,
     } = pair(identity(1), identity(2)).await;
@@ -305,16 +305,16 @@ async fn late_dial_leaves_the_full_timeout_for_the_handshake() {
     // The port is released once the task has exited.
     let _ = server.await;
     let listener = network.listen(([127, 0, 0, 1], port(2)).into()).await;
-    network.cut();
+    network.partition();
     let within = Profile::Lan.dial_deadline();
     let coming_back = async {
         tokio::time::sleep(within * 3 / 4).await;
-        network.mend();
+        network.heal();
         tokio::time::sleep(within / 2).await;
         // The server keeps running after its handle is dropped.
-        drop(serve(&far, listener.unwrap()));
+        drop(serve(&remote, listener.unwrap()));
     };
-    let opening = connect::open(&near.transport, 2, Lane::Signal);
+    let opening = connect::open(&local.transport, 2, PeerChannel::Signal);
     let (opened, ()) = tokio::join!(opening, coming_back);
     assert!(opened.is_ok());
 }
@@ -322,10 +322,10 @@ async fn late_dial_leaves_the_full_timeout_for_the_handshake() {
 #[tokio::test(start_paused = true)]
 async fn link_closes_when_its_peer_is_removed() {
     let pair = pair(identity(1), identity(2)).await;
-    let link = pair.near.transport.link(2, Lane::Signal);
-    let deadline = || Instant::now() + PATIENCE;
+    let link = pair.local.transport.link(2, PeerChannel::Signal);
+    let deadline = || Instant::now() + TEST_TIMEOUT;
     assert!(link.conn(deadline()).await.is_ok());
-    let directory = &pair.near.transport.directory;
+    let directory = &pair.local.transport.directory;
     directory.set_members(members(&[1], 2));
     // Let the link task run once. It closes the connection and does not reconnect.
     tokio::task::yield_now().await;
@@ -338,26 +338,26 @@ async fn link_closes_when_its_peer_is_removed() {
 #[tokio::test(start_paused = true)]
 async fn appends_to_a_removed_peer_back_off() {
     let pair = pair(identity(1), identity(2)).await;
-    let mut peers = Peers::new(pair.near.transport.clone(), 7);
+    let mut peers = PeerClientFactory::new(pair.local.transport.clone(), 7);
     let mut peer = peers.new_client(2, &member(2)).await;
-    let directory = &pair.near.transport.directory;
+    let directory = &pair.local.transport.directory;
     directory.set_members(members(&[1], 2));
     tokio::task::yield_now().await;
     let began = Instant::now();
     for _ in 0..3 {
         let input = futures::stream::iter([append()]);
-        let asked = peer.stream_append(input, RPCOption::new(PATIENCE)).await;
-        assert!(asked.is_err());
+        let result = peer.stream_append(input, RPCOption::new(TEST_TIMEOUT)).await;
+        assert!(result.is_err());
     }
-    assert!(began.elapsed() >= 3 * Profile::Lan.dial_pause());
+    assert!(began.elapsed() >= 3 * Profile::Lan.dial_backoff());
 }
 
 /// Sends `body` under successive call IDs until a response arrives, and returns that call's ID and
 /// response.
-async fn first_answer(
-    opened: &mut connect::Opened,
+async fn first_response(
+    opened: &mut connect::PeerStream,
     body: pb::exchange_request::Body,
-) -> (u64, Answer) {
+) -> (u64, PeerResponse) {
     let out = opened.out.clone();
     let sending = async move {
         for call in 1.. {
@@ -384,16 +384,16 @@ async fn first_answer(
 #[tokio::test(start_paused = true)]
 async fn calls_and_snapshots_over_the_limit_are_rejected_without_closing_the_stream() {
     use pb::exchange_request::Body;
-    let vote = Body::Vote(pb::VoteCall::default());
+    let vote = Body::Vote(pb::VoteRequest::default());
     let begin = Body::SnapshotBegin(pb::SnapshotBegin::default());
-    for (body, bound) in [(vote, ANSWERING_MAX), (begin, SNAPSHOTS_MAX)] {
+    for (body, bound) in [(vote, ACTIVE_CALLS_MAX), (begin, SNAPSHOTS_MAX)] {
         let pair = pair(identity(1), identity(2)).await;
-        let far = hoarder(1);
-        pair.far.transport.serve(7, far.clone());
+        let remote = delaying_peer(1);
+        pair.remote.transport.register_group(7, remote.clone());
         let mut opened = pair.opened().await;
-        let (call, answer) = first_answer(&mut opened, body).await;
+        let (call, answer) = first_response(&mut opened, body).await;
         assert_eq!(call, bound as u64 + 1);
-        let Answer::Failed(failed) = answer else {
+        let PeerResponse::Failed(failed) = answer else {
             panic!("{answer:?}")
         };
         assert_eq!(failed.reason(), pb::FailedReason::TooManyCalls);
@@ -404,27 +404,27 @@ async fn calls_and_snapshots_over_the_limit_are_rejected_without_closing_the_str
 #[tokio::test(start_paused = true)]
 async fn appends_are_pipelined_and_all_acknowledged() {
     let pair = pair(identity(1), identity(2)).await;
-    let far = hoarder(5);
-    pair.far.transport.serve(7, far.clone());
-    let mut peers = Peers::new(pair.near.transport.clone(), 7);
+    let remote = delaying_peer(5);
+    pair.remote.transport.register_group(7, remote.clone());
+    let mut peers = PeerClientFactory::new(pair.local.transport.clone(), 7);
     let mut peer = peers.new_client(2, &member(2)).await;
     let input = futures::stream::iter((0..20).map(|_| append()));
     let answers = async {
-        let option = RPCOption::new(PATIENCE);
+        let option = RPCOption::new(TEST_TIMEOUT);
         let answers = peer.stream_append(input, option).await.unwrap();
         answers
             .map(|answer| answer.unwrap().unwrap())
             .collect::<Vec<_>>()
             .await
     };
-    let answers = tokio::time::timeout(PATIENCE, answers).await.unwrap();
+    let answers = tokio::time::timeout(TEST_TIMEOUT, answers).await.unwrap();
     assert_eq!(answers.len(), 20);
-    assert!(*far.held_max.borrow() >= 5);
+    assert!(*remote.pending_max.borrow() >= 5);
 }
 
 #[tokio::test(start_paused = true)]
 async fn session_fails_after_two_heartbeats_without_a_response() {
-    let waited = unanswered_for([append()]).await;
+    let waited = time_until_failure([append()]).await;
     assert!(waited >= Profile::Lan.append_deadline() && waited < Profile::Lan.election_max());
 }
 
@@ -432,34 +432,34 @@ async fn session_fails_after_two_heartbeats_without_a_response() {
 #[tokio::test(start_paused = true)]
 async fn append_deadline_grows_with_the_bytes_in_flight() {
     for appends in [
-        vec![heavy(512 << 10)],
-        vec![heavy(256 << 10), heavy(256 << 10)],
+        vec![large_append(512 << 10)],
+        vec![large_append(256 << 10), large_append(256 << 10)],
     ] {
         let first = appends.len() as u32;
-        let waited = unanswered_for(appends).await;
+        let waited = time_until_failure(appends).await;
         let due = Profile::Lan.append_deadline() + Duration::from_secs(4) / first;
         assert!(waited >= due && waited < due + Profile::Lan.election_max());
     }
 }
 
 /// Returns how long a session takes to fail when the peer never responds to `appends`.
-async fn unanswered_for(
+async fn time_until_failure(
     appends: impl IntoIterator<Item = AppendEntriesRequest<Types>>,
 ) -> Duration {
     let appends: Vec<_> = appends.into_iter().collect();
     let pair = pair(identity(1), identity(2)).await;
-    pair.far.transport.serve(7, hoarder(usize::MAX));
-    let mut peers = Peers::new(pair.near.transport.clone(), 7);
+    pair.remote.transport.register_group(7, delaying_peer(usize::MAX));
+    let mut peers = PeerClientFactory::new(pair.local.transport.clone(), 7);
     let mut peer = peers.new_client(2, &member(2)).await;
     let input = futures::stream::iter(appends)
         .chain(futures::stream::pending())
         .boxed();
     let mut answers = peer
-        .stream_append(input, RPCOption::new(PATIENCE))
+        .stream_append(input, RPCOption::new(TEST_TIMEOUT))
         .await
         .unwrap();
     let sent = Instant::now();
-    let first = tokio::time::timeout(PATIENCE, answers.next())
+    let first = tokio::time::timeout(TEST_TIMEOUT, answers.next())
         .await
         .unwrap();
     assert!(first.unwrap().is_err());
@@ -471,14 +471,14 @@ async fn unanswered_for(
 #[tokio::test(start_paused = true)]
 async fn a_heartbeat_does_not_wait_behind_appends() {
     let pair = pair(identity(1), identity(2)).await;
-    let far = hoarder(usize::MAX);
-    pair.far.transport.serve(7, far.clone());
-    let mut peers = Peers::new(pair.near.transport.clone(), 7);
+    let remote = delaying_peer(usize::MAX);
+    pair.remote.transport.register_group(7, remote.clone());
+    let mut peers = PeerClientFactory::new(pair.local.transport.clone(), 7);
     let mut appends = peers.new_client(2, &member(2)).await;
     let mut beats = peers.new_heartbeat_client(2, &member(2)).await;
     let input = futures::stream::repeat_with(append).take(64).boxed();
     let mut stuck = appends
-        .stream_append(input, RPCOption::new(PATIENCE))
+        .stream_append(input, RPCOption::new(TEST_TIMEOUT))
         .await
         .unwrap();
     let beating = async {
@@ -498,14 +498,14 @@ async fn a_heartbeat_does_not_wait_behind_appends() {
         answer = stuck.next() => panic!("the append completed before the heartbeat: {answer:?}"),
     };
     assert!(answered.unwrap().is_ok());
-    assert_eq!(far.heartbeats.load(Ordering::Relaxed), 1);
+    assert_eq!(remote.heartbeats.load(Ordering::Relaxed), 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn unanswered_vote_request_returns_an_error() {
     let pair = pair(identity(1), identity(2)).await;
-    pair.far.transport.serve(7, hoarder(1));
-    let mut peers = Peers::new(pair.near.transport.clone(), 7);
+    pair.remote.transport.register_group(7, delaying_peer(1));
+    let mut peers = PeerClientFactory::new(pair.local.transport.clone(), 7);
     let request = || openraft::raft::VoteRequest::new(Vote::new(1, 1), None);
     let option = RPCOption::new(Profile::Lan.election_max());
     let mut silent = peers.new_client(2, &member(2)).await;
@@ -518,14 +518,14 @@ async fn unanswered_vote_request_returns_an_error() {
 #[tokio::test(start_paused = true)]
 async fn call_to_unknown_group_fails_without_closing_the_stream() {
     let pair = pair(identity(1), identity(2)).await;
-    let mut peers = Peers::new(pair.near.transport.clone(), 7);
+    let mut peers = PeerClientFactory::new(pair.local.transport.clone(), 7);
     let mut peer = peers.new_client(2, &member(2)).await;
-    let option = RPCOption::new(PATIENCE);
+    let option = RPCOption::new(TEST_TIMEOUT);
     let refused = peer
         .append_entries(append(), option.clone())
         .await
         .unwrap_err();
     assert!(refused.to_string().contains("UNKNOWN_GROUP"));
-    pair.far.transport.serve(7, hoarder(1));
+    pair.remote.transport.register_group(7, delaying_peer(1));
     assert!(peer.append_entries(append(), option).await.is_ok());
 }

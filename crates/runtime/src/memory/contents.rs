@@ -24,11 +24,11 @@ pub(super) struct Write {
     old: Vec<u8>,
     len_before: usize,
     len_after: usize,
-    pub(super) fate: Fate,
+    pub(super) status: SyncStatus,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum SyncStatus {
     Unsynced,
     Synced,
     Dropped,
@@ -51,7 +51,7 @@ impl FileState {
             old,
             len_before,
             len_after,
-            fate: Fate::Unsynced,
+            status: SyncStatus::Unsynced,
         });
     }
 
@@ -66,7 +66,7 @@ impl FileState {
             old,
             len_before,
             len_after: len,
-            fate: Fate::Unsynced,
+            status: SyncStatus::Unsynced,
         };
         self.writes.push(write);
     }
@@ -79,18 +79,18 @@ impl FileState {
         self.bytes[start..end].copy_from_slice(bytes);
     }
 
-    pub(super) fn settle(&mut self, fate: Fate) {
+    pub(super) fn mark_unsynced_as(&mut self, status: SyncStatus) {
         let open = self
             .writes
             .iter_mut()
-            .filter(|write| write.fate == Fate::Unsynced);
-        open.for_each(|write| write.fate = fate);
-        if self.writes.iter().all(|write| write.fate == Fate::Synced) {
+            .filter(|write| write.status == SyncStatus::Unsynced);
+        open.for_each(|write| write.status = status);
+        if self.writes.iter().all(|write| write.status == SyncStatus::Synced) {
             self.writes.clear();
         }
     }
 
-    pub(super) fn cut(&mut self, torn: Option<&Random>) {
+    pub(super) fn power_loss(&mut self, torn: Option<&Random>) {
         let writes = std::mem::take(&mut self.writes);
         for write in writes.iter().rev() {
             self.bytes.resize(write.len_before, 0);
@@ -98,10 +98,10 @@ impl FileState {
             self.bytes.truncate(write.len_before);
         }
         for write in &writes {
-            match (write.fate, torn) {
-                (Fate::Synced, _) => self.redo(write),
-                (Fate::Unsynced, Some(random)) => self.redo_torn(write, random),
-                (Fate::Unsynced, None) | (Fate::Dropped, _) => {}
+            match (write.status, torn) {
+                (SyncStatus::Synced, _) => self.redo(write),
+                (SyncStatus::Unsynced, Some(random)) => self.redo_torn(write, random),
+                (SyncStatus::Unsynced, None) | (SyncStatus::Dropped, _) => {}
             }
         }
     }

@@ -13,11 +13,11 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::contents::{Fate, FileState};
+use super::contents::{SyncStatus, FileState};
 use super::faults::{Faults, SyncFault, Unsynced};
-use super::names::NameChange;
+use super::dir_entries::DirEntryChange;
 use crate::Random;
-use crate::disk::{Commit, Create, Disk, DiskFile, DiskLock, Open, named};
+use crate::disk::{Commit, CreateMode, Disk, DiskFile, DiskLock, OpenFileOptions, with_path_context};
 
 /// An in-memory disk for tests, the simulation and `dev` without a data directory. Clones share the
 /// same contents.
@@ -25,7 +25,7 @@ use crate::disk::{Commit, Create, Disk, DiskFile, DiskLock, Open, named};
 pub struct MemoryDisk {
     state: Arc<Mutex<State>>,
     /// The process incarnation that owns this handle. The next crash invalidates the handle.
-    life: u64,
+    incarnation: u64,
 }
 
 #[derive(Default)]
@@ -33,16 +33,16 @@ struct State {
     faults: Faults,
     names: BTreeMap<PathBuf, usize>,
     durable_names: BTreeMap<PathBuf, usize>,
-    unsynced_names: Vec<NameChange>,
+    unsynced_names: Vec<DirEntryChange>,
     files: Vec<FileState>,
     locks: BTreeMap<PathBuf, u64>,
     next_lock: u64,
     syncs: u64,
-    life: u64,
+    incarnation: u64,
     /// Whether data that was durable, or was submitted for a sync, has been lost.
     damaged: bool,
     /// Whether a read or write by the current process has failed.
-    refused: bool,
+    io_failed: bool,
     reads: u64,
 }
 
@@ -66,31 +66,31 @@ impl MemoryDisk {
     pub fn crash(&self, unsynced: &Unsynced) -> Self {
         let mut state = self.state.lock();
         state.crash(unsynced);
-        state.life += 1;
+        state.incarnation += 1;
         Self {
             state: self.state.clone(),
-            life: state.life,
+            incarnation: state.incarnation,
         }
     }
 
     /// Corrupts a file by XORing the bytes at `offset` with `mask`. The change is immediately
     /// durable.
-    pub fn damage(&self, path: &Path, offset: u64, mask: &[u8]) {
-        self.hurt(path, |file| {
+    pub fn corrupt(&self, path: &Path, offset: u64, mask: &[u8]) {
+        self.corrupt_with(path, |file| {
             let bytes = file.bytes.iter_mut().skip(offset as usize);
             bytes.zip(mask).for_each(|(byte, mask)| *byte ^= mask);
         });
     }
 
     /// Truncates a file to `len` bytes. The change is immediately durable.
-    pub fn cut_file(&self, path: &Path, len: u64) {
-        self.hurt(path, |file| {
+    pub fn truncate_file(&self, path: &Path, len: u64) {
+        self.corrupt_with(path, |file| {
             file.writes.clear();
             file.bytes.truncate(len as usize);
         });
     }
 
-    fn hurt(&self, path: &Path, change: impl FnOnce(&mut FileState)) {
+    fn corrupt_with(&self, path: &Path, change: impl FnOnce(&mut FileState)) {
         let mut state = self.state.lock();
         if let Some(&file) = state.names.get(path) {
             state.damaged = true;
@@ -112,11 +112,11 @@ impl MemoryDisk {
         let file = *state.durable_names.get(path)?;
         let found = &state.files[file];
         let (from, to) = (offset as usize, (offset + len) as usize);
-        let loose = found.writes.iter().any(|write| {
+        let has_unsynced = found.writes.iter().any(|write| {
             let end = write.offset as usize + write.new.len();
-            write.fate != Fate::Synced && (write.offset as usize) < to && from < end
+            write.status != SyncStatus::Synced && (write.offset as usize) < to && from < end
         });
-        let bytes = found.bytes.get(from..to).filter(|_| !loose)?;
+        let bytes = found.bytes.get(from..to).filter(|_| !has_unsynced)?;
         Some(bytes.to_vec())
     }
 
@@ -145,24 +145,24 @@ impl MemoryDisk {
     pub fn has_failed(&self) -> bool {
         let state = self.state.lock();
         let is_cut = state.faults.power_lost_after == Some(0);
-        state.damaged || state.refused || is_cut
+        state.damaged || state.io_failed || is_cut
     }
 
-    fn step<T>(
+    fn run_operation<T>(
         &self,
         operation: &'static str,
         path: &Path,
         job: impl FnOnce(&mut State) -> io::Result<T>,
     ) -> io::Result<T> {
         let mut state = self.state.lock();
-        let done = state.powered(self.life).and_then(|()| job(&mut state));
-        done.map_err(|error| named(error, operation, path))
+        let done = state.check_power(self.incarnation).and_then(|()| job(&mut state));
+        done.map_err(|error| with_path_context(error, operation, path))
     }
 }
 
 impl State {
-    fn powered(&mut self, life: u64) -> io::Result<()> {
-        if life != self.life {
+    fn check_power(&mut self, incarnation: u64) -> io::Result<()> {
+        if incarnation != self.incarnation {
             return Err(io::Error::other("the process has crashed"));
         }
         match &mut self.faults.power_lost_after {
@@ -175,16 +175,16 @@ impl State {
         }
     }
 
-    fn open(&mut self, path: &Path, create: Create) -> io::Result<usize> {
+    fn open(&mut self, path: &Path, create: CreateMode) -> io::Result<usize> {
         match (self.names.get(path), create) {
-            (Some(_), Create::New) => Err(io::ErrorKind::AlreadyExists.into()),
+            (Some(_), CreateMode::New) => Err(io::ErrorKind::AlreadyExists.into()),
             (Some(&file), _) => Ok(file),
-            (None, Create::Never) => Err(io::ErrorKind::NotFound.into()),
+            (None, CreateMode::Never) => Err(io::ErrorKind::NotFound.into()),
             (None, _) => {
                 let file = self.files.len();
                 self.files.push(FileState::default());
                 self.names.insert(path.to_owned(), file);
-                self.unsynced_names.push(NameChange::Set {
+                self.unsynced_names.push(DirEntryChange::Created {
                     path: path.to_owned(),
                     file,
                 });
@@ -193,17 +193,17 @@ impl State {
         }
     }
 
-    fn room_for(&mut self, file: usize, end: usize) -> io::Result<()> {
+    fn check_space(&mut self, file: usize, end: usize) -> io::Result<()> {
         let grows = end.saturating_sub(self.files[file].bytes.len()) as u64;
-        if grows > 0 && grows > self.free() {
-            self.refused = true;
+        if grows > 0 && grows > self.free_bytes() {
+            self.io_failed = true;
             Err(io::ErrorKind::StorageFull.into())
         } else {
             Ok(())
         }
     }
 
-    fn free(&self) -> u64 {
+    fn free_bytes(&self) -> u64 {
         let used: u64 = self
             .names
             .values()
@@ -215,19 +215,19 @@ impl State {
             .saturating_sub(used)
     }
 
-    fn is_refused(&self, file: usize) -> bool {
-        let Some(folder) = self.faults.refused_in else {
+    fn is_read_only(&self, file: usize) -> bool {
+        let Some(folder) = self.faults.read_only_dir else {
             return false;
         };
         let mut names = self.names.iter().filter(|(_, named)| **named == file);
-        names.any(|(path, _)| path.iter().any(|step| step == folder))
+        names.any(|(path, _)| path.iter().any(|run_operation| run_operation == folder))
     }
 
     fn read(&mut self, file: usize, offset: u64, len: usize) -> io::Result<Bytes> {
         self.reads += 1;
-        let each = self.faults.reads_fail_each;
+        let each = self.faults.fail_every_nth_read;
         if each > 0 && self.reads.is_multiple_of(each) {
-            self.refused = true;
+            self.io_failed = true;
             return Err(io::Error::other("input/output error (injected)"));
         }
         let bytes = &self.files[file].bytes;
@@ -237,11 +237,11 @@ impl State {
     }
 
     fn write(&mut self, file: usize, offset: u64, bytes: Bytes) -> io::Result<()> {
-        if self.is_refused(file) {
-            self.refused = true;
+        if self.is_read_only(file) {
+            self.io_failed = true;
             return Err(io::ErrorKind::ReadOnlyFilesystem.into());
         }
-        self.room_for(file, offset as usize + bytes.len())?;
+        self.check_space(file, offset as usize + bytes.len())?;
         self.files[file].write(offset, bytes);
         Ok(())
     }
@@ -250,14 +250,14 @@ impl State {
         match self.faults.sync {
             None => {
                 self.syncs += 1;
-                self.files[file].settle(Fate::Synced);
+                self.files[file].mark_unsynced_as(SyncStatus::Synced);
                 return Ok(());
             }
             Some(SyncFault::Once) => self.faults.sync = None,
             Some(SyncFault::Forever) => {}
         }
         self.damaged = true;
-        self.files[file].settle(Fate::Dropped);
+        self.files[file].mark_unsynced_as(SyncStatus::Dropped);
         Err(io::Error::other("input/output error (injected)"))
     }
 
@@ -277,14 +277,14 @@ impl State {
             // The writes remain in the kernel's page cache, so a later power loss can still lose
             // them.
             Unsynced::Kept => {}
-            Unsynced::Lost => self.cut(None),
-            Unsynced::Torn(random) => self.cut(Some(random)),
+            Unsynced::Lost => self.power_loss(None),
+            Unsynced::Torn(random) => self.power_loss(Some(random)),
         }
         self.locks.clear();
-        self.refused = false;
+        self.io_failed = false;
         self.faults = Faults {
             capacity_bytes: self.faults.capacity_bytes,
-            refused_in: self.faults.refused_in,
+            read_only_dir: self.faults.read_only_dir,
             sync: self
                 .faults
                 .sync
@@ -294,7 +294,7 @@ impl State {
     }
 
     /// Simulates a power loss. Unsynced changes are lost, or randomly kept if `torn` is given.
-    fn cut(&mut self, torn: Option<&Random>) {
+    fn power_loss(&mut self, torn: Option<&Random>) {
         let changes = std::mem::take(&mut self.unsynced_names);
         let kept = torn.map_or(0, |random| random.below(changes.len() as u64 + 1));
         changes
@@ -302,7 +302,7 @@ impl State {
             .take(kept as usize)
             .for_each(|change| change.apply(&mut self.durable_names));
         self.names = self.durable_names.clone();
-        self.files.iter_mut().for_each(|file| file.cut(torn));
+        self.files.iter_mut().for_each(|file| file.power_loss(torn));
     }
 }
 
@@ -310,11 +310,11 @@ impl State {
 impl Disk for MemoryDisk {
     async fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         // Directories are not modeled. They exist only as part of file paths.
-        self.step("create the directory", dir, |_| Ok(()))
+        self.run_operation("create the directory", dir, |_| Ok(()))
     }
 
-    async fn open(&self, path: &Path, open: Open) -> io::Result<Arc<dyn DiskFile>> {
-        let file = self.step("open", path, |state| state.open(path, open.create))?;
+    async fn open(&self, path: &Path, open: OpenFileOptions) -> io::Result<Arc<dyn DiskFile>> {
+        let file = self.run_operation("open", path, |state| state.open(path, open.create))?;
         Ok(Arc::new(MemoryFile {
             disk: self.clone(),
             path: path.to_owned(),
@@ -323,10 +323,10 @@ impl Disk for MemoryDisk {
     }
 
     async fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.step("rename", from, |state| {
+        self.run_operation("rename", from, |state| {
             let file = state.names.remove(from).ok_or(io::ErrorKind::NotFound)?;
             state.names.insert(to.to_owned(), file);
-            let change = NameChange::Moved {
+            let change = DirEntryChange::Renamed {
                 from: from.to_owned(),
                 to: to.to_owned(),
                 file,
@@ -337,9 +337,9 @@ impl Disk for MemoryDisk {
     }
 
     async fn remove(&self, path: &Path) -> io::Result<()> {
-        self.step("remove", path, |state| {
+        self.run_operation("remove", path, |state| {
             state.names.remove(path).ok_or(io::ErrorKind::NotFound)?;
-            state.unsynced_names.push(NameChange::Gone {
+            state.unsynced_names.push(DirEntryChange::Removed {
                 path: path.to_owned(),
             });
             Ok(())
@@ -347,7 +347,7 @@ impl Disk for MemoryDisk {
     }
 
     async fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        self.step("list", dir, |state| {
+        self.run_operation("list", dir, |state| {
             let paths = state.names.keys().filter(|path| path.parent() == Some(dir));
             Ok(paths
                 .filter_map(|path| Some(path.file_name()?.to_string_lossy().into_owned()))
@@ -356,7 +356,7 @@ impl Disk for MemoryDisk {
     }
 
     async fn list_dirs(&self, dir: &Path) -> io::Result<Vec<String>> {
-        self.step("list", dir, |state| {
+        self.run_operation("list", dir, |state| {
             let below = state
                 .names
                 .keys()
@@ -371,27 +371,27 @@ impl Disk for MemoryDisk {
     }
 
     async fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.step("sync the directory", dir, |state| {
+        self.run_operation("sync the directory", dir, |state| {
             state.sync_dir(dir);
             Ok(())
         })
     }
 
     async fn free_space(&self, dir: &Path) -> io::Result<u64> {
-        self.step("get the free space of", dir, |state| Ok(state.free()))
+        self.run_operation("get the free space of", dir, |state| Ok(state.free_bytes()))
     }
 
     async fn lock(&self, path: &Path) -> io::Result<DiskLock> {
-        let number = self.step("lock", path, |state| {
+        let number = self.run_operation("lock", path, |state| {
             if state.locks.contains_key(path) {
                 return Err(io::ErrorKind::WouldBlock.into());
             }
-            state.open(path, Create::IfMissing)?;
+            state.open(path, CreateMode::IfMissing)?;
             state.next_lock += 1;
             state.locks.insert(path.to_owned(), state.next_lock);
             Ok(state.next_lock)
         })?;
-        Ok(DiskLock::new(Held {
+        Ok(DiskLock::new(LockGuard {
             disk: self.clone(),
             path: path.to_owned(),
             number,
@@ -400,13 +400,13 @@ impl Disk for MemoryDisk {
 }
 
 /// A held file lock. The number distinguishes it from a lock on the same path taken after a crash.
-struct Held {
+struct LockGuard {
     disk: MemoryDisk,
     path: PathBuf,
     number: u64,
 }
 
-impl Drop for Held {
+impl Drop for LockGuard {
     fn drop(&mut self) {
         let mut state = self.disk.state.lock();
         if state.locks.get(&self.path) == Some(&self.number) {
@@ -422,15 +422,15 @@ struct MemoryFile {
 }
 
 impl MemoryFile {
-    fn step<T>(
+    fn run_operation<T>(
         &self,
         operation: &'static str,
         job: impl FnOnce(&mut State) -> io::Result<T>,
     ) -> io::Result<T> {
-        self.disk.step(operation, &self.path, job)
+        self.disk.run_operation(operation, &self.path, job)
     }
 
-    async fn pause(&self) {
+    async fn sync_delay(&self) {
         let delay = self.disk.state.lock().faults.sync_delay;
         if !delay.is_zero() {
             tokio::time::sleep(delay).await;
@@ -441,46 +441,45 @@ impl MemoryFile {
 #[async_trait]
 impl DiskFile for MemoryFile {
     async fn write_at(&self, offset: u64, bytes: Bytes) -> io::Result<()> {
-        self.step("write", |state| state.write(self.file, offset, bytes))
+        self.run_operation("write", |state| state.write(self.file, offset, bytes))
     }
 
     async fn commit(&self, commit: Commit) -> io::Result<()> {
         let trailer_at = commit.offset + commit.bytes.len() as u64;
-        self.step("write", |state| {
+        self.run_operation("write", |state| {
             state.write(self.file, commit.offset, commit.bytes)
         })?;
         self.sync().await?;
         // Ignore an error writing the trailer. After a power loss, the next operation fails too.
-        drop(self.step("write", |state| {
+        drop(self.run_operation("write", |state| {
             state.write(self.file, trailer_at, commit.trailer)
         }));
         Ok(())
     }
 
     async fn read_at(&self, offset: u64, len: usize) -> io::Result<Bytes> {
-        self.step("read", |state| state.read(self.file, offset, len))
+        self.run_operation("read", |state| state.read(self.file, offset, len))
     }
 
     async fn truncate(&self, len: u64) -> io::Result<()> {
-        self.step("truncate", |state| {
-            state.room_for(self.file, len as usize)?;
+        self.run_operation("truncate", |state| {
+            state.check_space(self.file, len as usize)?;
             state.files[self.file].truncate(len as usize);
             Ok(())
         })
     }
 
     async fn sync(&self) -> io::Result<()> {
-        self.pause().await;
-        self.step("sync", |state| state.sync(self.file))
+        self.sync_delay().await;
+        self.run_operation("sync", |state| state.sync(self.file))
     }
 
     async fn len(&self) -> io::Result<u64> {
-        self.step("get the length of", |state| {
+        self.run_operation("get the length of", |state| {
             Ok(state.files[self.file].bytes.len() as u64)
         })
     }
 }
 
 #[cfg(test)]
-#[path = "disk_test.rs"]
-mod tests;
+mod disk_test;

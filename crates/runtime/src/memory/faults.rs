@@ -36,9 +36,9 @@ pub struct Faults {
     pub capacity_bytes: Option<u64>,
     /// Writes fail under any directory with this name, as if its volume were full or read-only.
     /// Other files are unaffected.
-    pub refused_in: Option<&'static str>,
+    pub read_only_dir: Option<&'static str>,
     /// Makes every Nth read fail: 1 fails all reads and 0 fails none. A restart clears this fault.
-    pub reads_fail_each: u64,
+    pub fail_every_nth_read: u64,
     /// The number of operations that succeed before a simulated power loss. All later operations
     /// fail until `crash`.
     pub power_lost_after: Option<u64>,

@@ -8,7 +8,7 @@ use std::io;
 use std::path::Path;
 
 use crate::Compute;
-use crate::index::{Change, Index, IndexFault, OpenIndex, Pair};
+use crate::index::{IndexChange, Index, IndexError, IndexFactory, IndexEntry};
 
 /// Opens in-memory indexes, for use with in-memory disks in tests and the simulation.
 #[derive(Clone, Copy, Debug, Default)]
@@ -19,12 +19,12 @@ struct MemoryIndex {
     pairs: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
-impl OpenIndex for MemoryIndexes {
-    fn open(&self, _: &Path) -> Result<Box<dyn Index>, IndexFault> {
+impl IndexFactory for MemoryIndexes {
+    fn open(&self, _: &Path) -> Result<Box<dyn Index>, IndexError> {
         Ok(Box::new(MemoryIndex::default()))
     }
 
-    fn set_aside(&self, _: &Path) -> Result<(), IndexFault> {
+    fn set_aside(&self, _: &Path) -> Result<(), IndexError> {
         Ok(())
     }
 
@@ -34,14 +34,14 @@ impl OpenIndex for MemoryIndexes {
 }
 
 impl Index for MemoryIndex {
-    fn last_within(&self, low: &[u8], high: &[u8]) -> Result<Option<Pair>, IndexFault> {
+    fn last_within(&self, low: &[u8], high: &[u8]) -> Result<Option<IndexEntry>, IndexError> {
         let mut range = self.pairs.range(low.to_vec()..=high.to_vec());
         Ok(range
             .next_back()
             .map(|(key, value)| (key.clone(), value.clone())))
     }
 
-    fn each(&self, prefix: &[u8], visit: &mut dyn FnMut(&[u8], &[u8])) -> Result<(), IndexFault> {
+    fn scan_prefix(&self, prefix: &[u8], visit: &mut dyn FnMut(&[u8], &[u8])) -> Result<(), IndexError> {
         self.pairs
             .range(prefix.to_vec()..)
             .take_while(|(key, _)| key.starts_with(prefix))
@@ -49,7 +49,7 @@ impl Index for MemoryIndex {
         Ok(())
     }
 
-    fn write(&mut self, changes: Vec<Change>) -> Result<(), IndexFault> {
+    fn write(&mut self, changes: Vec<IndexChange>) -> Result<(), IndexError> {
         for (key, value) in changes {
             match value {
                 Some(value) => drop(self.pairs.insert(key, value)),
@@ -59,11 +59,11 @@ impl Index for MemoryIndex {
         Ok(())
     }
 
-    fn flush(&mut self) -> Result<(), IndexFault> {
+    fn flush(&mut self) -> Result<(), IndexError> {
         Ok(())
     }
 
-    fn check(&self) -> Result<(), IndexFault> {
+    fn check(&self) -> Result<(), IndexError> {
         Ok(())
     }
 

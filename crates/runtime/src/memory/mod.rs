@@ -9,7 +9,7 @@ mod contents;
 mod disk;
 mod faults;
 mod index;
-mod names;
+mod dir_entries;
 mod network;
 mod usage;
 
@@ -22,9 +22,9 @@ pub use disk::MemoryDisk;
 pub use faults::{Faults, SyncFault, Unsynced};
 pub use index::MemoryIndexes;
 pub use network::MemoryNetwork;
-pub use usage::SteadyUsage;
+pub use usage::ConstantUsage;
 
-use crate::{Compute, Env, Lane, Random, Tracer};
+use crate::{Compute, Env, Executor, Random, Tracer};
 
 /// Creates an environment for tests.
 ///
@@ -38,13 +38,13 @@ pub fn env(seed: u64) -> Env {
     Env {
         clock: Arc::new(ManualClock::default()),
         random: Random::from_seed(seed),
-        raft: Lane::new("raft", Handle::current()),
-        edge: Lane::new("edge", Handle::current()),
+        raft: Executor::new("raft", Handle::current()),
+        edge: Executor::new("edge", Handle::current()),
         compute: Compute::inline(),
         network: Arc::new(MemoryNetwork::default()),
         disk: Arc::new(MemoryDisk::default()),
         indexes: Arc::new(MemoryIndexes),
-        usage: Arc::new(SteadyUsage),
+        usage: Arc::new(ConstantUsage),
         tracer: Tracer::default(),
     }
 }

@@ -31,21 +31,21 @@ type Port = Sender<(BoxConn, SocketAddr)>;
 #[derive(Clone, Default)]
 pub struct MemoryNetwork {
     ports: Arc<Mutex<BTreeMap<u16, Port>>>,
-    is_cut: Arc<AtomicBool>,
+    is_partitioned: Arc<AtomicBool>,
 }
 
 impl MemoryNetwork {
     /// Makes new dials hang. Existing connections are unaffected.
-    pub fn cut(&self) {
-        self.is_cut.store(true, Ordering::Relaxed);
+    pub fn partition(&self) {
+        self.is_partitioned.store(true, Ordering::Relaxed);
     }
 
     /// Lets new dials succeed again. Dials that started during the partition still hang.
-    pub fn mend(&self) {
-        self.is_cut.store(false, Ordering::Relaxed);
+    pub fn heal(&self) {
+        self.is_partitioned.store(false, Ordering::Relaxed);
     }
 
-    fn take_port(&self, wanted: u16, port: Port) -> io::Result<u16> {
+    fn bind_port(&self, wanted: u16, port: Port) -> io::Result<u16> {
         let mut ports = self.ports.lock();
         ports.retain(|_, port| !port.is_closed());
         let chosen = match wanted {
@@ -64,7 +64,7 @@ impl MemoryNetwork {
 impl Network for MemoryNetwork {
     async fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn Listener>> {
         let (port, backlog) = bounded("backlog", BACKLOG_MAX);
-        let chosen = self.take_port(addr.port(), port)?;
+        let chosen = self.bind_port(addr.port(), port)?;
         Ok(Box::new(MemoryListener {
             addr: SocketAddr::new(addr.ip(), chosen),
             backlog,
@@ -72,7 +72,7 @@ impl Network for MemoryNetwork {
     }
 
     async fn dial(&self, addr: &str) -> io::Result<BoxConn> {
-        if self.is_cut.load(Ordering::Relaxed) {
+        if self.is_partitioned.load(Ordering::Relaxed) {
             std::future::pending::<()>().await;
         }
         let refused = || {
@@ -132,9 +132,9 @@ mod tests {
         let mut near = network.dial(&addr).await.unwrap();
         let (mut far, _) = listener.accept().await.unwrap();
         near.write_all(b"hello").await.unwrap();
-        let mut heard = [0; 5];
-        far.read_exact(&mut heard).await.unwrap();
-        assert_eq!(&heard, b"hello");
+        let mut received = [0; 5];
+        far.read_exact(&mut received).await.unwrap();
+        assert_eq!(&received, b"hello");
         assert!(network.listen(addr.parse().unwrap()).await.is_err());
         drop(listener);
         let error = network.dial(&addr).await.err().unwrap();

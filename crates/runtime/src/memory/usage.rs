@@ -1,6 +1,6 @@
 //! Constant process resource usage for tests. The production implementation is in `real`.
 
-use crate::Usage;
+use crate::ResourceUsage;
 
 /// The reported resident memory, in bytes.
 const RESIDENT_BYTES: u64 = 64 << 20;
@@ -9,9 +9,9 @@ const OPEN_FILES: u64 = 16;
 
 /// Reports constant resource usage, so that tests and the simulation do not depend on the host.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct SteadyUsage;
+pub struct ConstantUsage;
 
-impl Usage for SteadyUsage {
+impl ResourceUsage for ConstantUsage {
     fn cpu_seconds(&self) -> Option<f64> {
         Some(1.0)
     }

@@ -14,28 +14,28 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// The number of buffered bytes that triggers a write without a flush. Equal to one HTTP/2 frame.
-const GATHER_BYTES: usize = 16 * 1024;
+const COALESCE_BYTES: usize = 16 * 1024;
 /// Maximum buffer capacity retained between flushes. Larger buffers would add up across idle
 /// connections.
-const KEEP_BYTES: usize = 1024;
+const RETAINED_BYTES: usize = 1024;
 
 /// A connection that combines small writes.
 pub(super) struct Coalesced<S> {
     stream: S,
-    gathered: Vec<u8>,
+    pending: Vec<u8>,
     /// The number of bytes of `pending` that have already been written.
     written: usize,
     /// Whether the current flush has already yielded to other tasks.
-    stepped_back: bool,
+    yielded: bool,
 }
 
 impl<S> Coalesced<S> {
     pub(super) fn new(stream: S) -> Self {
         Self {
             stream,
-            gathered: Vec::new(),
+            pending: Vec::new(),
             written: 0,
-            stepped_back: false,
+            yielded: false,
         }
     }
 
@@ -46,9 +46,9 @@ impl<S> Coalesced<S> {
     ) -> io::Result<Coalesced<T>> {
         Ok(Coalesced {
             stream: change(self.stream)?,
-            gathered: self.gathered,
+            pending: self.pending,
             written: self.written,
-            stepped_back: self.stepped_back,
+            yielded: self.yielded,
         })
     }
 }
@@ -56,17 +56,17 @@ impl<S> Coalesced<S> {
 impl<S: AsyncWrite + Unpin> Coalesced<S> {
     /// Writes all buffered bytes to the underlying stream.
     fn poll_drain(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while self.written < self.gathered.len() {
-            let rest = &self.gathered[self.written..];
+        while self.written < self.pending.len() {
+            let rest = &self.pending[self.written..];
             match ready!(Pin::new(&mut self.stream).poll_write(context, rest))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 bytes => self.written += bytes,
             }
         }
         self.written = 0;
-        self.gathered.clear();
-        if self.gathered.capacity() > KEEP_BYTES {
-            self.gathered = Vec::new();
+        self.pending.clear();
+        if self.pending.capacity() > RETAINED_BYTES {
+            self.pending = Vec::new();
         }
         Poll::Ready(Ok(()))
     }
@@ -88,26 +88,26 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Coalesced<S> {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        if self.gathered.len() >= GATHER_BYTES {
+        if self.pending.len() >= COALESCE_BYTES {
             ready!(self.poll_drain(context))?;
         }
-        if self.gathered.is_empty() && bytes.len() >= GATHER_BYTES {
+        if self.pending.is_empty() && bytes.len() >= COALESCE_BYTES {
             return Pin::new(&mut self.stream).poll_write(context, bytes);
         }
-        self.gathered.extend_from_slice(bytes);
+        self.pending.extend_from_slice(bytes);
         Poll::Ready(Ok(bytes.len()))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.gathered.is_empty() {
+        if self.pending.is_empty() {
             return Pin::new(&mut self.stream).poll_flush(context);
         }
-        if !std::mem::replace(&mut self.stepped_back, true) {
+        if !std::mem::replace(&mut self.yielded, true) {
             context.waker().wake_by_ref();
             return Poll::Pending;
         }
         ready!(self.poll_drain(context))?;
-        self.stepped_back = false;
+        self.yielded = false;
         Pin::new(&mut self.stream).poll_flush(context)
     }
 
@@ -127,12 +127,12 @@ mod tests {
 
     /// A writer that records each write that it receives.
     #[derive(Default)]
-    struct Noted {
+    struct RecordingWriter {
         writes: Vec<Vec<u8>>,
         at_most: Option<usize>,
     }
 
-    impl AsyncWrite for Noted {
+    impl AsyncWrite for RecordingWriter {
         fn poll_write(
             mut self: Pin<&mut Self>,
             _: &mut Context<'_>,
@@ -154,7 +154,7 @@ mod tests {
 
     #[tokio::test]
     async fn writes_made_while_a_flush_yields_are_included() {
-        let mut conn = Coalesced::new(Noted::default());
+        let mut conn = Coalesced::new(RecordingWriter::default());
         conn.write_all(b"one ").await.unwrap();
         let mut first = true;
         poll_fn(|context| {
@@ -173,11 +173,11 @@ mod tests {
 
     #[tokio::test]
     async fn partial_writes_preserve_order() {
-        let taking = Noted {
+        let writer = RecordingWriter {
             at_most: Some(3),
-            ..Noted::default()
+            ..RecordingWriter::default()
         };
-        let mut conn = Coalesced::new(taking);
+        let mut conn = Coalesced::new(writer);
         conn.write_all(b"a longer text").await.unwrap();
         conn.flush().await.unwrap();
         assert_eq!(conn.stream.writes.concat(), b"a longer text");
@@ -185,14 +185,14 @@ mod tests {
 
     #[tokio::test]
     async fn buffer_is_bounded_and_freed_after_flush() {
-        let mut conn = Coalesced::new(Noted::default());
+        let mut conn = Coalesced::new(RecordingWriter::default());
         for _ in 0..64 {
             conn.write_all(&[7; 1_000]).await.unwrap();
-            assert!(conn.gathered.len() < GATHER_BYTES + 1_000);
+            assert!(conn.pending.len() < COALESCE_BYTES + 1_000);
         }
         conn.flush().await.unwrap();
         assert_eq!(conn.stream.writes.concat().len(), 64_000);
-        assert_eq!(conn.gathered.capacity(), 0);
+        assert_eq!(conn.pending.capacity(), 0);
     }
 
     #[tokio::test]
@@ -201,8 +201,8 @@ mod tests {
         let mut conn = Coalesced::new(near);
         conn.write_all(b"last words").await.unwrap();
         conn.shutdown().await.unwrap();
-        let mut heard = String::new();
-        far.read_to_string(&mut heard).await.unwrap();
-        assert_eq!(heard, "last words");
+        let mut received = String::new();
+        far.read_to_string(&mut received).await.unwrap();
+        assert_eq!(received, "last words");
     }
 }

@@ -15,11 +15,11 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::disk::{Commit, Create, Disk, DiskFile, DiskLane, DiskLock, Open, named};
+use crate::disk::{Commit, CreateMode, Disk, DiskFile, DiskQueue, DiskLock, OpenFileOptions, with_path_context};
 
 /// Maximum number of operations queued for one thread. Each caller awaits its result, so reaching
 /// this takes 256 concurrent callers. Further callers wait.
-const WAITING_OPERATIONS_MAX: usize = 256;
+const QUEUED_OPERATIONS_MAX: usize = 256;
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -35,7 +35,7 @@ impl Worker {
         reason = "the production disk owns its threads"
     )]
     fn start(name: &str) -> io::Result<Self> {
-        let (jobs, mut queue) = mpsc::channel::<Job>(WAITING_OPERATIONS_MAX);
+        let (jobs, mut queue) = mpsc::channel::<Job>(QUEUED_OPERATIONS_MAX);
         thread::Builder::new()
             .name(name.to_owned())
             .spawn(move || {
@@ -50,10 +50,10 @@ impl Worker {
         &self,
         job: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
-        self.answer(move |reply| drop(reply.send(job()))).await
+        self.run_with_reply(move |reply| drop(reply.send(job()))).await
     }
 
-    async fn answer<T: Send + 'static>(
+    async fn run_with_reply<T: Send + 'static>(
         &self,
         job: impl FnOnce(oneshot::Sender<io::Result<T>>) + Send + 'static,
     ) -> io::Result<T> {
@@ -93,7 +93,7 @@ impl RealDisk {
     ) -> io::Result<T> {
         let path = path.to_owned();
         self.bulk
-            .run(move || job(&path).map_err(|error| named(error, operation, &path)))
+            .run(move || job(&path).map_err(|error| with_path_context(error, operation, &path)))
             .await
     }
 }
@@ -101,16 +101,16 @@ impl RealDisk {
 #[async_trait]
 impl Disk for RealDisk {
     async fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
-        self.run("create the directory", dir, make_durably).await
+        self.run("create the directory", dir, create_dir_durably).await
     }
 
-    async fn open(&self, path: &Path, open: Open) -> io::Result<Arc<dyn DiskFile>> {
+    async fn open(&self, path: &Path, open: OpenFileOptions) -> io::Result<Arc<dyn DiskFile>> {
         let file = self
             .run("open", path, move |path| options(open.create).open(path))
             .await?;
-        let worker = match open.lane {
-            DiskLane::Commit => self.commit.clone(),
-            DiskLane::Bulk => self.bulk.clone(),
+        let worker = match open.queue {
+            DiskQueue::Commit => self.commit.clone(),
+            DiskQueue::Bulk => self.bulk.clone(),
         };
         let file = Arc::new(OpenFile {
             file,
@@ -155,7 +155,7 @@ impl Disk for RealDisk {
 
     async fn lock(&self, path: &Path) -> io::Result<DiskLock> {
         self.run("lock", path, |path| {
-            let file = options(Create::IfMissing).open(path)?;
+            let file = options(CreateMode::IfMissing).open(path)?;
             match file.try_lock() {
                 Ok(()) => Ok(DiskLock::new(file)),
                 Err(TryLockError::WouldBlock) => Err(io::ErrorKind::WouldBlock.into()),
@@ -168,14 +168,14 @@ impl Disk for RealDisk {
 
 /// Creates `dir` and syncs the parent of each new directory. Otherwise a power loss could remove
 /// the directory and all synced files in it.
-fn make_durably(dir: &Path) -> io::Result<()> {
+fn create_dir_durably(dir: &Path) -> io::Result<()> {
     let missing: Vec<&Path> = dir
         .ancestors()
         .take_while(|ancestor| !ancestor.exists())
         .collect();
     fs::create_dir_all(dir)?;
-    for made in missing.iter().rev() {
-        let parent = made
+    for created in missing.iter().rev() {
+        let parent = created
             .parent()
             .filter(|parent| !parent.as_os_str().is_empty());
         File::open(parent.unwrap_or(Path::new(".")))?.sync_all()?;
@@ -183,13 +183,13 @@ fn make_durably(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn options(create: Create) -> OpenOptions {
+fn options(create: CreateMode) -> OpenOptions {
     let mut options = OpenOptions::new();
     options.read(true).write(true);
     match create {
-        Create::Never => {}
-        Create::IfMissing => drop(options.create(true)),
-        Create::New => drop(options.create_new(true)),
+        CreateMode::Never => {}
+        CreateMode::IfMissing => drop(options.create(true)),
+        CreateMode::New => drop(options.create_new(true)),
     }
     options
 }
@@ -236,9 +236,9 @@ impl OpenFile {
         job: impl FnOnce(&File) -> io::Result<T>,
     ) -> io::Result<T> {
         if let Some(error) = self.trailer_error.lock().take() {
-            return Err(named(error, "write", &self.path));
+            return Err(with_path_context(error, "write", &self.path));
         }
-        job(&self.file).map_err(|error| named(error, operation, &self.path))
+        job(&self.file).map_err(|error| with_path_context(error, operation, &self.path))
     }
 
     fn write_trailer(&self, offset: u64, trailer: &Bytes) {
@@ -258,7 +258,7 @@ impl DiskFile for RealFile {
     async fn commit(&self, commit: Commit) -> io::Result<()> {
         let file = self.file.clone();
         self.worker
-            .answer(move |reply| {
+            .run_with_reply(move |reply| {
                 let Commit {
                     offset,
                     bytes,
@@ -319,9 +319,9 @@ mod tests {
     async fn committed_data_and_trailer_can_be_read_back() {
         let dir = tempfile::tempdir().unwrap();
         let disk = RealDisk::start().unwrap();
-        let open = Open {
-            create: Create::New,
-            lane: DiskLane::Commit,
+        let open = OpenFileOptions {
+            create: CreateMode::New,
+            queue: DiskQueue::Commit,
         };
         let file = disk.open(&dir.path().join("log"), open).await.unwrap();
         let commit = Commit {
@@ -362,9 +362,9 @@ mod tests {
     #[tokio::test]
     async fn error_includes_operation_and_path() {
         let disk = RealDisk::start().unwrap();
-        let open = Open {
-            create: Create::Never,
-            lane: DiskLane::Bulk,
+        let open = OpenFileOptions {
+            create: CreateMode::Never,
+            queue: DiskQueue::Bulk,
         };
         let error = disk
             .open(Path::new("/nowhere/file"), open)

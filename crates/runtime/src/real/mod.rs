@@ -18,8 +18,8 @@ pub use disk::RealDisk;
 pub use tcp::Tcp;
 pub use usage::ProcessUsage;
 
-use crate::index::OpenIndex;
-use crate::{Compute, Env, Lane, Random, Tracer, WallClock};
+use crate::index::IndexFactory;
+use crate::{Compute, Env, Executor, Random, Tracer, WallClock};
 
 /// The system's wall clock.
 #[derive(Clone, Copy, Debug, Default)]
@@ -76,19 +76,19 @@ pub struct Production {
 impl Env {
     /// Builds the runtimes, disk threads and compute pool of a production node. `indexes` provides
     /// the index implementation.
-    pub fn production(threads: Threads, indexes: Arc<dyn OpenIndex>) -> io::Result<Production> {
+    pub fn production(threads: Threads, indexes: Arc<dyn IndexFactory>) -> io::Result<Production> {
         let raft = runtime("raft", threads.raft)?;
         let edge = runtime("edge", threads.edge)?;
         let env = Env {
             clock: Arc::new(SystemClock),
             random: Random::from_os(),
-            raft: Lane::new("raft", raft.handle().clone()),
-            edge: Lane::new("edge", edge.handle().clone()),
+            raft: Executor::new("raft", raft.handle().clone()),
+            edge: Executor::new("edge", edge.handle().clone()),
             compute: Compute::threads(threads.compute)?,
             network: Arc::new(Tcp),
             disk: Arc::new(RealDisk::start()?),
             indexes,
-            usage: Arc::new(ProcessUsage::own()),
+            usage: Arc::new(ProcessUsage::current()),
             tracer: Tracer::default(),
         };
         Ok(Production { env, raft, edge })

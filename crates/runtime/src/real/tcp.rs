@@ -19,10 +19,10 @@ use crate::network::{BoxConn, Conn, Listener, Network};
 
 /// The idle time before the first TCP keepalive probe, and the interval between probes. HTTP/2 has
 /// its own pings, but a browser stream over HTTP/1 relies on these.
-const PROBE_EVERY: Duration = Duration::from_secs(10);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// A connection is closed if the peer acknowledges nothing for this long. Allows for two probes and
 /// data in flight.
-const GONE_AFTER: Duration = Duration::from_secs(30);
+const DEAD_PEER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The operating system's TCP stack.
 #[derive(Clone, Copy, Debug, Default)]
@@ -33,7 +33,7 @@ impl Network for Tcp {
     async fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn Listener>> {
         let listener = TcpListener::bind(addr)
             .await
-            .map_err(|error| explained(error, addr))?;
+            .map_err(|error| explain_bind_error(error, addr))?;
         Ok(Box::new(Port { listener }))
     }
 
@@ -47,7 +47,7 @@ impl Network for Tcp {
 }
 
 impl Conn for Coalesced<TcpStream> {
-    fn moved_here(self: Box<Self>) -> io::Result<BoxConn> {
+    fn move_to_current_runtime(self: Box<Self>) -> io::Result<BoxConn> {
         let moved = self.map(|stream| TcpStream::from_std(stream.into_std()?))?;
         Ok(Box::new(moved))
     }
@@ -66,23 +66,23 @@ impl Listener for Port {
     async fn accept(&mut self) -> io::Result<(BoxConn, SocketAddr)> {
         let (stream, from) = self.listener.accept().await?;
         stream.set_nodelay(true)?;
-        watch(&stream)?;
+        enable_keepalive(&stream)?;
         Ok((Box::new(Coalesced::new(stream)), from))
     }
 }
 
 /// Enables dead peer detection: keepalive probes while the connection is idle, and a timeout for
 /// unacknowledged data.
-fn watch(stream: &TcpStream) -> io::Result<()> {
-    sockopt::set_tcp_keepidle(stream, PROBE_EVERY)?;
-    sockopt::set_tcp_keepintvl(stream, PROBE_EVERY)?;
-    let gone_after_ms = u32::try_from(GONE_AFTER.as_millis()).unwrap_or(u32::MAX);
-    sockopt::set_tcp_user_timeout(stream, gone_after_ms)?;
+fn enable_keepalive(stream: &TcpStream) -> io::Result<()> {
+    sockopt::set_tcp_keepidle(stream, KEEPALIVE_INTERVAL)?;
+    sockopt::set_tcp_keepintvl(stream, KEEPALIVE_INTERVAL)?;
+    let timeout_ms = u32::try_from(DEAD_PEER_TIMEOUT.as_millis()).unwrap_or(u32::MAX);
+    sockopt::set_tcp_user_timeout(stream, timeout_ms)?;
     sockopt::set_socket_keepalive(stream, true)?;
     Ok(())
 }
 
-fn explained(error: io::Error, addr: SocketAddr) -> io::Error {
+fn explain_bind_error(error: io::Error, addr: SocketAddr) -> io::Error {
     let (ip, port) = (addr.ip(), addr.port());
     let text = match error.kind() {
         io::ErrorKind::AddrInUse => {
@@ -112,8 +112,8 @@ mod tests {
 
     #[test]
     fn moved_connection_outlives_the_runtime_that_opened_it() {
-        let lane = || Builder::new_current_thread().enable_all().build().unwrap();
-        let (first, second) = (lane(), lane());
+        let new_runtime = || Builder::new_current_thread().enable_all().build().unwrap();
+        let (first, second) = (new_runtime(), new_runtime());
         let (near, far) = first.block_on(async {
             let mut port = Tcp.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
             let addr = port.local_addr().unwrap().to_string();
@@ -121,20 +121,20 @@ mod tests {
             let (mut far, _) = port.accept().await.unwrap();
             near.write_all(b"before").await.unwrap();
             near.flush().await.unwrap();
-            let mut heard = [0; 6];
-            far.read_exact(&mut heard).await.unwrap();
+            let mut received = [0; 6];
+            far.read_exact(&mut received).await.unwrap();
             // These bytes stay buffered until the next flush, which happens on the other runtime.
             near.write_all(b"gathered ").await.unwrap();
             (near, far)
         });
         second.block_on(async {
-            let (mut near, mut far) = (near.moved_here().unwrap(), far.moved_here().unwrap());
+            let (mut near, mut far) = (near.move_to_current_runtime().unwrap(), far.move_to_current_runtime().unwrap());
             first.shutdown_background();
             near.write_all(b"and after").await.unwrap();
             near.flush().await.unwrap();
-            let mut heard = [0; 18];
-            far.read_exact(&mut heard).await.unwrap();
-            assert_eq!(&heard, b"gathered and after");
+            let mut received = [0; 18];
+            far.read_exact(&mut received).await.unwrap();
+            assert_eq!(&received, b"gathered and after");
         });
     }
 
@@ -144,9 +144,9 @@ mod tests {
         let addr = listener.local_addr().unwrap();
         let (near, accepted) = tokio::join!(TcpStream::connect(addr), listener.accept());
         let (stream, _) = accepted.unwrap();
-        watch(&stream).unwrap();
+        enable_keepalive(&stream).unwrap();
         assert!(sockopt::socket_keepalive(&stream).unwrap());
-        assert_eq!(sockopt::tcp_keepidle(&stream).unwrap(), PROBE_EVERY);
+        assert_eq!(sockopt::tcp_keepidle(&stream).unwrap(), KEEPALIVE_INTERVAL);
         assert_eq!(sockopt::tcp_user_timeout(&stream).unwrap(), 30_000);
         drop(near);
     }

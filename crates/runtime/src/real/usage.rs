@@ -4,7 +4,7 @@
 
 use std::path::PathBuf;
 
-use crate::Usage;
+use crate::ResourceUsage;
 
 /// The memory page size in bytes, assumed to be the same on all supported machines.
 const PAGE_BYTES: u64 = 4_096;
@@ -25,7 +25,7 @@ pub struct ProcessUsage {
 impl ProcessUsage {
     /// Creates a reader for the current process.
     #[must_use]
-    pub fn own() -> Self {
+    pub fn current() -> Self {
         Self {
             dir: PathBuf::from("/proc/self"),
         }
@@ -33,7 +33,7 @@ impl ProcessUsage {
 
     /// Creates a reader for the process with the given ID.
     #[must_use]
-    pub fn of(pid: u32) -> Self {
+    pub fn for_pid(pid: u32) -> Self {
         Self {
             dir: PathBuf::from(format!("/proc/{pid}")),
         }
@@ -44,7 +44,7 @@ impl ProcessUsage {
     }
 }
 
-impl Usage for ProcessUsage {
+impl ResourceUsage for ProcessUsage {
     fn cpu_seconds(&self) -> Option<f64> {
         cpu_seconds(&self.read("stat")?)
     }
@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     fn this_process_has_memory_and_files() {
-        assert!(ProcessUsage::own().resident_bytes().unwrap() > PAGE_BYTES);
-        assert!(ProcessUsage::own().open_files().unwrap() > 0);
+        assert!(ProcessUsage::current().resident_bytes().unwrap() > PAGE_BYTES);
+        assert!(ProcessUsage::current().open_files().unwrap() > 0);
     }
 }

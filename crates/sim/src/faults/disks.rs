@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use runtime::Random;
 use runtime::memory::{Faults, SyncFault, Unsynced};
 
-use super::{Fault, Kind};
+use super::{Fault, FaultKind};
 use crate::cluster::Cluster;
 
 /// Length of the file tail that holds the last few records, in bytes.
-const LAST_BYTES: u64 = 512;
+const TAIL_BYTES: u64 = 512;
 
 /// A disk with a read fault fails every Nth read, where N is between 1 and this value.
 const READS_MAX: u64 = 4;
@@ -24,10 +24,10 @@ const READ_ONLY_ONE_IN: u64 = 4;
 const LOG: &str = "log";
 
 /// Makes the disks of all nodes reject archive writes, or accept them again.
-pub(super) fn refuse_archives(cluster: &Cluster, refused: bool) {
+pub(super) fn reject_archive_writes(cluster: &Cluster, refused: bool) {
     for node in cluster.nodes() {
         let folder = refused.then_some("archive");
-        node.disk.faults(|faults| faults.refused_in = folder);
+        node.disk.faults(|faults| faults.read_only_dir = folder);
     }
 }
 
@@ -47,29 +47,29 @@ pub(super) fn disk(cluster: &Cluster, fault: &Fault) {
     let lasting = sizes.filter(|(path, _)| path.iter().all(|step| step != "journal"));
     let used: u64 = lasting.map(|(_, bytes)| bytes).sum();
     disk.faults(|faults| match fault.kind {
-        Kind::SlowDisk => {
+        FaultKind::SlowDisk => {
             faults.sync_delay = std::time::Duration::from_millis(20 + fault.draw % 180)
         }
-        Kind::DiskFull => faults.capacity_bytes = Some(used + fault.draw % 65_536),
-        Kind::Unread => faults.reads_fail_each = 1 + fault.draw % READS_MAX,
-        _ if (fault.draw >> 8).is_multiple_of(READ_ONLY_ONE_IN) => faults.refused_in = Some(LOG),
+        FaultKind::DiskFull => faults.capacity_bytes = Some(used + fault.draw % 65_536),
+        FaultKind::ReadsFail => faults.fail_every_nth_read = 1 + fault.draw % READS_MAX,
+        _ if (fault.draw >> 8).is_multiple_of(READ_ONLY_ONE_IN) => faults.read_only_dir = Some(LOG),
         _ if fault.draw.is_multiple_of(2) => faults.sync = Some(SyncFault::Once),
         _ => faults.sync = Some(SyncFault::Forever),
     });
 }
 
 /// Reverts a `sync-fails` fault. An overlapping `archives-full` fault stays active.
-pub(super) fn works_again(faults: &mut Faults) {
+pub(super) fn clear_write_faults(faults: &mut Faults) {
     faults.sync = None;
-    faults.refused_in = faults.refused_in.filter(|folder| *folder != LOG);
+    faults.read_only_dir = faults.read_only_dir.filter(|folder| *folder != LOG);
 }
 
 /// Flips one bit in a log, snapshot or archive file of a stopped node. Returns false if there is no
 /// such file.
 ///
 /// The identity file is never corrupted, because losing it is equivalent to losing the disk.
-pub(super) fn damage(cluster: &Cluster, at: usize, draw: u64) -> bool {
-    let disk = &cluster.nodes()[at].disk;
+pub(super) fn flip_bit(cluster: &Cluster, index: usize, draw: u64) -> bool {
+    let disk = &cluster.nodes()[index].disk;
     let paths_in = |part: &str| -> Vec<_> {
         let paths = disk.paths().into_iter().filter(|path| {
             let content = disk.content(path);
@@ -92,24 +92,24 @@ pub(super) fn damage(cluster: &Cluster, at: usize, draw: u64) -> bool {
     let len = last.map_or(1, |last| last as u64 + 1);
     // Sometimes target the last records, where corruption is easy to mistake for a torn write.
     let back = if draw.is_multiple_of(3) {
-        len.min(LAST_BYTES)
+        len.min(TAIL_BYTES)
     } else {
         len
     };
-    disk.damage(path, len - 1 - (draw / 7) % back, &[1 << (draw % 8)]);
+    disk.corrupt(path, len - 1 - (draw / 7) % back, &[1 << (draw % 8)]);
     true
 }
 
 /// Returns the path of the node's last archive segment, if it has one.
-pub(super) fn archive_segment(cluster: &Cluster, at: usize) -> Option<PathBuf> {
-    let mut paths = cluster.nodes()[at].disk.paths().into_iter();
+pub(super) fn archive_segment(cluster: &Cluster, index: usize) -> Option<PathBuf> {
+    let mut paths = cluster.nodes()[index].disk.paths().into_iter();
     let is_segment = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "seg");
     paths.rfind(is_segment)
 }
 
 /// Truncates a file of a stopped node by 1 to 4,096 bytes.
-pub(super) fn cut_short(cluster: &Cluster, (at, path): (usize, &Path), draw: u64) {
-    let disk = &cluster.nodes()[at].disk;
+pub(super) fn truncate(cluster: &Cluster, (index, path): (usize, &Path), draw: u64) {
+    let disk = &cluster.nodes()[index].disk;
     let len = disk.content(path).map_or(0, |content| content.len() as u64);
-    disk.cut_file(path, len.saturating_sub(1 + draw % 4_096));
+    disk.truncate_file(path, len.saturating_sub(1 + draw % 4_096));
 }

@@ -3,33 +3,33 @@
 //! Ending a fault reverts exactly the link changes that starting it made. Link behavior is
 //! implemented in `world`.
 
-use pb::raft::v1::Lane;
+use pb::raft::v1::ChannelKind;
 
-use super::{Fault, Kind};
+use super::{Fault, FaultKind};
 use crate::cluster::Cluster;
 use crate::world::{HostId, MILLION, World};
 
 /// Applies `fault` to the affected links if `begin` is true, and reverts it otherwise.
 pub(super) fn change_links(world: &World, cluster: &Cluster, fault: &Fault, begin: bool) {
-    let pairs = pairs(world, cluster, fault);
+    let pairs = affected_links(world, cluster, fault);
     for (from, to) in pairs {
         if stalls(fault.kind) {
             let lane = match fault.draw / 2 % 4 {
-                0 if fault.kind == Kind::Stall => Lane::Signal,
-                _ => Lane::Append,
+                0 if fault.kind == FaultKind::Stall => ChannelKind::Control,
+                _ => ChannelKind::Append,
             };
             world.net().stall(from, to, lane, begin);
             continue;
         }
         world.net().link(from, to, |link| match fault.kind {
-            Kind::Isolate | Kind::SiteCut | Kind::Cut | Kind::OneWay => {
+            FaultKind::Isolate | FaultKind::SiteCut | FaultKind::Cut | FaultKind::OneWay => {
                 link.cuts = if begin {
                     link.cuts + 1
                 } else {
                     link.cuts.saturating_sub(1)
                 }
             }
-            Kind::Slow => change(&mut link.slower_us, 50_000 + fault.draw % 300_000, begin),
+            FaultKind::Slow => change(&mut link.extra_delay_us, 50_000 + fault.draw % 300_000, begin),
             _ => change(
                 &mut link.loss,
                 MILLION / 100 + fault.draw % (MILLION / 10),
@@ -41,26 +41,26 @@ pub(super) fn change_links(world: &World, cluster: &Cluster, fault: &Fault, begi
 
 /// Returns true if this kind of fault stalls a Raft channel. Such faults must not overlap on one
 /// node, because ending one would end both.
-pub(super) fn stalls(kind: Kind) -> bool {
-    matches!(kind, Kind::Stall | Kind::HalfHeard)
+pub(super) fn stalls(kind: FaultKind) -> bool {
+    matches!(kind, FaultKind::Stall | FaultKind::PartialAppend)
 }
 
 /// Adds or subtracts one fault's share of a link's delay or loss, so that overlapping faults can
 /// end independently.
-fn change(measure: &mut u64, by: u64, begin: bool) {
-    *measure = match begin {
-        true => *measure + by,
-        false => measure.saturating_sub(by),
+fn change(value: &mut u64, by: u64, begin: bool) {
+    *value = match begin {
+        true => *value + by,
+        false => value.saturating_sub(by),
     };
 }
 
 /// Returns the directed links that `fault` affects.
-fn pairs(world: &World, cluster: &Cluster, fault: &Fault) -> Vec<(HostId, HostId)> {
+fn affected_links(world: &World, cluster: &Cluster, fault: &Fault) -> Vec<(HostId, HostId)> {
     let nodes = cluster.nodes();
-    let (host, other) = (nodes[fault.node].host, nodes[fault.other].host);
+    let (host, other) = (nodes[fault.node].host, nodes[fault.peer].host);
     let site = nodes[fault.node].site;
     let is_cut_off = |at: HostId| match fault.kind {
-        Kind::SiteCut => nodes
+        FaultKind::SiteCut => nodes
             .iter()
             .any(|node| (node.host, node.site) == (at, site)),
         _ => at == host,
@@ -68,21 +68,21 @@ fn pairs(world: &World, cluster: &Cluster, fault: &Fault) -> Vec<(HostId, HostId
     let is_even = fault.draw.is_multiple_of(2);
     // Half of the time, clients can still reach the isolated node. It must not serve them stale
     // data.
-    let nodes_alone = match fault.kind {
-        Kind::Isolate | Kind::SiteCut | Kind::OneWay | Kind::Stall => is_even,
+    let peers_only = match fault.kind {
+        FaultKind::Isolate | FaultKind::SiteCut | FaultKind::OneWay | FaultKind::Stall => is_even,
         _ => false,
     };
-    let all = match nodes_alone {
+    let all = match peers_only {
         true => nodes.iter().map(|node| node.host).collect(),
         false => (0..world.hosts()).collect::<Vec<HostId>>(),
     };
     let inside = all.iter().copied().filter(|at| is_cut_off(*at));
     let outside = || all.iter().copied().filter(|at| !is_cut_off(*at));
     match fault.kind {
-        Kind::Cut => vec![(host, other), (other, host)],
-        Kind::OneWay if is_even => outside().map(|at| (at, host)).collect(),
-        Kind::Stall if is_even => outside().map(|at| (host, at)).collect(),
-        Kind::OneWay | Kind::Stall | Kind::HalfHeard => vec![(host, other)],
+        FaultKind::Cut => vec![(host, other), (other, host)],
+        FaultKind::OneWay if is_even => outside().map(|at| (at, host)).collect(),
+        FaultKind::Stall if is_even => outside().map(|at| (host, at)).collect(),
+        FaultKind::OneWay | FaultKind::Stall | FaultKind::PartialAppend => vec![(host, other)],
         _ => inside
             .flat_map(|ours| outside().flat_map(move |at| [(ours, at), (at, ours)]))
             .collect(),

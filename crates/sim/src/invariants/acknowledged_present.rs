@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use super::Found;
-use super::facts::{Facts, Seen};
+use super::CheckResult;
+use super::facts::{ConversationFacts, ObservedMessage};
 
 /// The name of this invariant in violation reports.
 pub const RULE: &str = "acknowledged messages are never lost";
@@ -13,7 +13,7 @@ pub const RULE: &str = "acknowledged messages are never lost";
 ///
 /// # Errors
 /// Fails if a message that was acknowledged before the read started is missing.
-pub fn check(facts: &Facts, called_us: u64, messages: &[Seen]) -> Found {
+pub fn check(facts: &ConversationFacts, called_us: u64, messages: &[ObservedMessage]) -> CheckResult {
     let read: BTreeSet<&str> = messages.iter().map(|(_, id)| id.as_str()).collect();
     let before = facts
         .acknowledged
@@ -21,12 +21,12 @@ pub fn check(facts: &Facts, called_us: u64, messages: &[Seen]) -> Found {
         .filter(|(_, at)| **at <= called_us);
     for (id, at) in before {
         if !read.contains(id.as_str()) {
-            let seen = format!(
+            let detail = format!(
                 "message {id} was acknowledged at {:.3} s but is missing from a read that started at {:.3} s",
                 *at as f64 / 1e6,
                 called_us as f64 / 1e6
             );
-            return Err((RULE, seen));
+            return Err((RULE, detail));
         }
     }
     Ok(())
@@ -38,7 +38,7 @@ mod tests {
 
     #[test]
     fn detects_lost_acknowledged_message() {
-        let mut facts = Facts::default();
+        let mut facts = ConversationFacts::default();
         facts.acknowledged.insert("a".to_owned(), 10);
         assert_eq!(check(&facts, 5, &[]), Ok(()), "the read started before the acknowledgment");
         assert_eq!(check(&facts, 11, &[(2, "a".to_owned())]), Ok(()));

@@ -5,7 +5,7 @@
 //! advance it using its wall clock. That adjustment is recorded in the log and excluded from the
 //! check.
 
-use super::Found;
+use super::CheckResult;
 
 /// The name of this invariant in violation reports.
 pub const RULE: &str = "cell time is independent of wall clocks";
@@ -27,7 +27,7 @@ const BACKLOG_MS: u64 = 10_000;
 
 /// One observation of a cell's clock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Shown {
+pub struct ClockSample {
     /// Index of the last applied entry.
     pub index: u64,
     /// Number of leader starts that the cell has recorded.
@@ -40,59 +40,59 @@ pub struct Shown {
 
 /// Compares the clock of one cell with simulated time.
 #[derive(Debug, Default)]
-pub struct CellTime {
+pub struct CellTimeChecker {
     /// Cell time and simulated time when the first leader's start was observed.
     first: Option<(u64, u64)>,
     /// Cell time and simulated time when the current leader's start was observed, and the number of
     /// leader starts.
-    present: (u64, u64, u64),
+    current: (u64, u64, u64),
     /// Index of the last checked entry and the simulated time at which it was observed.
-    judged: (u64, u64),
+    last_checked: (u64, u64),
     /// Simulated time since which every new entry has lagged too far.
     late_since_ms: Option<u64>,
 }
 
-impl CellTime {
+impl CellTimeChecker {
     /// Checks a clock sample taken at simulated time `now_ms`.
     ///
     /// # Errors
     /// Fails if cell time runs ahead of simulated time, or lags it under a single leader.
-    pub fn at(&mut self, shown: Shown, now_ms: u64) -> Found {
+    pub fn check(&mut self, sample: ClockSample, now_ms: u64) -> CheckResult {
         // Cell time advances only when an entry is applied.
-        if shown.starts == 0 || shown.index <= self.judged.0 {
+        if sample.starts == 0 || sample.index <= self.last_checked.0 {
             return Ok(());
         }
-        let (_, seen_ms) = std::mem::replace(&mut self.judged, (shown.index, now_ms));
+        let (_, seen_ms) = std::mem::replace(&mut self.last_checked, (sample.index, now_ms));
         if now_ms.saturating_sub(seen_ms) > BACKLOG_MS {
             // The cell may have lost its quorum again, so restart the grace period.
             self.late_since_ms = None;
         }
-        if shown.starts != self.present.2 {
-            self.present = (shown.cell_ms, now_ms, shown.starts);
+        if sample.starts != self.current.2 {
+            self.current = (sample.cell_ms, now_ms, sample.starts);
         }
-        self.ahead(shown, now_ms)?;
-        self.behind(shown, now_ms)
+        self.check_ahead(sample, now_ms)?;
+        self.check_behind(sample, now_ms)
     }
 
-    fn ahead(&mut self, shown: Shown, now_ms: u64) -> Found {
-        let unmoved_ms = shown.cell_ms.saturating_sub(shown.moved_ms);
+    fn check_ahead(&mut self, sample: ClockSample, now_ms: u64) -> CheckResult {
+        let unmoved_ms = sample.cell_ms.saturating_sub(sample.moved_ms);
         let (first_ms, first_now_ms) = *self.first.get_or_insert((unmoved_ms, now_ms));
         let ran_ms = unmoved_ms.saturating_sub(first_ms);
         let world_ms = now_ms.saturating_sub(first_now_ms);
         if ran_ms <= world_ms + AHEAD_MS {
             return Ok(());
         }
-        let seen = format!(
+        let detail = format!(
             "at entry {}, cell time had advanced {ran_ms} ms since the first leader, but \
              simulated time only {world_ms} ms",
-            shown.index
+            sample.index
         );
-        Err((RULE, seen))
+        Err((RULE, detail))
     }
 
-    fn behind(&mut self, shown: Shown, now_ms: u64) -> Found {
-        let (began_ms, began_now_ms, _) = self.present;
-        let ran_ms = shown.cell_ms.saturating_sub(began_ms);
+    fn check_behind(&mut self, sample: ClockSample, now_ms: u64) -> CheckResult {
+        let (began_ms, began_now_ms, _) = self.current;
+        let ran_ms = sample.cell_ms.saturating_sub(began_ms);
         let world_ms = now_ms.saturating_sub(began_now_ms);
         if world_ms <= ran_ms + BEHIND_MS {
             self.late_since_ms = None;
@@ -102,12 +102,12 @@ impl CellTime {
         if now_ms <= since_ms + BACKLOG_MS {
             return Ok(());
         }
-        let seen = format!(
+        let detail = format!(
             "at entry {}, cell time had advanced only {ran_ms} ms under one leader, but \
              simulated time {world_ms} ms",
-            shown.index
+            sample.index
         );
-        Err((RULE, seen))
+        Err((RULE, detail))
     }
 }
 
@@ -115,8 +115,8 @@ impl CellTime {
 mod tests {
     use super::*;
 
-    fn shown(index: u64, starts: u64, cell_ms: u64) -> Shown {
-        Shown {
+    fn sample(index: u64, starts: u64, cell_ms: u64) -> ClockSample {
+        ClockSample {
             index,
             starts,
             cell_ms,
@@ -126,68 +126,68 @@ mod tests {
 
     #[test]
     fn allows_time_lost_between_leaders() {
-        let mut clock = CellTime::default();
-        assert_eq!(clock.at(shown(0, 0, 0), 0), Ok(()));
-        assert_eq!(clock.at(shown(1, 1, 1_000), 5_000), Ok(()));
-        assert_eq!(clock.at(shown(2, 1, 11_000), 15_000), Ok(()));
-        assert_eq!(clock.at(shown(3, 2, 11_000), 500_000), Ok(()), "an outage");
-        assert_eq!(clock.at(shown(4, 2, 21_000), 510_000), Ok(()));
+        let mut clock = CellTimeChecker::default();
+        assert_eq!(clock.check(sample(0, 0, 0), 0), Ok(()));
+        assert_eq!(clock.check(sample(1, 1, 1_000), 5_000), Ok(()));
+        assert_eq!(clock.check(sample(2, 1, 11_000), 15_000), Ok(()));
+        assert_eq!(clock.check(sample(3, 2, 11_000), 500_000), Ok(()), "an outage");
+        assert_eq!(clock.check(sample(4, 2, 21_000), 510_000), Ok(()));
     }
 
     #[test]
     fn detects_clock_running_ahead_under_any_leader() {
         for starts in [1, 2] {
-            let mut clock = CellTime::default();
-            assert_eq!(clock.at(shown(1, 1, 1_000), 0), Ok(()));
+            let mut clock = CellTimeChecker::default();
+            assert_eq!(clock.check(sample(1, 1, 1_000), 0), Ok(()));
             let most = 11_000 + AHEAD_MS;
-            assert_eq!(clock.at(shown(2, starts, most), 10_000), Ok(()));
-            let (rule, seen) = clock.at(shown(3, starts, most + 1), 10_000).unwrap_err();
+            assert_eq!(clock.check(sample(2, starts, most), 10_000), Ok(()));
+            let (rule, detail) = clock.check(sample(3, starts, most + 1), 10_000).unwrap_err();
             assert_eq!(rule, RULE);
-            assert!(seen.contains("entry 3"), "{seen}");
+            assert!(detail.contains("entry 3"), "{detail}");
         }
     }
 
     #[test]
     fn ignores_adjustment_after_full_restart() {
-        let mut clock = CellTime::default();
-        assert_eq!(clock.at(shown(1, 1, 1_000), 0), Ok(()));
-        let moved = Shown {
+        let mut clock = CellTimeChecker::default();
+        assert_eq!(clock.check(sample(1, 1, 1_000), 0), Ok(()));
+        let moved = ClockSample {
             moved_ms: 400_000,
-            ..shown(2, 2, 402_000)
+            ..sample(2, 2, 402_000)
         };
-        assert_eq!(clock.at(moved, 1_000), Ok(()));
-        let further = Shown {
+        assert_eq!(clock.check(moved, 1_000), Ok(()));
+        let further = ClockSample {
             index: 3,
             cell_ms: moved.cell_ms + AHEAD_MS + 1,
             ..moved
         };
-        assert_eq!(clock.at(further, 1_000).unwrap_err().0, RULE);
+        assert_eq!(clock.check(further, 1_000).unwrap_err().0, RULE);
     }
 
     #[test]
     fn allows_late_backlog_after_each_quorum_loss() {
-        let mut clock = CellTime::default();
-        assert_eq!(clock.at(shown(1, 1, 1_000), 0), Ok(()));
+        let mut clock = CellTimeChecker::default();
+        assert_eq!(clock.check(sample(1, 1, 1_000), 0), Ok(()));
         for (index, outage_ms) in [(2, 100_000), (4, 200_000)] {
             let proposed_ms = outage_ms - 99_000;
-            let backlog = clock.at(shown(index, 1, proposed_ms), outage_ms);
+            let backlog = clock.check(sample(index, 1, proposed_ms), outage_ms);
             assert_eq!(backlog, Ok(()));
-            let rest = clock.at(shown(index + 1, 1, proposed_ms), outage_ms + BACKLOG_MS);
+            let rest = clock.check(sample(index + 1, 1, proposed_ms), outage_ms + BACKLOG_MS);
             assert_eq!(rest, Ok(()));
         }
     }
 
     #[test]
     fn detects_stalled_clock_under_one_leader() {
-        let mut clock = CellTime::default();
-        assert_eq!(clock.at(shown(1, 1, 1_000), 0), Ok(()));
-        assert_eq!(clock.at(shown(1, 1, 1_000), 400_000), Ok(()), "no new entry");
+        let mut clock = CellTimeChecker::default();
+        assert_eq!(clock.check(sample(1, 1, 1_000), 0), Ok(()));
+        assert_eq!(clock.check(sample(1, 1, 1_000), 400_000), Ok(()), "no new entry");
         let late_ms = 400_001 + BEHIND_MS;
-        assert_eq!(clock.at(shown(2, 1, 401_000), late_ms), Ok(()), "backlog");
-        let half = clock.at(shown(3, 1, 401_000), late_ms + BACKLOG_MS / 2);
+        assert_eq!(clock.check(sample(2, 1, 401_000), late_ms), Ok(()), "backlog");
+        let half = clock.check(sample(3, 1, 401_000), late_ms + BACKLOG_MS / 2);
         assert_eq!(half, Ok(()));
         let (rule, _) = clock
-            .at(shown(4, 1, 401_000), late_ms + BACKLOG_MS + 1)
+            .check(sample(4, 1, 401_000), late_ms + BACKLOG_MS + 1)
             .unwrap_err();
         assert_eq!(rule, RULE);
     }

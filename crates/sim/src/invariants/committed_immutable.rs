@@ -3,16 +3,16 @@
 
 use std::collections::BTreeMap;
 
-use super::Breach;
+use super::CheckFailure;
 
 /// The name of this invariant in violation reports.
 pub const RULE: &str = "committed entries are immutable";
 /// Maximum number of entries retained for comparison. Older entries are not checked.
-const KNOWN_MAX: usize = 500_000;
+const RETAINED_MAX: usize = 500_000;
 
 /// The parts of a log entry that must be identical on every node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Entry {
+pub struct EntryFingerprint {
     /// The term in which the entry was created.
     pub term: u64,
     /// Node ID of the leader that created the entry.
@@ -23,30 +23,30 @@ pub struct Entry {
 
 /// The first entry that was applied at each index.
 #[derive(Debug, Default)]
-pub struct Applied {
-    entries: BTreeMap<u64, Entry>,
+pub struct AppliedEntries {
+    entries: BTreeMap<u64, EntryFingerprint>,
 }
 
-impl Applied {
+impl AppliedEntries {
     /// Records that `node` applied `entry` at `index`. Returns true if the entry was already
     /// recorded.
     ///
     /// # Errors
     /// Fails if a different entry was applied at that index.
-    pub fn applied(&mut self, node: usize, index: u64, entry: Entry) -> Result<bool, Breach> {
+    pub fn record(&mut self, node: usize, index: u64, entry: EntryFingerprint) -> Result<bool, CheckFailure> {
         match self.entries.get(&index) {
             Some(first) if *first == entry => Ok(true),
             Some(first) => {
-                let seen = format!(
+                let detail = format!(
                     "node {node} applied an entry from term {} (leader {}), but an entry from \
                      term {} (leader {}) was already applied at this index",
                     entry.term, entry.leader, first.term, first.leader
                 );
-                Err((RULE, seen))
+                Err((RULE, detail))
             }
             None => {
                 self.entries.insert(index, entry);
-                if self.entries.len() > KNOWN_MAX {
+                if self.entries.len() > RETAINED_MAX {
                     self.entries.pop_first();
                 }
                 Ok(false)
@@ -56,7 +56,7 @@ impl Applied {
 
     /// Returns true if an entry at `index` was recorded and is still retained.
     #[must_use]
-    pub fn knows(&self, index: u64) -> bool {
+    pub fn contains(&self, index: u64) -> bool {
         self.entries.contains_key(&index)
     }
 }
@@ -65,7 +65,7 @@ impl Applied {
 mod tests {
     use super::*;
 
-    const FIRST: Entry = Entry {
+    const FIRST: EntryFingerprint = EntryFingerprint {
         term: 1,
         leader: 1,
         content: [1; 16],
@@ -73,26 +73,26 @@ mod tests {
 
     #[test]
     fn accepts_same_entry_on_every_node() {
-        let mut applied = Applied::default();
-        assert_eq!(applied.applied(0, 3, FIRST), Ok(false));
-        assert_eq!(applied.applied(1, 3, FIRST), Ok(true));
-        assert!(applied.knows(3));
+        let mut applied = AppliedEntries::default();
+        assert_eq!(applied.record(0, 3, FIRST), Ok(false));
+        assert_eq!(applied.record(1, 3, FIRST), Ok(true));
+        assert!(applied.contains(3));
     }
 
     #[test]
     fn detects_different_entry_at_applied_index() {
-        let mut applied = Applied::default();
-        assert_eq!(applied.applied(0, 3, FIRST), Ok(false));
+        let mut applied = AppliedEntries::default();
+        assert_eq!(applied.record(0, 3, FIRST), Ok(false));
         let others = [
-            Entry { term: 2, ..FIRST },
-            Entry { leader: 2, ..FIRST },
-            Entry {
+            EntryFingerprint { term: 2, ..FIRST },
+            EntryFingerprint { leader: 2, ..FIRST },
+            EntryFingerprint {
                 content: [2; 16],
                 ..FIRST
             },
         ];
         for other in others {
-            let (rule, _) = applied.applied(1, 3, other).unwrap_err();
+            let (rule, _) = applied.record(1, 3, other).unwrap_err();
             assert_eq!(rule, RULE);
         }
     }

@@ -5,14 +5,14 @@
 //! observed in the term are checked, because earlier ones may have been committed by different
 //! voters.
 
-use super::Found;
+use super::CheckResult;
 
 /// The name of this invariant in violation reports.
 pub const RULE: &str = "committed entries are durable on a quorum";
 
 /// A leader's view of its Raft group.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Said {
+pub struct LeaderReport {
     /// The leader's current term.
     pub term: u64,
     /// Node IDs of the voters.
@@ -25,31 +25,31 @@ pub struct Said {
 
 /// Tracks leader reports for one group to decide which entries to check.
 #[derive(Debug, Default)]
-pub struct Committed {
+pub struct CommitTracker {
     term: u64,
     voters: Vec<u64>,
     /// Entries up to this index are exempt or already checked.
     upto: u64,
 }
 
-impl Committed {
+impl CommitTracker {
     /// Records a leader's report. Returns the newly committed index that must now be on a quorum,
     /// if any.
-    pub fn said(&mut self, said: &Said) -> Option<u64> {
-        if said.term < self.term {
+    pub fn observe(&mut self, report: &LeaderReport) -> Option<u64> {
+        if report.term < self.term {
             return None;
         }
-        if said.term != self.term || said.voters != self.voters {
-            self.term = said.term;
-            self.voters.clone_from(&said.voters);
-            self.upto = said.last_log;
+        if report.term != self.term || report.voters != self.voters {
+            self.term = report.term;
+            self.voters.clone_from(&report.voters);
+            self.upto = report.last_log;
             return None;
         }
-        if said.committed <= self.upto {
+        if report.committed <= self.upto {
             return None;
         }
-        self.upto = said.committed;
-        Some(said.committed)
+        self.upto = report.committed;
+        Some(report.committed)
     }
 }
 
@@ -57,7 +57,7 @@ impl Committed {
 ///
 /// # Errors
 /// Fails if the holders are not a majority of `voters`.
-pub fn check(index: u64, voters: &[u64], holders: &[u64]) -> Found {
+pub fn check(index: u64, voters: &[u64], holders: &[u64]) -> CheckResult {
     let held = voters
         .iter()
         .filter(|voter| holders.contains(voter))
@@ -65,18 +65,18 @@ pub fn check(index: u64, voters: &[u64], holders: &[u64]) -> Found {
     if 2 * held > voters.len() {
         return Ok(());
     }
-    let seen = format!(
+    let detail = format!(
         "entry {index} is reported as committed, but of voters {voters:?} only {holders:?} have it on disk"
     );
-    Err((RULE, seen))
+    Err((RULE, detail))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn said(term: u64, voters: &[u64], (last_log, committed): (u64, u64)) -> Said {
-        Said {
+    fn report(term: u64, voters: &[u64], (last_log, committed): (u64, u64)) -> LeaderReport {
+        LeaderReport {
             term,
             voters: voters.to_vec(),
             last_log,
@@ -86,19 +86,19 @@ mod tests {
 
     #[test]
     fn checks_each_entry_once_and_only_after_first_leader_report() {
-        let mut group = Committed::default();
-        assert_eq!(group.said(&said(1, &[1, 2, 3], (5, 3))), None);
+        let mut group = CommitTracker::default();
+        assert_eq!(group.observe(&report(1, &[1, 2, 3], (5, 3))), None);
         assert_eq!(
-            group.said(&said(1, &[1, 2, 3], (5, 5))),
+            group.observe(&report(1, &[1, 2, 3], (5, 5))),
             None,
             "appended before the first report"
         );
-        assert_eq!(group.said(&said(1, &[1, 2, 3], (7, 6))), Some(6));
-        assert_eq!(group.said(&said(1, &[1, 2, 3], (7, 6))), None, "again");
-        assert_eq!(group.said(&said(1, &[1, 2], (8, 8))), None, "the voter set changed");
-        assert_eq!(group.said(&said(1, &[1, 2], (9, 9))), Some(9));
+        assert_eq!(group.observe(&report(1, &[1, 2, 3], (7, 6))), Some(6));
+        assert_eq!(group.observe(&report(1, &[1, 2, 3], (7, 6))), None, "again");
+        assert_eq!(group.observe(&report(1, &[1, 2], (8, 8))), None, "the voter set changed");
+        assert_eq!(group.observe(&report(1, &[1, 2], (9, 9))), Some(9));
         assert_eq!(
-            group.said(&said(2, &[1, 2], (9, 9))),
+            group.observe(&report(2, &[1, 2], (9, 9))),
             None,
             "the leader changed"
         );

@@ -6,13 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A message as a client observed it: (sequence number, message ID).
-pub type Seen = (u64, String);
+pub type ObservedMessage = (u64, String);
 
 /// Everything that clients have observed about one conversation.
 #[derive(Debug, Default)]
-pub struct Facts {
+pub struct ConversationFacts {
     /// The message ID first observed at each sequence number.
-    pub by_place: BTreeMap<u64, String>,
+    pub by_sequence: BTreeMap<u64, String>,
     /// The sequence number of each message ID.
     pub by_id: BTreeMap<String, u64>,
     /// The time at which each message was acknowledged, in microseconds.
@@ -23,10 +23,10 @@ pub struct Facts {
     pub reads: Vec<(u64, u64)>,
 }
 
-impl Facts {
+impl ConversationFacts {
     /// Records that a client observed message `id` at `sequence`.
-    pub fn place(&mut self, place: u64, id: &str) {
-        self.by_place.insert(place, id.to_owned());
-        self.by_id.insert(id.to_owned(), place);
+    pub fn record(&mut self, sequence: u64, id: &str) {
+        self.by_sequence.insert(sequence, id.to_owned());
+        self.by_id.insert(id.to_owned(), sequence);
     }
 }

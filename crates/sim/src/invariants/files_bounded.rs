@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use super::Found;
+use super::CheckResult;
 
 /// The name of this invariant in violation reports.
 pub const RULE: &str = "disk usage is bounded";
@@ -16,13 +16,13 @@ const SEGMENTS_MAX: u64 = 2 * 16;
 /// for at most 20 s.
 const SEGMENTS_WHILE_DUE: u64 = 16;
 /// The active segment and the preallocated next one.
-const SEGMENTS_AT_HAND: u64 = 2;
+const SEGMENTS_OPEN: u64 = 2;
 /// Allowance for segments enlarged by an oversized batch, such as a rewritten tail or a follower
 /// catching up.
-const LONGER_BYTES: u64 = 4 << 20;
+const OVERSIZE_BYTES: u64 = 4 << 20;
 /// Maximum snapshots per group: the current one, the previous one while it is being read, one being
 /// received and one being built.
-const SNAPSHOTS_OF_GROUP: usize = 4;
+const SNAPSHOTS_PER_GROUP: usize = 4;
 
 /// Bytes that may be appended between two maintenance passes. This much is allowed even before the
 /// first snapshot, however small that is.
@@ -30,7 +30,7 @@ const SINCE_BYTES_MIN: u64 = 64 * 1024;
 
 /// The node settings from which the file bounds are derived.
 #[derive(Debug, Clone, Copy)]
-pub struct Limits {
+pub struct FileLimits {
     /// Configured size of one log segment, in bytes.
     pub segment_bytes: u64,
     /// Number of groups with a replica on the node, including groups that the node has left.
@@ -41,7 +41,7 @@ pub struct Limits {
 ///
 /// # Errors
 /// Fails if the log size or the number of snapshots exceeds its bound.
-pub fn check<'f>(limits: Limits, files: impl IntoIterator<Item = (&'f Path, u64)>) -> Found {
+pub fn check<'f>(limits: FileLimits, files: impl IntoIterator<Item = (&'f Path, u64)>) -> CheckResult {
     let (mut log_bytes, mut snapshots) = (0, Vec::new());
     for (path, bytes) in files {
         let name = path.file_name().map(|name| name.to_string_lossy());
@@ -53,33 +53,33 @@ pub fn check<'f>(limits: Limits, files: impl IntoIterator<Item = (&'f Path, u64)
             snapshots.push(name);
         }
     }
-    let segments = SEGMENTS_MAX + SEGMENTS_WHILE_DUE + SEGMENTS_AT_HAND;
-    let most = segments * limits.segment_bytes + LONGER_BYTES;
-    if log_bytes > most {
-        let seen = format!("the log is {log_bytes} bytes, above the limit of {most}");
-        return Err((RULE, seen));
+    let segments = SEGMENTS_MAX + SEGMENTS_WHILE_DUE + SEGMENTS_OPEN;
+    let limit = segments * limits.segment_bytes + OVERSIZE_BYTES;
+    if log_bytes > limit {
+        let detail = format!("the log is {log_bytes} bytes, above the limit of {limit}");
+        return Err((RULE, detail));
     }
-    let most = SNAPSHOTS_OF_GROUP * limits.groups;
-    if snapshots.len() > most {
+    let limit = SNAPSHOTS_PER_GROUP * limits.groups;
+    if snapshots.len() > limit {
         let (count, names) = (snapshots.len(), snapshots.join(", "));
-        let seen = format!("there are {count} snapshots, above the limit of {most}: {names}");
-        return Err((RULE, seen));
+        let detail = format!("there are {count} snapshots, above the limit of {limit}: {names}");
+        return Err((RULE, detail));
     }
     Ok(())
 }
 
 /// The size of one group's log in steady state.
 #[derive(Debug, Clone, Copy)]
-pub struct Held {
+pub struct LogUsage {
     /// Number of retained entries that the latest snapshot already covers.
-    pub behind: u64,
+    pub trailing: u64,
     /// Bytes of records appended since the latest snapshot.
     pub since_bytes: u64,
 }
 
 /// The limits on one group's log.
 #[derive(Debug, Clone, Copy)]
-pub struct Bounds {
+pub struct LogBounds {
     /// The configured number of entries to retain behind a snapshot.
     pub keep_entries: u64,
     /// The `raft.snapshot_threshold_mib` setting, converted to bytes.
@@ -93,20 +93,20 @@ pub struct Bounds {
 /// # Errors
 /// Fails if the log retains more entries behind its snapshot than configured, or if a snapshot is
 /// long overdue.
-pub fn check_group(bounds: Bounds, held: Held) -> Found {
-    if held.behind > bounds.keep_entries {
-        let (behind, most) = (held.behind, bounds.keep_entries);
-        let seen = format!("{behind} entries are retained behind the snapshot, above the limit of {most}");
-        return Err((RULE, seen));
+pub fn check_group(bounds: LogBounds, usage: LogUsage) -> CheckResult {
+    if usage.trailing > bounds.keep_entries {
+        let (trailing, limit) = (usage.trailing, bounds.keep_entries);
+        let detail = format!("{trailing} entries are retained behind the snapshot, above the limit of {limit}");
+        return Err((RULE, detail));
     }
     // A snapshot is due when the payloads appended reach twice the size of the last one. Records
     // are up to twice as large as their payloads.
     let due = bounds.snapshot_log_bytes.max(2 * bounds.snapshot_bytes);
-    let most = 2 * due + SINCE_BYTES_MIN;
-    if held.since_bytes > most {
-        let since = held.since_bytes;
-        let seen = format!("{since} bytes were appended since the last snapshot, above the limit of {most}");
-        return Err((RULE, seen));
+    let limit = 2 * due + SINCE_BYTES_MIN;
+    if usage.since_bytes > limit {
+        let since = usage.since_bytes;
+        let detail = format!("{since} bytes were appended since the last snapshot, above the limit of {limit}");
+        return Err((RULE, detail));
     }
     Ok(())
 }
@@ -117,21 +117,21 @@ mod tests {
 
     #[test]
     fn detects_uncompacted_group_log() {
-        let bounds = Bounds {
+        let bounds = LogBounds {
             keep_entries: 20,
             snapshot_log_bytes: 0,
             snapshot_bytes: 10_000,
         };
-        let held = |behind, since_bytes| Held {
-            behind,
+        let usage = |trailing, since_bytes| LogUsage {
+            trailing,
             since_bytes,
         };
-        assert_eq!(check_group(bounds, held(20, 100_000)), Ok(()));
-        assert_eq!(check_group(bounds, held(21, 0)).unwrap_err().0, RULE);
-        assert_eq!(check_group(bounds, held(0, 200_000)).unwrap_err().0, RULE);
+        assert_eq!(check_group(bounds, usage(20, 100_000)), Ok(()));
+        assert_eq!(check_group(bounds, usage(21, 0)).unwrap_err().0, RULE);
+        assert_eq!(check_group(bounds, usage(0, 200_000)).unwrap_err().0, RULE);
     }
 
-    const LIMITS: Limits = Limits {
+    const LIMITS: FileLimits = FileLimits {
         segment_bytes: 100,
         groups: 2,
     };
@@ -139,7 +139,7 @@ mod tests {
     #[test]
     fn accepts_log_and_snapshots_within_bounds() {
         let files = [
-            ("log/0000000001.wal", 5_000 + LONGER_BYTES),
+            ("log/0000000001.wal", 5_000 + OVERSIZE_BYTES),
             ("journal/2026-01-01-0000000001.wal", 1 << 40),
             ("snap/a.snap", 1 << 40),
         ];
@@ -150,7 +150,7 @@ mod tests {
     #[test]
     fn detects_oversized_log() {
         let files = [
-            ("log/0000000001.wal", 4_000 + LONGER_BYTES),
+            ("log/0000000001.wal", 4_000 + OVERSIZE_BYTES),
             ("log/0000000002.wal.new", 1_001),
         ];
         let files = files.map(|(path, bytes)| (Path::new(path), bytes));

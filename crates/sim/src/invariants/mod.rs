@@ -41,43 +41,43 @@
 //! | `disconnects_detected` | Customer disconnects are detected. |
 
 pub mod acknowledged_present;
-pub mod answered_once;
-pub mod archives_hold;
+pub mod idempotent_requests;
+pub mod archive_quorum;
 pub mod cell_time;
-pub mod claims_told;
+pub mod remote_requests_kept;
 pub mod committed_immutable;
 pub mod committed_on_quorum;
-pub mod customer_known;
+pub mod customer_attributes;
 pub mod election_safety;
 pub mod facts;
 pub mod files_bounded;
-pub mod floor_as_stored;
-pub mod gives_up;
-pub mod guests_covered;
-pub mod ids_unique;
-pub mod late_acts_fenced;
+pub mod stats_match_state;
+pub mod fatal_errors;
+pub mod remote_capacity_reserved;
+pub mod node_ids_unique;
+pub mod stale_actions_fenced;
 pub mod leader_completeness;
-pub mod leavers_known;
+pub mod disconnects_detected;
 pub mod log_matching;
 #[cfg(test)]
-mod made;
+mod fixtures;
 pub mod no_gap;
-pub mod node_keeps;
-pub mod nothing_breaks;
-pub mod one_home;
-pub mod reads_advance;
+pub mod restart_durability;
+pub mod no_panics;
+pub mod single_cell;
+pub mod monotonic_reads;
 pub mod refusal_final;
-pub mod replica_goes_on;
-pub mod said_once;
-pub mod same_states;
+pub mod no_halts;
+pub mod no_duplicates;
+pub mod deterministic_state;
 pub mod same_transcripts;
-pub mod stayed_served;
-pub mod stored_stands;
-pub mod stream_whole;
-pub mod term_of_proposal;
+pub mod waiting_served;
+pub mod spool_delivered;
+pub mod stream_contiguous;
+pub mod proposal_term;
 
 /// A failed check: the name of the invariant and a description of what was observed.
-pub type Breach = (&'static str, String);
+pub type CheckFailure = (&'static str, String);
 
 /// The result of checking an invariant.
-pub type Found = Result<(), Breach>;
+pub type CheckResult = Result<(), CheckFailure>;

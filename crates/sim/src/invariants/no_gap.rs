@@ -1,6 +1,6 @@
 //! Invariant: entries are applied in order, so an observer of all nodes sees every index.
 
-use super::Found;
+use super::CheckResult;
 
 /// The name of this invariant in violation reports.
 pub const RULE: &str = "the log has no gap";
@@ -9,7 +9,7 @@ pub const RULE: &str = "the log has no gap";
 ///
 /// # Errors
 /// Fails if `index` is greater than `next`.
-pub fn check(next: u64, index: u64) -> Found {
+pub fn check(next: u64, index: u64) -> CheckResult {
     match index <= next {
         true => Ok(()),
         false => Err((RULE, format!("no node reported entry {next}"))),

@@ -1,7 +1,7 @@
 //! Invariant: a message that was definitively refused never appears in the transcript.
 
-use super::Found;
-use super::facts::Facts;
+use super::CheckResult;
+use super::facts::ConversationFacts;
 
 /// The name of this invariant in violation reports.
 pub const RULE: &str = "a refusal is final";
@@ -10,12 +10,12 @@ pub const RULE: &str = "a refusal is final";
 ///
 /// # Errors
 /// Fails if the message was refused earlier.
-pub fn check_placed(facts: &Facts, place: u64, id: &str) -> Found {
+pub fn check_observed(facts: &ConversationFacts, sequence: u64, id: &str) -> CheckResult {
     match facts.refused.contains(id) {
         false => Ok(()),
         true => {
-            let seen = format!("message {id} appears at sequence {place}, but it was refused");
-            Err((RULE, seen))
+            let detail = format!("message {id} appears at sequence {sequence}, but it was refused");
+            Err((RULE, detail))
         }
     }
 }
@@ -24,12 +24,12 @@ pub fn check_placed(facts: &Facts, place: u64, id: &str) -> Found {
 ///
 /// # Errors
 /// Fails if the message was already observed in the transcript.
-pub fn check_refused(facts: &Facts, id: &str, why: &str) -> Found {
+pub fn check_refused(facts: &ConversationFacts, id: &str, reason: &str) -> CheckResult {
     match facts.by_id.get(id) {
         None => Ok(()),
-        Some(place) => {
-            let seen = format!("message {id} was refused ({why}), but it appears at sequence {place}");
-            Err((RULE, seen))
+        Some(sequence) => {
+            let detail = format!("message {id} was refused ({reason}), but it appears at sequence {sequence}");
+            Err((RULE, detail))
         }
     }
 }
@@ -40,11 +40,11 @@ mod tests {
 
     #[test]
     fn detects_refused_message_in_either_order() {
-        let mut facts = Facts::default();
+        let mut facts = ConversationFacts::default();
         facts.refused.insert("a".to_owned());
-        assert_eq!(check_placed(&facts, 2, "b"), Ok(()));
-        assert_eq!(check_placed(&facts, 2, "a").unwrap_err().0, RULE);
-        facts.place(3, "b");
+        assert_eq!(check_observed(&facts, 2, "b"), Ok(()));
+        assert_eq!(check_observed(&facts, 2, "a").unwrap_err().0, RULE);
+        facts.record(3, "b");
         assert_eq!(check_refused(&facts, "c", "CLOSED"), Ok(()));
         assert_eq!(check_refused(&facts, "b", "CLOSED").unwrap_err().0, RULE);
     }

@@ -15,14 +15,14 @@ use runtime::{BoxConn, Conn, Listener, Network};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::net::{Net, Port, address};
-use super::pipe::{Content, HostId, Read};
+use super::pipe::{PacketContent, HostId, ReadOutcome};
 
 /// Maximum bytes of one write that are sent as a single packet.
-const PIECE_BYTES: usize = 64 * 1024;
+const PACKET_BYTES: usize = 64 * 1024;
 
 /// The result of a connection attempt.
-pub(super) enum Dialled {
-    Up(SimConn),
+pub(super) enum DialOutcome {
+    Connected(SimConn),
     Refused,
 }
 
@@ -30,17 +30,17 @@ pub(super) enum Dialled {
 pub struct HostNet {
     net: Net,
     host: HostId,
-    life: u64,
+    incarnation: u64,
 }
 
 impl HostNet {
     /// Creates the interface for the current incarnation of `host`.
     pub fn new(net: &Net, host: HostId) -> Self {
-        let life = net.state.lock().hosts[host].life;
+        let incarnation = net.state.lock().hosts[host].incarnation;
         Self {
             net: net.clone(),
             host,
-            life,
+            incarnation,
         }
     }
 }
@@ -58,7 +58,7 @@ impl Network for HostNet {
         Ok(Box::new(SimListener {
             net: self.net.clone(),
             host: self.host,
-            life: self.life,
+            incarnation: self.incarnation,
             port,
         }))
     }
@@ -67,13 +67,13 @@ impl Network for HostNet {
         let to: SocketAddr = addr
             .parse()
             .map_err(|_| io::Error::new(io::ErrorKind::NotFound, format!("unknown host {addr}")))?;
-        let id = self.net.state.lock().ask(self.host, to);
+        let id = self.net.state.lock().connect(self.host, to);
         // If the caller cancels, dropping this guard discards the result.
-        let dial = Asking { net: &self.net, id };
-        let dialled = poll_fn(|context| dial.poll(context)).await;
-        match dialled {
-            Some(Dialled::Up(conn)) => Ok(Box::new(conn)),
-            Some(Dialled::Refused) => Err(io::Error::new(
+        let dial = PendingDial { net: &self.net, id };
+        let outcome = poll_fn(|context| dial.poll(context)).await;
+        match outcome {
+            Some(DialOutcome::Connected(conn)) => Ok(Box::new(conn)),
+            Some(DialOutcome::Refused) => Err(io::Error::new(
                 io::ErrorKind::ConnectionRefused,
                 format!("cannot connect to {addr}: refused"),
             )),
@@ -82,13 +82,13 @@ impl Network for HostNet {
     }
 }
 
-struct Asking<'n> {
+struct PendingDial<'n> {
     net: &'n Net,
     id: u64,
 }
 
-impl Asking<'_> {
-    fn poll(&self, context: &Context<'_>) -> Poll<Option<Dialled>> {
+impl PendingDial<'_> {
+    fn poll(&self, context: &Context<'_>) -> Poll<Option<DialOutcome>> {
         let mut state = self.net.state.lock();
         let Some(dial) = state.dials.get_mut(&self.id) else {
             return Poll::Ready(None);
@@ -101,18 +101,18 @@ impl Asking<'_> {
     }
 }
 
-impl Drop for Asking<'_> {
+impl Drop for PendingDial<'_> {
     fn drop(&mut self) {
-        let given_up = self.net.state.lock().dials.remove(&self.id);
+        let canceled = self.net.state.lock().dials.remove(&self.id);
         // Close any connection that was established in the meantime after releasing the lock.
-        drop(given_up);
+        drop(canceled);
     }
 }
 
 struct SimListener {
     net: Net,
     host: HostId,
-    life: u64,
+    incarnation: u64,
     port: u16,
 }
 
@@ -141,7 +141,7 @@ impl Listener for SimListener {
 impl Drop for SimListener {
     fn drop(&mut self) {
         let mut state = self.net.state.lock();
-        if state.hosts[self.host].life != self.life {
+        if state.hosts[self.host].incarnation != self.incarnation {
             return;
         }
         let port = state.ports.remove(&(self.host, self.port));
@@ -155,7 +155,7 @@ impl Drop for SimListener {
 pub(super) struct SimConn {
     net: Net,
     host: HostId,
-    life: u64,
+    incarnation: u64,
     read: u64,
     write: u64,
     shut: bool,
@@ -164,11 +164,11 @@ pub(super) struct SimConn {
 impl SimConn {
     /// Creates an endpoint on the given host incarnation that reads from pipe `read` and writes to
     /// pipe `write`.
-    pub(super) fn new(net: &Net, (host, life): (HostId, u64), read: u64, write: u64) -> Self {
+    pub(super) fn new(net: &Net, (host, incarnation): (HostId, u64), read: u64, write: u64) -> Self {
         Self {
             net: net.clone(),
             host,
-            life,
+            incarnation,
             read,
             write,
             shut: false,
@@ -177,7 +177,7 @@ impl SimConn {
 }
 
 impl Conn for SimConn {
-    fn moved_here(self: Box<Self>) -> io::Result<BoxConn> {
+    fn move_to_current_runtime(self: Box<Self>) -> io::Result<BoxConn> {
         Ok(self)
     }
 }
@@ -196,15 +196,15 @@ impl AsyncRead for SimConn {
         let Some(pipe) = state.pipes.get(&self.read) else {
             return Poll::Ready(Err(reset()));
         };
-        let told = state.gets_back(pipe);
+        let can_ack = state.can_ack(pipe);
         let Some(pipe) = state.pipes.get_mut(&self.read) else {
             return Poll::Ready(Err(reset()));
         };
-        match pipe.read(buffer.remaining(), told) {
-            Read::Bytes(bytes) => buffer.put_slice(&bytes),
-            Read::End => {}
-            Read::Reset => return Poll::Ready(Err(reset())),
-            Read::Nothing => {
+        match pipe.read(buffer.remaining(), can_ack) {
+            ReadOutcome::Bytes(bytes) => buffer.put_slice(&bytes),
+            ReadOutcome::End => {}
+            ReadOutcome::Reset => return Poll::Ready(Err(reset())),
+            ReadOutcome::Pending => {
                 pipe.reader = Some(context.waker().clone());
                 return Poll::Pending;
             }
@@ -227,15 +227,15 @@ impl AsyncWrite for SimConn {
         if self.shut {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
-        match pipe.room(window) {
+        match pipe.free_window(window) {
             None => Poll::Ready(Err(reset())),
             Some(0) => {
                 pipe.writer = Some(context.waker().clone());
                 Poll::Pending
             }
             Some(room) => {
-                let taken = &bytes[..bytes.len().min(room).min(PIECE_BYTES)];
-                state.send(self.write, Content::Bytes(Bytes::copy_from_slice(taken)));
+                let taken = &bytes[..bytes.len().min(room).min(PACKET_BYTES)];
+                state.send(self.write, PacketContent::Bytes(Bytes::copy_from_slice(taken)));
                 Poll::Ready(Ok(taken.len()))
             }
         }
@@ -247,7 +247,7 @@ impl AsyncWrite for SimConn {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         if !std::mem::replace(&mut self.shut, true) {
-            self.net.state.lock().send(self.write, Content::End);
+            self.net.state.lock().send(self.write, PacketContent::End);
         }
         Poll::Ready(Ok(()))
     }
@@ -256,11 +256,11 @@ impl AsyncWrite for SimConn {
 impl Drop for SimConn {
     fn drop(&mut self) {
         let mut state = self.net.state.lock();
-        if state.hosts[self.host].life != self.life {
+        if state.hosts[self.host].incarnation != self.incarnation {
             return;
         }
         if !self.shut {
-            state.send(self.write, Content::End);
+            state.send(self.write, PacketContent::End);
         }
         if let Some(pipe) = state.pipes.get_mut(&self.write) {
             pipe.writer_gone = true;
@@ -268,6 +268,6 @@ impl Drop for SimConn {
         if let Some(pipe) = state.pipes.get_mut(&self.read) {
             pipe.reader_gone = true;
         }
-        state.forget(self.read);
+        state.remove_if_closed(self.read);
     }
 }

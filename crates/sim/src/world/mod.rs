@@ -12,7 +12,7 @@
 
 mod clock;
 mod conn;
-mod lane;
+mod classify;
 mod net;
 mod pipe;
 #[cfg(test)]
@@ -22,12 +22,12 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use runtime::memory::{MemoryDisk, MemoryIndexes, SteadyUsage};
-use runtime::{Compute, Env, Lane, Random, Tracer};
+use runtime::memory::{MemoryDisk, MemoryIndexes, ConstantUsage};
+use runtime::{Compute, Env, Executor, Random, Tracer};
 use tokio::runtime::Runtime;
 
 pub use clock::SimClock;
-pub use net::{Carried, Link, MILLION, Net, address};
+pub use net::{NetworkStats, Link, MILLION, Net, address};
 pub use pipe::HostId;
 
 use crate::trace::Trace;
@@ -40,7 +40,7 @@ const PPM: i64 = 1_000_000;
 
 /// The way in which a host's process is terminated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum End {
+pub enum Termination {
     /// The process is killed. The kernel closes its connections and keeps its file writes.
     Killed,
     /// The host loses power. Peers are not notified and unsynced writes are lost.
@@ -60,16 +60,16 @@ pub struct World {
 
 struct Host {
     name: String,
-    place: tracing::Span,
+    span: tracing::Span,
     runtime: Option<Runtime>,
     clock: SimClock,
     frozen: bool,
     /// Time spent frozen, in milliseconds. It is added to the monotonic clock when the host wakes.
-    owed_ms: u64,
+    frozen_ms: u64,
     /// Simulated time that the host has yet to run, in milliseconds.
     behind_ms: u64,
     /// Time since the host last had a network event, in milliseconds.
-    unheard_ms: u64,
+    idle_ms: u64,
     /// Drift rate of the monotonic clock in parts per million. `drifted` accumulates it in
     /// millionths of a millisecond.
     drift_ppm: i64,
@@ -106,13 +106,13 @@ impl World {
     pub fn add_host(&mut self, name: &str) -> HostId {
         self.hosts.push(Host {
             name: name.to_owned(),
-            place: tracing::error_span!("host", name),
+            span: tracing::error_span!("host", name),
             runtime: None,
             clock: SimClock::default(),
             frozen: false,
-            owed_ms: 0,
+            frozen_ms: 0,
             behind_ms: 0,
-            unheard_ms: 0,
+            idle_ms: 0,
             drift_ppm: 0,
             drifted: 0,
         });
@@ -166,30 +166,30 @@ impl World {
         let env = Env {
             clock: Arc::new(at.clock.clone()),
             random: Random::from_seed(self.random.next_u64()),
-            raft: Lane::new("raft", handle.clone()),
-            edge: Lane::new("edge", handle),
+            raft: Executor::new("raft", handle.clone()),
+            edge: Executor::new("edge", handle),
             compute: Compute::inline(),
             network: Arc::new(HostNet::new(&self.net, host)),
             disk: Arc::new(disk),
             indexes: Arc::new(MemoryIndexes),
-            usage: Arc::new(SteadyUsage),
+            usage: Arc::new(ConstantUsage),
             tracer: Tracer::default(),
         };
-        let env = env.within(&at.place);
+        let env = env.with_span(&at.span);
         env.edge.clone().spawn("process", process(env)).detach();
         at.runtime = Some(runtime);
-        (at.frozen, at.owed_ms, at.drifted) = (false, 0, 0);
-        (at.behind_ms, at.unheard_ms) = (0, 0);
+        (at.frozen, at.frozen_ms, at.drifted) = (false, 0, 0);
+        (at.behind_ms, at.idle_ms) = (0, 0);
         self.trace
-            .note(self.now_us, || format!("start {}", self.hosts[host].name));
+            .record(self.now_us, || format!("start {}", self.hosts[host].name));
     }
 
     /// Terminates the process on a host.
-    pub fn end(&mut self, host: HostId, end: End) {
-        if end == End::PowerCut {
+    pub fn terminate(&mut self, host: HostId, end: Termination) {
+        if end == Termination::PowerCut {
             self.net.power_off(host);
         }
-        self.trace.note(self.now_us, || {
+        self.trace.record(self.now_us, || {
             format!("end {} {end:?}", self.hosts[host].name)
         });
         let at = &mut self.hosts[host];
@@ -202,7 +202,7 @@ impl World {
     pub fn freeze(&mut self, host: HostId) {
         self.hosts[host].frozen = true;
         self.trace
-            .note(self.now_us, || format!("freeze {}", self.hosts[host].name));
+            .record(self.now_us, || format!("freeze {}", self.hosts[host].name));
     }
 
     /// Resumes a frozen host. Its clock jumps forward and all pending input becomes available
@@ -210,17 +210,17 @@ impl World {
     pub fn wake(&mut self, host: HostId) {
         let at = &mut self.hosts[host];
         at.frozen = false;
-        let owed = Duration::from_millis(std::mem::take(&mut at.owed_ms));
+        let owed = Duration::from_millis(std::mem::take(&mut at.frozen_ms));
         if let Some(runtime) = &at.runtime {
             runtime.block_on(async { tokio::time::advance(owed).await });
         }
         self.trace
-            .note(self.now_us, || format!("wake {}", self.hosts[host].name));
+            .record(self.now_us, || format!("wake {}", self.hosts[host].name));
     }
 
     /// Advances time by one tick.
     pub fn step(&mut self) {
-        self.pass(1, 0);
+        self.run_ticks(1, 0);
     }
 
     /// Advances time by at least one tick, skipping ahead by up to `max_ms` while no packet is due.
@@ -228,36 +228,36 @@ impl World {
     /// Hosts cannot interact until a packet arrives, and running an idle host costs as much as
     /// running a busy one. For the same reason, a host that has received nothing for `max_ms` runs
     /// only once per `max_ms`, even while others are busy.
-    pub fn leap(&mut self, most_ms: u64) {
+    pub fn advance(&mut self, max_ms: u64) {
         let tick_us = self.tick_ms * MS_US;
-        let most = (most_ms / self.tick_ms).max(1);
-        let silent_us = self.net.silent_us();
+        let max_ticks = (max_ms / self.tick_ms).max(1);
+        let next_event_in_us = self.net.next_event_in_us();
         // Stop before the tick in which the next packet arrives, so that it runs separately.
-        let ticks = (silent_us.saturating_sub(1) / tick_us).clamp(1, most);
-        self.pass(ticks, most_ms);
+        let ticks = (next_event_in_us.saturating_sub(1) / tick_us).clamp(1, max_ticks);
+        self.run_ticks(ticks, max_ms);
     }
 
     /// Advances time by `ticks`. Afterward, every host lags by less than `behind_ms`, and hosts
     /// with recent network events do not lag at all.
-    fn pass(&mut self, ticks: u64, behind_ms: u64) {
+    fn run_ticks(&mut self, ticks: u64, behind_ms: u64) {
         let ms = ticks * self.tick_ms;
         self.now_us += ms * MS_US;
         for host in self.net.run_until(self.now_us) {
             if let Some(host) = self.hosts.get_mut(host) {
-                host.unheard_ms = 0;
+                host.idle_ms = 0;
             }
         }
         let first = self.order.below(self.hosts.len() as u64) as usize;
-        for place in 0..self.hosts.len() {
-            let at = (first + place) % self.hosts.len();
+        for offset in 0..self.hosts.len() {
+            let at = (first + offset) % self.hosts.len();
             let host = &mut self.hosts[at];
             host.clock.set_us(self.now_us);
             host.behind_ms += ms;
-            if host.unheard_ms < behind_ms || host.behind_ms >= behind_ms {
+            if host.idle_ms < behind_ms || host.behind_ms >= behind_ms {
                 let behind_ms = std::mem::take(&mut host.behind_ms);
                 host.run(behind_ms);
             }
-            host.unheard_ms += ms;
+            host.idle_ms += ms;
         }
     }
 }
@@ -268,7 +268,7 @@ impl Host {
             return;
         };
         if self.frozen {
-            self.owed_ms += tick_ms;
+            self.frozen_ms += tick_ms;
             return;
         }
         self.drifted += self.drift_ppm * tick_ms as i64;

@@ -12,19 +12,19 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use parking_lot::Mutex;
-use pb::raft::v1::Lane;
+use pb::raft::v1::ChannelKind;
 use runtime::Random;
 
-use super::conn::{Dialled, SimConn};
-use super::lane::Said;
-use super::pipe::{Content, HostId, Pipe, RETRANSMIT_US_MAX};
+use super::conn::{DialOutcome, SimConn};
+use super::classify::TrafficKind;
+use super::pipe::{PacketContent, HostId, Pipe, RETRANSMIT_US_MAX};
 use crate::trace::Trace;
 
 /// Maximum number of connections waiting to be accepted on one port, like a kernel's listen
 /// backlog.
 const BACKLOG_MAX: usize = 128;
 /// Initial SYN retransmission timeout in microseconds, as on Linux. It doubles with each retry.
-const SYN_AGAIN_US: u64 = 1_000_000;
+const SYN_RETRY_US: u64 = 1_000_000;
 /// The first ephemeral port.
 const FIRST_FREE_PORT: u16 = 40_000;
 /// The denominator for rates in parts per million.
@@ -42,18 +42,18 @@ pub struct Link {
     /// Number of active faults that block this link. Traffic flows only when it is 0.
     pub cuts: u32,
     /// Extra latency added by active faults, in microseconds.
-    pub slower_us: u64,
+    pub extra_delay_us: u64,
 }
 
 /// Counters for the traffic that the network has carried.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Carried {
+pub struct NetworkStats {
     /// Number of packets delivered.
-    pub pieces: u64,
+    pub packets: u64,
     /// Number of payload bytes delivered.
     pub bytes: u64,
     /// Number of retransmissions.
-    pub again: u64,
+    pub retransmissions: u64,
     /// Number of connections established.
     pub connections: u64,
 }
@@ -61,10 +61,10 @@ pub struct Carried {
 /// A handle to the simulated network. Clones share the same state.
 #[derive(Clone)]
 pub struct Net {
-    pub(super) state: Arc<Mutex<State>>,
+    pub(super) state: Arc<Mutex<NetState>>,
 }
 
-pub(super) struct State {
+pub(super) struct NetState {
     pub(super) now_us: u64,
     random: Random,
     trace: Trace,
@@ -72,21 +72,21 @@ pub(super) struct State {
     pub(super) hosts: Vec<HostState>,
     links: BTreeMap<(HostId, HostId), Link>,
     /// The stalled Raft channels, as (source, destination, channel).
-    stalls: BTreeSet<(HostId, HostId, Lane)>,
+    stalls: BTreeSet<(HostId, HostId, ChannelKind)>,
     pub(super) ports: BTreeMap<(HostId, u16), Port>,
     pub(super) pipes: BTreeMap<u64, Pipe>,
-    pub(super) dials: BTreeMap<u64, Dialling>,
-    events: BTreeMap<(u64, u64), Event>,
+    pub(super) dials: BTreeMap<u64, DialAttempt>,
+    events: BTreeMap<(u64, u64), NetEvent>,
     next: u64,
-    carried: Carried,
+    stats: NetworkStats,
 }
 
 /// The network's view of one host.
 pub(super) struct HostState {
     /// True if the host has power. A host without power does not respond.
-    pub(super) on: bool,
+    pub(super) powered: bool,
     /// Incremented on each power cut, which silently invalidates the host's open sockets.
-    pub(super) life: u64,
+    pub(super) incarnation: u64,
 }
 
 /// A listening port.
@@ -97,27 +97,27 @@ pub(super) struct Port {
 }
 
 /// A connection attempt in progress.
-pub(super) struct Dialling {
+pub(super) struct DialAttempt {
     from: HostId,
     to: SocketAddr,
-    again_us: u64,
+    retry_us: u64,
     pub(super) waker: Option<Waker>,
-    pub(super) answer: Option<Dialled>,
-    pending: Option<Dialled>,
+    pub(super) answer: Option<DialOutcome>,
+    pending: Option<DialOutcome>,
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Event {
-    Asked(u64),
-    Answered(u64),
-    Piece(u64),
+enum NetEvent {
+    Syn(u64),
+    SynReply(u64),
+    Packet(u64),
     Reset(u64),
 }
 
 impl Net {
     /// Creates a network in which each connection may have `window` bytes in flight per direction.
     pub fn new(seed: u64, window: usize, trace: Trace) -> Self {
-        let state = State {
+        let state = NetState {
             now_us: 0,
             random: Random::from_seed(seed),
             trace,
@@ -130,7 +130,7 @@ impl Net {
             dials: BTreeMap::new(),
             events: BTreeMap::new(),
             next: 0,
-            carried: Carried::default(),
+            stats: NetworkStats::default(),
         };
         Self {
             state: Arc::new(Mutex::new(state)),
@@ -140,7 +140,7 @@ impl Net {
     /// Adds a powered-on host and returns its ID.
     pub fn add_host(&self) -> HostId {
         let mut state = self.state.lock();
-        state.hosts.push(HostState { on: true, life: 0 });
+        state.hosts.push(HostState { powered: true, incarnation: 0 });
         state.hosts.len() - 1
     }
 
@@ -152,31 +152,31 @@ impl Net {
         change(link);
         if link.cuts == 0 {
             // Acknowledgments for the reverse direction can flow again.
-            let told = state.pipes.values_mut();
-            told.filter(|pipe| (pipe.to, pipe.from) == (from, to))
-                .for_each(Pipe::tell);
+            let pipes = state.pipes.values_mut();
+            pipes.filter(|pipe| (pipe.to, pipe.from) == (from, to))
+                .for_each(Pipe::flush_acks);
         }
     }
 
     /// Stalls or resumes one Raft channel from `from` to `to`. New connections for a stalled
     /// channel are established and then stall as well.
-    pub fn stall(&self, from: HostId, to: HostId, lane: Lane, stalled: bool) {
+    pub fn stall(&self, from: HostId, to: HostId, channel: ChannelKind, stalled: bool) {
         let mut state = self.state.lock();
         match stalled {
-            true => state.stalls.insert((from, to, lane)),
-            false => state.stalls.remove(&(from, to, lane)),
+            true => state.stalls.insert((from, to, channel)),
+            false => state.stalls.remove(&(from, to, channel)),
         };
-        let of_lane =
-            |pipe: &&mut Pipe| (pipe.from, pipe.to, pipe.said) == (from, to, Said::Lane(lane));
-        let pipes = state.pipes.values_mut().filter(of_lane);
+        let of_channel =
+            |pipe: &&mut Pipe| (pipe.from, pipe.to, pipe.traffic) == (from, to, TrafficKind::Channel(channel));
+        let pipes = state.pipes.values_mut().filter(of_channel);
         pipes.for_each(|pipe| pipe.stalled = stalled);
     }
 
     /// Cuts a host's power. It stops sending, and its ports are closed.
     pub fn power_off(&self, host: HostId) {
         let mut state = self.state.lock();
-        state.hosts[host].on = false;
-        state.hosts[host].life += 1;
+        state.hosts[host].powered = false;
+        state.hosts[host].incarnation += 1;
         let ports: Vec<_> = state
             .ports
             .extract_if(.., |(at, _), _| *at == host)
@@ -189,7 +189,7 @@ impl Net {
             pipe.reader_gone |= pipe.to == host;
             pipe.writer_gone |= pipe.from == host;
             if pipe.from == host {
-                pipe.under_way.clear();
+                pipe.in_flight.clear();
             }
         }
         drop(state);
@@ -199,17 +199,17 @@ impl Net {
 
     /// Restores a host's power.
     pub fn power_on(&self, host: HostId) {
-        self.state.lock().hosts[host].on = true;
+        self.state.lock().hosts[host].powered = true;
     }
 
     /// Returns the traffic counters.
-    pub fn carried(&self) -> Carried {
-        self.state.lock().carried
+    pub fn stats(&self) -> NetworkStats {
+        self.state.lock().stats
     }
 
     /// Returns the time until the next scheduled network event in microseconds, or `u64::MAX` if
     /// there is none.
-    pub fn silent_us(&self) -> u64 {
+    pub fn next_event_in_us(&self) -> u64 {
         let state = self.state.lock();
         let next = state.events.first_key_value();
         next.map_or(u64::MAX, |((due_us, _), _)| {
@@ -220,23 +220,23 @@ impl Net {
     /// Processes all events due by `now_us` and returns the hosts that they affected.
     pub fn run_until(&self, now_us: u64) -> Vec<HostId> {
         let mut state = self.state.lock();
-        let mut hear = Vec::new();
+        let mut affected = Vec::new();
         while let Some(entry) = state.events.first_entry() {
             if entry.key().0 > now_us {
                 break;
             }
             let ((due_us, _), event) = entry.remove_entry();
             state.now_us = state.now_us.max(due_us);
-            hear.extend(state.concerned(event).into_iter().flatten());
+            affected.extend(state.affected_hosts(event).into_iter().flatten());
             match event {
-                Event::Asked(dial) => state.asked(self, dial),
-                Event::Answered(dial) => state.answered(dial),
-                Event::Piece(pipe) => state.piece(pipe),
-                Event::Reset(pipe) => state.reset(pipe),
+                NetEvent::Syn(dial) => state.on_syn(self, dial),
+                NetEvent::SynReply(dial) => state.on_syn_reply(dial),
+                NetEvent::Packet(pipe) => state.deliver(pipe),
+                NetEvent::Reset(pipe) => state.reset(pipe),
             }
         }
         state.now_us = now_us;
-        hear
+        affected
     }
 }
 
@@ -258,22 +258,22 @@ pub(super) fn host_of(address: SocketAddr) -> Option<HostId> {
     }
 }
 
-impl State {
-    fn at(&mut self, due_us: u64, event: Event) {
+impl NetState {
+    fn schedule(&mut self, due_us: u64, event: NetEvent) {
         self.next += 1;
         self.events.insert((due_us, self.next), event);
     }
 
     /// Returns the hosts that `event` affects.
-    fn concerned(&self, event: Event) -> [Option<HostId>; 2] {
+    fn affected_hosts(&self, event: NetEvent) -> [Option<HostId>; 2] {
         match event {
-            Event::Asked(dial) => [
+            NetEvent::Syn(dial) => [
                 self.dials.get(&dial).and_then(|dial| host_of(dial.to)),
                 None,
             ],
-            Event::Answered(dial) => [self.dials.get(&dial).map(|dial| dial.from), None],
-            Event::Piece(pipe) => [self.pipes.get(&pipe).map(|pipe| pipe.to), None],
-            Event::Reset(pipe) => {
+            NetEvent::SynReply(dial) => [self.dials.get(&dial).map(|dial| dial.from), None],
+            NetEvent::Packet(pipe) => [self.pipes.get(&pipe).map(|pipe| pipe.to), None],
+            NetEvent::Reset(pipe) => {
                 let pipe = self.pipes.get(&pipe);
                 [pipe.map(|pipe| pipe.from), pipe.map(|pipe| pipe.to)]
             }
@@ -298,101 +298,101 @@ impl State {
             most => self.random.below(most + 1),
         };
         let lost = link.loss > 0 && self.random.below(MILLION) < link.loss;
-        link.delay_us + link.slower_us + jitter + if lost { lost_us } else { 0 }
+        link.delay_us + link.extra_delay_us + jitter + if lost { lost_us } else { 0 }
     }
 
     /// Returns true if the link is not cut and the destination has power.
-    fn passes(&self, from: HostId, to: HostId) -> bool {
-        self.link(from, to).cuts == 0 && self.hosts[to].on
+    fn is_reachable(&self, from: HostId, to: HostId) -> bool {
+        self.link(from, to).cuts == 0 && self.hosts[to].powered
     }
 
     pub(super) fn free_port(&self, host: HostId) -> Option<u16> {
         (FIRST_FREE_PORT..=u16::MAX).find(|port| !self.ports.contains_key(&(host, *port)))
     }
 
-    pub(super) fn ask(&mut self, from: HostId, to: SocketAddr) -> u64 {
+    pub(super) fn connect(&mut self, from: HostId, to: SocketAddr) -> u64 {
         let dial = self.new_id();
-        let dialling = Dialling {
+        let attempt = DialAttempt {
             from,
             to,
-            again_us: SYN_AGAIN_US,
+            retry_us: SYN_RETRY_US,
             waker: None,
             answer: None,
             pending: None,
         };
-        self.dials.insert(dial, dialling);
-        let delay = host_of(to).map_or(0, |to| self.delay(from, to, SYN_AGAIN_US));
-        self.at(self.now_us + delay, Event::Asked(dial));
+        self.dials.insert(dial, attempt);
+        let delay = host_of(to).map_or(0, |to| self.delay(from, to, SYN_RETRY_US));
+        self.schedule(self.now_us + delay, NetEvent::Syn(dial));
         dial
     }
 
-    fn asked(&mut self, net: &Net, id: u64) {
+    fn on_syn(&mut self, net: &Net, id: u64) {
         let Some(dial) = self.dials.get(&id) else {
             return;
         };
         let (from, to) = (dial.from, dial.to);
         let Some(host) = host_of(to).filter(|host| *host < self.hosts.len()) else {
-            return self.answer(id, Dialled::Refused, from);
+            return self.send_syn_reply(id, DialOutcome::Refused, from);
         };
         let key = (host, to.port());
         let full = self
             .ports
             .get(&key)
             .is_some_and(|port| port.backlog.len() >= BACKLOG_MAX);
-        if !self.passes(from, host) || full {
-            return self.ask_again(id);
+        if !self.is_reachable(from, host) || full {
+            return self.retransmit_syn(id);
         }
         if !self.ports.contains_key(&key) {
-            return self.answer(id, Dialled::Refused, host);
+            return self.send_syn_reply(id, DialOutcome::Refused, host);
         }
         let (up, down) = (self.new_id(), self.new_id());
         self.pipes.insert(up, Pipe::new(from, host, down));
         let mut answers = Pipe::new(host, from, up);
-        answers.said = Said::Other;
+        answers.traffic = TrafficKind::Other;
         self.pipes.insert(down, answers);
-        let lives = (self.hosts[from].life, self.hosts[host].life);
-        let near = SimConn::new(net, (from, lives.0), down, up);
-        let far = SimConn::new(net, (host, lives.1), up, down);
+        let incarnations = (self.hosts[from].incarnation, self.hosts[host].incarnation);
+        let near = SimConn::new(net, (from, incarnations.0), down, up);
+        let far = SimConn::new(net, (host, incarnations.1), up, down);
         if let Some(port) = self.ports.get_mut(&key) {
             port.backlog.push_back((far, address(from, 0)));
             if let Some(waker) = port.waker.take() {
                 waker.wake();
             }
         }
-        self.answer(id, Dialled::Up(near), host);
+        self.send_syn_reply(id, DialOutcome::Connected(near), host);
     }
 
-    fn ask_again(&mut self, id: u64) {
-        self.carried.again += 1;
+    fn retransmit_syn(&mut self, id: u64) {
+        self.stats.retransmissions += 1;
         if let Some(dial) = self.dials.get_mut(&id) {
-            let again_us = dial.again_us;
-            dial.again_us *= 2;
-            self.at(self.now_us + again_us, Event::Asked(id));
+            let retry_us = dial.retry_us;
+            dial.retry_us *= 2;
+            self.schedule(self.now_us + retry_us, NetEvent::Syn(id));
         }
     }
 
-    fn answer(&mut self, id: u64, answer: Dialled, by: HostId) {
+    fn send_syn_reply(&mut self, id: u64, answer: DialOutcome, by: HostId) {
         let Some(dial) = self.dials.get_mut(&id) else {
             return;
         };
         dial.pending = Some(answer);
         let from = dial.from;
-        let delay = self.delay(by, from, SYN_AGAIN_US);
-        self.at(self.now_us + delay, Event::Answered(id));
+        let delay = self.delay(by, from, SYN_RETRY_US);
+        self.schedule(self.now_us + delay, NetEvent::SynReply(id));
     }
 
-    fn answered(&mut self, id: u64) {
+    fn on_syn_reply(&mut self, id: u64) {
         let Some(dial) = self.dials.get(&id) else {
             return;
         };
         let by = host_of(dial.to).filter(|host| *host < self.hosts.len());
-        let passes = by.is_none_or(|by| self.passes(by, dial.from));
-        if !passes {
-            self.at(self.now_us + SYN_AGAIN_US, Event::Answered(id));
+        let is_reachable = by.is_none_or(|by| self.is_reachable(by, dial.from));
+        if !is_reachable {
+            self.schedule(self.now_us + SYN_RETRY_US, NetEvent::SynReply(id));
             return;
         }
         if let Some(dial) = self.dials.get_mut(&id) {
-            self.carried.connections += u64::from(matches!(dial.pending, Some(Dialled::Up(_))));
+            self.stats.connections += u64::from(matches!(dial.pending, Some(DialOutcome::Connected(_))));
             dial.answer = dial.pending.take();
             if let Some(waker) = dial.waker.take() {
                 waker.wake();
@@ -401,7 +401,7 @@ impl State {
     }
 
     /// Queues `content` on pipe `id` and schedules its delivery.
-    pub(super) fn send(&mut self, id: u64, content: Content) {
+    pub(super) fn send(&mut self, id: u64, content: PacketContent) {
         let Some(pipe) = self.pipes.get(&id) else {
             return;
         };
@@ -411,63 +411,63 @@ impl State {
         };
         let due_us = pipe.push(due_us, content);
         if !std::mem::replace(&mut pipe.scheduled, true) {
-            self.at(due_us, Event::Piece(id));
+            self.schedule(due_us, NetEvent::Packet(id));
         }
     }
 
-    fn piece(&mut self, id: u64) {
+    fn deliver(&mut self, id: u64) {
         let Some(pipe) = self.pipes.get_mut(&id) else {
             return;
         };
         pipe.scheduled = false;
         let (from, to, stalled) = (pipe.from, pipe.to, pipe.stalled);
-        if pipe.under_way.is_empty() {
-            return self.forget(id);
+        if pipe.in_flight.is_empty() {
+            return self.remove_if_closed(id);
         }
-        if stalled || !self.passes(from, to) {
-            return self.piece_again(id);
+        if stalled || !self.is_reachable(from, to) {
+            return self.retransmit(id);
         }
         let Some(pipe) = self.pipes.get_mut(&id) else {
             return;
         };
         if pipe.reader_gone {
-            pipe.under_way.clear();
+            pipe.in_flight.clear();
             let delay = self.delay(to, from, 0);
-            self.at(self.now_us + delay, Event::Reset(id));
+            self.schedule(self.now_us + delay, NetEvent::Reset(id));
             return;
         }
         while pipe
-            .under_way
+            .in_flight
             .front()
-            .is_some_and(|piece| piece.due_us <= self.now_us)
+            .is_some_and(|packet| packet.due_us <= self.now_us)
         {
-            if let Some(Content::Bytes(bytes)) = pipe.under_way.front().map(|piece| &piece.content)
+            if let Some(PacketContent::Bytes(bytes)) = pipe.in_flight.front().map(|packet| &packet.content)
             {
-                self.trace.piece(self.now_us, (from, to), bytes);
-                self.carried.bytes += bytes.len() as u64;
-                pipe.said = pipe.said.and(bytes);
+                self.trace.record_packet(self.now_us, (from, to), bytes);
+                self.stats.bytes += bytes.len() as u64;
+                pipe.traffic = pipe.traffic.observe(bytes);
             }
-            self.carried.pieces += 1;
-            pipe.arrive();
+            self.stats.packets += 1;
+            pipe.deliver();
         }
-        if let Said::Lane(lane) = pipe.said {
-            pipe.stalled = self.stalls.contains(&(from, to, lane));
+        if let TrafficKind::Channel(channel) = pipe.traffic {
+            pipe.stalled = self.stalls.contains(&(from, to, channel));
         }
-        if let Some(next) = pipe.under_way.front() {
+        if let Some(next) = pipe.in_flight.front() {
             let due_us = next.due_us;
             pipe.scheduled = true;
-            self.at(due_us, Event::Piece(id));
+            self.schedule(due_us, NetEvent::Packet(id));
         }
-        self.forget(id);
+        self.remove_if_closed(id);
     }
 
-    fn piece_again(&mut self, id: u64) {
-        self.carried.again += 1;
+    fn retransmit(&mut self, id: u64) {
+        self.stats.retransmissions += 1;
         if let Some(pipe) = self.pipes.get_mut(&id) {
-            let again_us = self.now_us + pipe.retransmit_us;
+            let retry_us = self.now_us + pipe.retransmit_us;
             pipe.retransmit_us = (pipe.retransmit_us * 2).min(RETRANSMIT_US_MAX);
             pipe.scheduled = true;
-            self.at(again_us, Event::Piece(id));
+            self.schedule(retry_us, NetEvent::Packet(id));
         }
     }
 
@@ -476,21 +476,21 @@ impl State {
             return;
         };
         let (from, to, twin) = (pipe.from, pipe.to, pipe.twin);
-        if !self.passes(to, from) {
-            self.at(self.now_us + RETRANSMIT_US_MAX, Event::Reset(id));
+        if !self.is_reachable(to, from) {
+            self.schedule(self.now_us + RETRANSMIT_US_MAX, NetEvent::Reset(id));
             return;
         }
         for id in [id, twin] {
             if let Some(pipe) = self.pipes.get_mut(&id) {
-                pipe.break_off();
+                pipe.abort();
             }
         }
-        self.forget(id);
+        self.remove_if_closed(id);
     }
 
     /// Removes a connection once both ends are closed and nothing is in flight.
-    pub(super) fn forget(&mut self, id: u64) {
-        let done = |pipe: &Pipe| pipe.writer_gone && pipe.reader_gone && pipe.under_way.is_empty();
+    pub(super) fn remove_if_closed(&mut self, id: u64) {
+        let done = |pipe: &Pipe| pipe.writer_gone && pipe.reader_gone && pipe.in_flight.is_empty();
         let Some(twin) = self
             .pipes
             .get(&id)
@@ -506,7 +506,7 @@ impl State {
     }
 
     /// Returns true if acknowledgments can travel from the pipe's reader to its writer.
-    pub(super) fn gets_back(&self, pipe: &Pipe) -> bool {
+    pub(super) fn can_ack(&self, pipe: &Pipe) -> bool {
         self.link(pipe.to, pipe.from).cuts == 0
     }
 }

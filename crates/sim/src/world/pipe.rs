@@ -9,7 +9,7 @@ use std::task::Waker;
 
 use bytes::Bytes;
 
-use super::lane::Said;
+use super::classify::TrafficKind;
 
 /// Initial retransmission timeout in microseconds, as on Linux.
 pub(super) const RETRANSMIT_US: u64 = 200_000;
@@ -21,12 +21,12 @@ pub(super) const RETRANSMIT_US_MAX: u64 = 6_400_000;
 pub type HostId = usize;
 
 /// A packet in flight: the bytes of one write, or the end of the stream.
-pub(super) struct Piece {
+pub(super) struct Packet {
     pub(super) due_us: u64,
-    pub(super) content: Content,
+    pub(super) content: PacketContent,
 }
 
-pub(super) enum Content {
+pub(super) enum PacketContent {
     Bytes(Bytes),
     End,
 }
@@ -38,10 +38,10 @@ pub(super) struct Pipe {
     /// ID of the pipe for the opposite direction of the same connection.
     pub(super) twin: u64,
     /// The kind of traffic, classified from the bytes delivered so far.
-    pub(super) said: Said,
+    pub(super) traffic: TrafficKind,
     /// True while a fault stalls this pipe.
     pub(super) stalled: bool,
-    pub(super) under_way: VecDeque<Piece>,
+    pub(super) in_flight: VecDeque<Packet>,
     /// True if a delivery event is scheduled for the first packet.
     pub(super) scheduled: bool,
     pub(super) retransmit_us: u64,
@@ -50,7 +50,7 @@ pub(super) struct Pipe {
     /// Bytes written but not yet acknowledged as read.
     outstanding: usize,
     /// Bytes read whose acknowledgment is blocked because the reverse link is cut.
-    untold: usize,
+    unacked: usize,
     ended: bool,
     reset: bool,
     pub(super) writer_gone: bool,
@@ -60,11 +60,11 @@ pub(super) struct Pipe {
 }
 
 /// The result of a read.
-pub(super) enum Read {
+pub(super) enum ReadOutcome {
     Bytes(Bytes),
     End,
     Reset,
-    Nothing,
+    Pending,
 }
 
 impl Pipe {
@@ -73,15 +73,15 @@ impl Pipe {
             from,
             to,
             twin,
-            said: Said::Nothing,
+            traffic: TrafficKind::Unknown,
             stalled: false,
-            under_way: VecDeque::new(),
+            in_flight: VecDeque::new(),
             scheduled: false,
             retransmit_us: RETRANSMIT_US,
             last_due_us: 0,
             arrived: VecDeque::new(),
             outstanding: 0,
-            untold: 0,
+            unacked: 0,
             ended: false,
             reset: false,
             writer_gone: false,
@@ -92,27 +92,27 @@ impl Pipe {
     }
 
     /// Returns the free space in the window in bytes, or `None` if the connection was reset.
-    pub(super) fn room(&self, window: usize) -> Option<usize> {
+    pub(super) fn free_window(&self, window: usize) -> Option<usize> {
         (!self.reset).then(|| window.saturating_sub(self.outstanding))
     }
 
     /// Queues a packet and returns its delivery time, which is never earlier than that of the
     /// previous packet.
-    pub(super) fn push(&mut self, due_us: u64, content: Content) -> u64 {
+    pub(super) fn push(&mut self, due_us: u64, content: PacketContent) -> u64 {
         let due_us = due_us.max(self.last_due_us);
         self.last_due_us = due_us;
-        if let Content::Bytes(bytes) = &content {
+        if let PacketContent::Bytes(bytes) = &content {
             self.outstanding += bytes.len();
         }
-        self.under_way.push_back(Piece { due_us, content });
+        self.in_flight.push_back(Packet { due_us, content });
         due_us
     }
 
     /// Delivers the first packet in flight and wakes the reader.
-    pub(super) fn arrive(&mut self) {
-        match self.under_way.pop_front().map(|piece| piece.content) {
-            Some(Content::Bytes(bytes)) => self.arrived.push_back(bytes),
-            Some(Content::End) => self.ended = true,
+    pub(super) fn deliver(&mut self) {
+        match self.in_flight.pop_front().map(|piece| piece.content) {
+            Some(PacketContent::Bytes(bytes)) => self.arrived.push_back(bytes),
+            Some(PacketContent::End) => self.ended = true,
             None => return,
         }
         self.retransmit_us = RETRANSMIT_US;
@@ -121,29 +121,29 @@ impl Pipe {
 
     /// Reads up to `max` bytes. They are acknowledged to the writer immediately only if `can_ack`
     /// is true.
-    pub(super) fn read(&mut self, most: usize, told: bool) -> Read {
+    pub(super) fn read(&mut self, max: usize, can_ack: bool) -> ReadOutcome {
         let Some(mut first) = self.arrived.pop_front() else {
             return match (self.ended, self.reset) {
-                (_, true) => Read::Reset,
-                (true, false) => Read::End,
-                (false, false) => Read::Nothing,
+                (_, true) => ReadOutcome::Reset,
+                (true, false) => ReadOutcome::End,
+                (false, false) => ReadOutcome::Pending,
             };
         };
-        let taken = first.split_to(first.len().min(most));
+        let taken = first.split_to(first.len().min(max));
         if !first.is_empty() {
             self.arrived.push_front(first);
         }
-        match told {
+        match can_ack {
             true => self.credit(taken.len()),
-            false => self.untold += taken.len(),
+            false => self.unacked += taken.len(),
         }
-        Read::Bytes(taken)
+        ReadOutcome::Bytes(taken)
     }
 
     /// Acknowledges all bytes read so far, which reopens the writer's window.
-    pub(super) fn tell(&mut self) {
-        let untold = std::mem::take(&mut self.untold);
-        self.credit(untold);
+    pub(super) fn flush_acks(&mut self) {
+        let unacked = std::mem::take(&mut self.unacked);
+        self.credit(unacked);
     }
 
     fn credit(&mut self, bytes: usize) {
@@ -154,9 +154,9 @@ impl Pipe {
     }
 
     /// Resets the connection, dropping packets in flight and waking both ends.
-    pub(super) fn break_off(&mut self) {
+    pub(super) fn abort(&mut self) {
         self.reset = true;
-        self.under_way.clear();
+        self.in_flight.clear();
         wake(&mut self.reader);
         wake(&mut self.writer);
     }
@@ -172,9 +172,9 @@ fn wake(waker: &mut Option<Waker>) {
 mod tests {
     use super::*;
 
-    fn bytes(pipe: &mut Pipe, most: usize) -> Vec<u8> {
-        match pipe.read(most, true) {
-            Read::Bytes(bytes) => bytes.to_vec(),
+    fn bytes(pipe: &mut Pipe, max: usize) -> Vec<u8> {
+        match pipe.read(max, true) {
+            ReadOutcome::Bytes(bytes) => bytes.to_vec(),
             _ => Vec::new(),
         }
     }
@@ -182,29 +182,29 @@ mod tests {
     #[test]
     fn bytes_arrive_in_order_despite_different_delays() {
         let mut pipe = Pipe::new(0, 1, 1);
-        assert_eq!(pipe.push(50, Content::Bytes(Bytes::from_static(b"ab"))), 50);
-        assert_eq!(pipe.push(20, Content::Bytes(Bytes::from_static(b"cd"))), 50);
-        pipe.push(60, Content::End);
+        assert_eq!(pipe.push(50, PacketContent::Bytes(Bytes::from_static(b"ab"))), 50);
+        assert_eq!(pipe.push(20, PacketContent::Bytes(Bytes::from_static(b"cd"))), 50);
+        pipe.push(60, PacketContent::End);
         for _ in 0..3 {
-            pipe.arrive();
+            pipe.deliver();
         }
         assert_eq!(bytes(&mut pipe, 1), b"a");
         assert_eq!(bytes(&mut pipe, 9), b"b");
         assert_eq!(bytes(&mut pipe, 9), b"cd");
-        assert!(matches!(pipe.read(9, true), Read::End));
+        assert!(matches!(pipe.read(9, true), ReadOutcome::End));
     }
 
     #[test]
     fn window_counts_unread_and_unacknowledged_bytes() {
         let mut pipe = Pipe::new(0, 1, 1);
-        pipe.push(0, Content::Bytes(Bytes::from_static(b"abcd")));
-        assert_eq!(pipe.room(6), Some(2));
-        pipe.arrive();
-        assert!(matches!(pipe.read(4, false), Read::Bytes(_)));
-        assert_eq!(pipe.room(6), Some(2), "the acknowledgment is blocked");
-        pipe.tell();
-        assert_eq!(pipe.room(6), Some(6));
-        pipe.break_off();
-        assert_eq!(pipe.room(6), None);
+        pipe.push(0, PacketContent::Bytes(Bytes::from_static(b"abcd")));
+        assert_eq!(pipe.free_window(6), Some(2));
+        pipe.deliver();
+        assert!(matches!(pipe.read(4, false), ReadOutcome::Bytes(_)));
+        assert_eq!(pipe.free_window(6), Some(2), "the acknowledgment is blocked");
+        pipe.flush_acks();
+        assert_eq!(pipe.free_window(6), Some(6));
+        pipe.abort();
+        assert_eq!(pipe.free_window(6), None);
     }
 }

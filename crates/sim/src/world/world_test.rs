@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use pb::raft::v1::Lane;
+use pb::raft::v1::ChannelKind;
 use runtime::memory::MemoryDisk;
-use runtime::{PURPOSE_BYTES, Purpose};
+use runtime::{PREAMBLE_BYTES, ConnPurpose};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, Interval, interval_at};
 
-use super::lane::opening;
-use super::{End, HostId, World, address};
+use super::classify::opening;
+use super::{Termination, HostId, World, address};
 use crate::trace::Trace;
 
 const PORT: u16 = 7;
@@ -31,7 +31,7 @@ struct Pair {
     world: World,
     server: HostId,
     client: HostId,
-    heard: Arc<Mutex<Vec<(u64, String)>>>,
+    received: Arc<Mutex<Vec<(u64, String)>>>,
 }
 
 impl Pair {
@@ -45,7 +45,7 @@ impl Pair {
             world,
             server,
             client,
-            heard: Arc::default(),
+            received: Arc::default(),
         };
         pair.serve();
         pair
@@ -72,14 +72,14 @@ impl Pair {
 
     /// Starts a client that sends a message every 100 ms on one connection and records each
     /// response or error with its time.
-    fn ask(&mut self) {
-        let (server, heard) = (self.server, self.heard.clone());
+    fn start_client(&mut self) {
+        let (server, received) = (self.server, self.received.clone());
         self.world
             .start(self.client, MemoryDisk::default(), move |env| async move {
                 let began = Instant::now();
                 let note = |what: String| {
                     let ms = u64::try_from(began.elapsed().as_millis()).unwrap();
-                    heard.lock().push((ms, what));
+                    received.lock().push((ms, what));
                 };
                 let mut conn = match env.network.dial(&address(server, PORT).to_string()).await {
                     Ok(conn) => conn,
@@ -110,32 +110,32 @@ impl Pair {
     }
 
     fn last(&self) -> (u64, String) {
-        self.heard.lock().last().cloned().unwrap()
+        self.received.lock().last().cloned().unwrap()
     }
 }
 
 #[test]
 fn round_trip_takes_both_link_delays() {
     let mut pair = Pair::new(1);
-    pair.ask();
+    pair.start_client();
     pair.run(100);
-    let heard = pair.heard.lock().clone();
-    assert_eq!(heard[0].1, "up");
-    assert!((10..=13).contains(&heard[0].0), "{heard:?}");
-    let round = heard[1].0 - heard[0].0;
-    assert!((10..=13).contains(&round), "{heard:?}");
+    let received = pair.received.lock().clone();
+    assert_eq!(received[0].1, "up");
+    assert!((10..=13).contains(&received[0].0), "{received:?}");
+    let round = received[1].0 - received[0].0;
+    assert!((10..=13).contains(&round), "{received:?}");
 }
 
 #[test]
 fn idle_time_is_skipped_but_never_past_a_delivery() {
     let mut world = World::new(1, 1, 1 << 16, Trace::default());
     world.add_host("alone");
-    world.leap(4);
+    world.advance(4);
     assert_eq!(world.now_ms(), 4, "no host is sending");
     let mut pair = Pair::new(1);
-    pair.ask();
-    while pair.heard.lock().is_empty() {
-        pair.world.leap(4);
+    pair.start_client();
+    while pair.received.lock().is_empty() {
+        pair.world.advance(4);
     }
     // The SYN leaves at the end of the first 4 ms step and then takes 5 ms in each direction.
     assert_eq!(pair.world.now_ms(), 4 + 5 + 5);
@@ -168,7 +168,7 @@ fn idle_host_runs_less_often_without_missing_timers() {
             }
         });
     while pair.world.now_ms() < 1_000 {
-        pair.world.leap(4);
+        pair.world.advance(4);
     }
     let mut runs = ticks.lock().clone();
     assert!((990..=1_004).contains(&runs.len()), "{}", runs.len());
@@ -180,7 +180,7 @@ fn idle_host_runs_less_often_without_missing_timers() {
 #[test]
 fn data_blocked_by_partition_arrives_in_order_after_healing() {
     let mut pair = Pair::new(2);
-    pair.ask();
+    pair.start_client();
     pair.run(50);
     let (server, client) = (pair.server, pair.client);
     pair.world.net().link(server, client, |link| link.cuts = 1);
@@ -189,7 +189,7 @@ fn data_blocked_by_partition_arrives_in_order_after_healing() {
     pair.world.net().link(server, client, |link| link.cuts = 0);
     pair.run(8_000);
     let texts: Vec<String> = pair
-        .heard
+        .received
         .lock()
         .iter()
         .skip(1)
@@ -206,16 +206,16 @@ fn data_blocked_by_partition_arrives_in_order_after_healing() {
 #[test]
 fn killed_process_closes_connections_but_power_cut_is_silent() {
     let mut pair = Pair::new(3);
-    pair.ask();
+    pair.start_client();
     pair.run(500);
-    pair.world.end(pair.server, End::Killed);
+    pair.world.terminate(pair.server, Termination::Killed);
     pair.run(200);
     assert_eq!(pair.last().1, "end");
 
     let mut pair = Pair::new(4);
-    pair.ask();
+    pair.start_client();
     pair.run(500);
-    pair.world.end(pair.server, End::PowerCut);
+    pair.world.terminate(pair.server, Termination::PowerCut);
     let before = pair.last();
     pair.run(3_000);
     assert_eq!(pair.last(), before, "a host without power must not respond");
@@ -227,7 +227,7 @@ fn killed_process_closes_connections_but_power_cut_is_silent() {
 #[test]
 fn frozen_host_wakes_with_pending_data_and_advanced_clock() {
     let mut pair = Pair::new(5);
-    pair.ask();
+    pair.start_client();
     pair.run(500);
     let (before, client) = (pair.last(), pair.client);
     pair.world.freeze(client);
@@ -243,42 +243,42 @@ fn frozen_host_wakes_with_pending_data_and_advanced_clock() {
 #[test]
 fn stalled_channel_blocks_old_and_new_connections_but_not_other_channels() {
     let mut pair = Pair::new(6);
-    let (server, client, heard) = (pair.server, pair.client, pair.heard.clone());
+    let (server, client, received) = (pair.server, pair.client, pair.received.clone());
     let stall = |pair: &Pair, stalled| {
         pair.world
             .net()
-            .stall(client, server, Lane::Append, stalled);
+            .stall(client, server, ChannelKind::Append, stalled);
     };
     pair.world
         .start(client, MemoryDisk::default(), move |env| async move {
             let to = address(server, PORT).to_string();
             // The last connection is opened while its channel is stalled.
-            let all = [(Lane::Signal, 0), (Lane::Append, 0), (Lane::Append, 200)];
-            for (number, (lane, at_ms)) in (0..).zip(all) {
-                let (network, to, heard) = (env.network.clone(), to.clone(), heard.clone());
+            let all = [(ChannelKind::Control, 0), (ChannelKind::Append, 0), (ChannelKind::Append, 200)];
+            for (number, (channel, at_ms)) in (0..).zip(all) {
+                let (network, to, received) = (env.network.clone(), to.clone(), received.clone());
                 let asking = async move {
                     let begins = tokio::time::Instant::now() + Duration::from_millis(at_ms);
                     tokio::time::interval_at(begins, Duration::from_secs(1))
                         .tick()
                         .await;
-                    let mut conn = Purpose::Consensus.dial(&*network, &to).await.unwrap();
-                    let hello = opening(lane);
+                    let mut conn = ConnPurpose::Consensus.dial(&*network, &to).await.unwrap();
+                    let hello = opening(channel);
                     conn.write_all(&hello).await.unwrap();
-                    let mut said = vec![0; PURPOSE_BYTES + hello.len()];
-                    conn.read_exact(&mut said).await.unwrap();
-                    heard.lock().push((number, "up".to_owned()));
+                    let mut data = vec![0; PREAMBLE_BYTES + hello.len()];
+                    conn.read_exact(&mut data).await.unwrap();
+                    received.lock().push((number, "up".to_owned()));
                     every_100_ms().tick().await;
                     conn.write_all(b"x").await.unwrap();
-                    conn.read_exact(&mut said[..1]).await.unwrap();
-                    heard.lock().push((number, "answered".to_owned()));
+                    conn.read_exact(&mut data[..1]).await.unwrap();
+                    received.lock().push((number, "answered".to_owned()));
                 };
                 env.edge.spawn("ask", asking).detach();
             }
             std::future::pending::<()>().await;
         });
-    let heard = |pair: &Pair, what: &str| {
-        let heard = pair.heard.lock();
-        let of_kind = heard.iter().filter(|(_, said)| said == what);
+    let received = |pair: &Pair, what: &str| {
+        let received = pair.received.lock();
+        let of_kind = received.iter().filter(|(_, data)| data == what);
         let mut numbers: Vec<u64> = of_kind.map(|(number, _)| *number).collect();
         numbers.sort_unstable();
         numbers
@@ -286,24 +286,24 @@ fn stalled_channel_blocks_old_and_new_connections_but_not_other_channels() {
     pair.run(60);
     stall(&pair, true);
     pair.run(3_000);
-    assert_eq!(heard(&pair, "up"), [0, 1, 2]);
-    assert_eq!(heard(&pair, "answered"), [0]);
+    assert_eq!(received(&pair, "up"), [0, 1, 2]);
+    assert_eq!(received(&pair, "answered"), [0]);
     stall(&pair, false);
     pair.run(8_000);
-    assert_eq!(heard(&pair, "answered"), [0, 1, 2]);
+    assert_eq!(received(&pair, "answered"), [0, 1, 2]);
 }
 
 #[test]
 fn same_seed_gives_same_execution() {
-    let course = |seed| {
+    let execution = |seed| {
         let mut pair = Pair::new(seed);
         pair.world.net().link(pair.client, pair.server, |link| {
             (link.jitter_us, link.loss) = (20_000, 100_000);
         });
-        pair.ask();
+        pair.start_client();
         pair.run(20_000);
-        pair.heard.lock().clone()
+        pair.received.lock().clone()
     };
-    assert_eq!(course(7), course(7));
-    assert_ne!(course(7), course(8));
+    assert_eq!(execution(7), execution(7));
+    assert_ne!(execution(7), execution(8));
 }

@@ -31,7 +31,7 @@ pub fn env(disk: &MemoryDisk, seed: u64) -> Env {
     }
 }
 
-pub async fn open_report(disk: &MemoryDisk, options: ArchiveOptions) -> (Archive, OpenReport) {
+pub async fn open_report(disk: &MemoryDisk, options: ArchiveOptions) -> (Archive, ArchiveOpenReport) {
     let env = env(disk, 1);
     let opened = Archive::open(&env, dir(), Arc::new(MemoryIndexes), options).await;
     opened.unwrap()
@@ -42,15 +42,15 @@ pub async fn open(disk: &MemoryDisk) -> Archive {
 }
 
 /// Returns a report label for the queue `name`.
-pub fn queue(name: &str, handle_ms: u64) -> Label {
-    Label::new(Dimension::Queue, name, handle_ms)
+pub fn queue(name: &str, handle_ms: u64) -> ReportLabel {
+    ReportLabel::new(Dimension::Queue, name, handle_ms)
 }
 
 /// Returns test conversation `n`, sealed at log index `10 * n` and closed `n` minutes into the
 /// first day.
-pub fn record(n: u64) -> Record {
+pub fn record(n: u64) -> ArchiveRecord {
     let text = format!("conversation {n}: ").repeat(10 + n as usize % 7);
-    Record {
+    ArchiveRecord {
         cell: CELL,
         sealed: 10 * n,
         conversation: n,
@@ -62,7 +62,7 @@ pub fn record(n: u64) -> Record {
         )],
         opened_wall_ms: START_MS,
         closed_wall_ms: START_MS + n * 60_000,
-        facts: Facts {
+        facts: ReportFacts {
             answered: true,
             abandoned: false,
             abandoned_short: false,
@@ -73,13 +73,13 @@ pub fn record(n: u64) -> Record {
     }
 }
 
-pub fn records(range: std::ops::Range<u64>) -> Vec<Record> {
+pub fn records(range: std::ops::Range<u64>) -> Vec<ArchiveRecord> {
     range.map(record).collect()
 }
 
-pub fn folded(records: &[Record]) -> Chained {
-    let fold = |digest, record: &Record| chain_step(digest, record.blob_hash());
-    Chained {
+pub fn expected_digest(records: &[ArchiveRecord]) -> RangeDigest {
+    let fold = |digest, record: &ArchiveRecord| chain_step(digest, record.blob_hash());
+    RangeDigest {
         digest: records.iter().fold([0; 16], fold),
         count: records.len() as u64,
     }
@@ -89,11 +89,11 @@ pub fn segment(n: u64) -> PathBuf {
     dir().join(format!("{CELL}/2026-01-01-{n}.seg"))
 }
 
-pub async fn chain(archive: &Archive) -> Result<Chained, ChainError> {
+pub async fn chain(archive: &Archive) -> Result<RangeDigest, ChainError> {
     archive.chain(CELL, 0, u64::MAX, [0; 16]).await
 }
 
-fn ids(found: &Found) -> Vec<u64> {
+fn ids(found: &SearchResults) -> Vec<u64> {
     found
         .records
         .iter()
@@ -111,11 +111,11 @@ async fn appended_records_are_found_by_every_query_before_and_after_a_crash() {
     }
     let status = archive.status().await;
     assert!(status.files > 4, "{status:?}");
-    found_in_every_way(&archive, &all).await;
+    assert_found_by_every_query(&archive, &all).await;
     let disk = disk.crash(&Unsynced::Lost);
     let (archive, report) = open_report(&disk, SMALL).await;
     assert_eq!((report.rebuilding, report.notices), (false, Vec::new()));
-    found_in_every_way(&archive, &all).await;
+    assert_found_by_every_query(&archive, &all).await;
 }
 
 #[tokio::test]
@@ -124,7 +124,7 @@ async fn interleaved_cells_use_one_file_each() {
     let archive = archive.0;
     for n in 1..5 {
         for cell in 1..=16 {
-            let of_cell = Record { cell, ..record(n) };
+            let of_cell = ArchiveRecord { cell, ..record(n) };
             archive.append(vec![of_cell]).await.unwrap();
         }
     }
@@ -132,11 +132,11 @@ async fn interleaved_cells_use_one_file_each() {
     assert_eq!((status.files, status.records), (16, 64));
 }
 
-async fn found_in_every_way(archive: &Archive, all: &[Record]) {
+async fn assert_found_by_every_query(archive: &Archive, all: &[ArchiveRecord]) {
     for record in all {
         let got = archive.get(CELL, record.conversation).await.unwrap();
         assert_eq!(got.as_ref(), Some(record));
-        let Record {
+        let ArchiveRecord {
             sealed,
             conversation,
             ..
@@ -151,11 +151,11 @@ async fn found_in_every_way(archive: &Archive, all: &[Record]) {
     }
     assert_eq!(archive.get(CELL, 41).await.unwrap(), None);
     assert_eq!(archive.get(CELL + 1, 1).await.unwrap(), None);
-    let page = Page {
+    let page = PageRequest {
         after: None,
         records_max: 100,
     };
-    let newest = |wanted: &dyn Fn(&Record) -> bool| -> Vec<u64> {
+    let newest = |wanted: &dyn Fn(&ArchiveRecord) -> bool| -> Vec<u64> {
         let ids = all
             .iter()
             .filter(|record| wanted(record))
@@ -163,19 +163,19 @@ async fn found_in_every_way(archive: &Archive, all: &[Record]) {
         ids.rev().collect()
     };
     let found = archive
-        .by_customer(b"web/customer-2", Within::default(), page)
+        .by_customer(b"web/customer-2", SearchScope::default(), page)
         .await
         .unwrap();
     assert_eq!(ids(&found), newest(&|record| record.conversation % 5 == 2));
     assert_eq!(
         archive
-            .by_customer(b"web/nobody", Within::default(), page)
+            .by_customer(b"web/nobody", SearchScope::default(), page)
             .await
             .unwrap(),
-        Found::default()
+        SearchResults::default()
     );
     let hour = START_MS + 10 * 60_000..=START_MS + 20 * 60_000;
-    let within = |cell| Within {
+    let within = |cell| SearchScope {
         cell,
         closed_ms: hour.clone(),
     };
@@ -186,37 +186,37 @@ async fn found_in_every_way(archive: &Archive, all: &[Record]) {
     );
     assert_eq!(
         archive.by_time(within(Some(9)), page).await.unwrap(),
-        Found::default()
+        SearchResults::default()
     );
     let found = archive
         .by_agent("agent-1", within(Some(CELL)), page)
         .await
         .unwrap();
     assert_eq!(ids(&found), [19, 16, 13, 10]);
-    in_order_and_summed_up(archive, all).await;
+    assert_order_and_totals(archive, all).await;
 }
 
-async fn in_order_and_summed_up(archive: &Archive, all: &[Record]) {
-    assert_eq!(chain(archive).await.unwrap(), folded(all));
+async fn assert_order_and_totals(archive: &Archive, all: &[ArchiveRecord]) {
+    assert_eq!(chain(archive).await.unwrap(), expected_digest(all));
     let part = archive.chain(CELL, 100, 200, [0; 16]).await.unwrap();
-    assert_eq!(part, folded(&all[10..20]));
+    assert_eq!(part, expected_digest(&all[10..20]));
     let copied = archive
-        .in_order(CELL, Sealing::last_of(100), 200)
+        .in_seal_order(CELL, SealPosition::last_of(100), 200)
         .await
         .unwrap();
     assert_eq!((&copied.records[..], copied.next), (&all[10..20], None));
-    let help = Figures {
+    let help = ReportTotals {
         closed: 20,
         answered: 20,
         answered_wait_ms: 420,
         handle_ms: 840,
         ratings: 20,
         rating_sum: 80,
-        answered_within: [20; WITHIN_S.len()],
-        ..Figures::default()
+        answered_within: [20; WAIT_THRESHOLDS_S.len()],
+        ..ReportTotals::default()
     };
     let figures = archive
-        .figures(CELL, Dimension::Queue, DAY..=DAY)
+        .report_totals(CELL, Dimension::Queue, DAY..=DAY)
         .await
         .unwrap();
     assert_eq!(
@@ -225,7 +225,7 @@ async fn in_order_and_summed_up(archive: &Archive, all: &[Record]) {
     );
     assert!(
         archive
-            .figures(CELL, Dimension::Queue, 0..=DAY - 1)
+            .report_totals(CELL, Dimension::Queue, 0..=DAY - 1)
             .await
             .unwrap()
             .is_empty()
@@ -238,21 +238,21 @@ async fn pagination_has_no_gaps_or_duplicates() {
     let archive = open(&disk).await;
     // Two cells repeatedly close a conversation at the same timestamp.
     for n in 1..30 {
-        let twin = Record {
+        let duplicate = ArchiveRecord {
             cell: 2,
             closed_wall_ms: record(n).closed_wall_ms,
             ..record(n)
         };
-        archive.append(vec![record(n), twin]).await.unwrap();
+        archive.append(vec![record(n), duplicate]).await.unwrap();
     }
     for records_max in [1, 2, 3, 7, 58, 1_000] {
-        let mut page = Page {
+        let mut page = PageRequest {
             after: None,
             records_max,
         };
         let mut seen = Vec::new();
         loop {
-            let found = archive.by_time(Within::default(), page).await.unwrap();
+            let found = archive.by_time(SearchScope::default(), page).await.unwrap();
             assert!(found.records.len() <= records_max);
             seen.extend(
                 found
@@ -274,21 +274,21 @@ async fn pagination_has_no_gaps_or_duplicates() {
 async fn page_ends_at_byte_limit_and_next_page_resumes_after_it() {
     let disk = MemoryDisk::default();
     let archive = open_report(&disk, ArchiveOptions::default()).await.0;
-    let large = |n| Record {
+    let large = |n| ArchiveRecord {
         blob: vec![n as u8; PAGE_BYTES_MAX / 2 - 1].into(),
         ..record(n)
     };
     archive.append((1..6).map(large).collect()).await.unwrap();
-    let page = Page {
+    let page = PageRequest {
         after: None,
         records_max: 10,
     };
-    let found = archive.by_time(Within::default(), page).await.unwrap();
+    let found = archive.by_time(SearchScope::default(), page).await.unwrap();
     assert_eq!(ids(&found), [5, 4]);
-    let mut after = Sealing::default();
+    let mut after = SealPosition::default();
     let mut copied = Vec::new();
     loop {
-        let part = archive.in_order(CELL, after, u64::MAX).await.unwrap();
+        let part = archive.in_seal_order(CELL, after, u64::MAX).await.unwrap();
         assert!(part.records.len() <= 2);
         copied.extend(part.records);
         let Some(next) = part.next else { break };
@@ -306,7 +306,7 @@ async fn append_is_idempotent_and_rejects_conflicting_content() {
     archive.append(records(1..10)).await.unwrap();
     archive.append(vec![record(3), record(3)]).await.unwrap();
     assert_eq!(archive.status().await, before);
-    let other = Record {
+    let other = ArchiveRecord {
         blob: Bytes::from_static(b"other"),
         ..record(3)
     };
@@ -319,9 +319,9 @@ async fn append_is_idempotent_and_rejects_conflicting_content() {
         Err(conflict.clone())
     );
     assert_eq!(archive.get(CELL, 20).await.unwrap(), None);
-    let twins = vec![
+    let duplicates = vec![
         record(20),
-        Record {
+        ArchiveRecord {
             conversation: 20,
             ..other
         },
@@ -330,7 +330,7 @@ async fn append_is_idempotent_and_rejects_conflicting_content() {
         cell: CELL,
         conversation: 20,
     };
-    assert_eq!(archive.append(twins).await, Err(conflict));
+    assert_eq!(archive.append(duplicates).await, Err(conflict));
 }
 
 #[tokio::test]
@@ -338,23 +338,23 @@ async fn record_over_limits_is_rejected_and_nothing_is_written() {
     let disk = MemoryDisk::default();
     let archive = open(&disk).await;
     let wrong = [
-        Record {
+        ArchiveRecord {
             blob: vec![0; BLOB_BYTES_MAX + 1].into(),
             ..record(2)
         },
-        Record {
+        ArchiveRecord {
             customer: vec![0; CUSTOMER_BYTES_MAX + 1].into(),
             ..record(2)
         },
-        Record {
+        ArchiveRecord {
             agents: vec![String::new(); AGENTS_MAX + 1],
             ..record(2)
         },
-        Record {
+        ArchiveRecord {
             labels: vec![queue(&"q".repeat(NAME_BYTES_MAX + 1), 0)],
             ..record(2)
         },
-        Record {
+        ArchiveRecord {
             closed_wall_ms: u64::MAX,
             ..record(2)
         },
@@ -367,7 +367,7 @@ async fn record_over_limits_is_rejected_and_nothing_is_written() {
         assert!(
             matches!(
                 refused,
-                ArchiveError::Refused {
+                ArchiveError::LimitExceeded {
                     conversation: 2,
                     ..
                 }
@@ -378,7 +378,7 @@ async fn record_over_limits_is_rejected_and_nothing_is_written() {
     let many = vec![record(1); APPEND_RECORDS_MAX + 1];
     assert!(matches!(
         archive.append(many).await,
-        Err(ArchiveError::Refused { .. })
+        Err(ArchiveError::LimitExceeded { .. })
     ));
     assert_eq!(archive.status().await.files, 0);
 }
@@ -390,7 +390,7 @@ async fn largest_allowed_record_is_stored() {
     let noise: Vec<u8> = (0..BLOB_BYTES_MAX as u32 / 16)
         .flat_map(|n| super::types::hash16(&[&n.to_le_bytes()]))
         .collect();
-    let largest = Record {
+    let largest = ArchiveRecord {
         blob: noise.into(),
         customer: vec![1; CUSTOMER_BYTES_MAX].into(),
         agents: (0..AGENTS_MAX)
@@ -422,11 +422,11 @@ async fn full_disk_is_reported_and_appends_resume_when_space_is_freed() {
         assert!(matches!(full, ArchiveError::NoSpace { .. }), "{full}");
     }
     assert_eq!(archive.get(CELL, 5).await.unwrap(), None);
-    assert_eq!(chain(&archive).await.unwrap(), folded(&records(1..5)));
+    assert_eq!(chain(&archive).await.unwrap(), expected_digest(&records(1..5)));
     disk.faults(|faults| *faults = Faults::default());
     archive.append(records(5..9)).await.unwrap();
     let archive = open(&disk.crash(&Unsynced::Lost)).await;
-    assert_eq!(chain(&archive).await.unwrap(), folded(&records(1..9)));
+    assert_eq!(chain(&archive).await.unwrap(), expected_digest(&records(1..9)));
 }
 
 #[tokio::test]
@@ -444,7 +444,7 @@ async fn failed_sync_acknowledges_nothing_and_its_file_is_not_reused() {
     archive.append(records(5..9)).await.unwrap();
     assert_eq!(disk.content(&segment(0)).unwrap(), before);
     let archive = open(&disk.crash(&Unsynced::Lost)).await;
-    assert_eq!(chain(&archive).await.unwrap(), folded(&records(1..9)));
+    assert_eq!(chain(&archive).await.unwrap(), expected_digest(&records(1..9)));
 }
 
 #[tokio::test]
@@ -453,15 +453,15 @@ async fn discarded_range_stays_discarded_and_can_be_archived_again() {
     let mut archive = open(&disk).await;
     archive.append(records(1..20)).await.unwrap();
     archive.append(records(20..40)).await.unwrap();
-    let at = |n| record(n).sealing();
+    let at = |n| record(n).seal_position();
     archive.discard(CELL, at(5), at(24)).await.unwrap();
-    let rest: Vec<Record> = records(1..5).into_iter().chain(records(25..40)).collect();
+    let rest: Vec<ArchiveRecord> = records(1..5).into_iter().chain(records(25..40)).collect();
     for _ in 0..2 {
         assert_eq!(archive.get(CELL, 5).await.unwrap(), None);
-        assert_eq!(chain(&archive).await.unwrap(), folded(&rest));
+        assert_eq!(chain(&archive).await.unwrap(), expected_digest(&rest));
         assert_eq!(
             archive
-                .figures(CELL, Dimension::Queue, DAY..=DAY)
+                .report_totals(CELL, Dimension::Queue, DAY..=DAY)
                 .await
                 .unwrap()
                 .values()
@@ -472,12 +472,12 @@ async fn discarded_range_stays_discarded_and_can_be_archived_again() {
         disk = disk.crash(&Unsynced::Lost);
         archive = open(&disk).await;
     }
-    let other = |n| Record {
+    let other = |n| ArchiveRecord {
         blob: Bytes::from_static(b"the agreed one"),
         ..record(n)
     };
     archive.append((5..25).map(other).collect()).await.unwrap();
-    let now: Vec<Record> = (1..40)
+    let now: Vec<ArchiveRecord> = (1..40)
         .map(|n| {
             if (5..25).contains(&n) {
                 other(n)
@@ -487,7 +487,7 @@ async fn discarded_range_stays_discarded_and_can_be_archived_again() {
         })
         .collect();
     for _ in 0..2 {
-        assert_eq!(chain(&archive).await.unwrap(), folded(&now));
+        assert_eq!(chain(&archive).await.unwrap(), expected_digest(&now));
         assert_eq!(archive.get(CELL, 24).await.unwrap(), Some(other(24)));
         disk = disk.crash(&Unsynced::Lost);
         archive = open(&disk).await;
@@ -503,7 +503,7 @@ async fn file_with_newer_format_is_left_unchanged() {
     let file = env.disk.open(&path, super::core::BULK).await.unwrap();
     let mut head = Vec::new();
     head.extend_from_slice(b"antiarch\x02\0\0\0abcd");
-    let id = super::segment::FileId {
+    let id = super::segment::SegmentId {
         cell: CELL,
         day: DAY as u16,
         number: 0,
@@ -532,5 +532,5 @@ async fn closed_archive_rejects_appends_and_reopens_intact() {
         Err(ArchiveError::Closed)
     );
     let archive = open(&disk).await;
-    assert_eq!(chain(&archive).await.unwrap(), folded(&records(1..9)));
+    assert_eq!(chain(&archive).await.unwrap(), expected_digest(&records(1..9)));
 }

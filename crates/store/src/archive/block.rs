@@ -10,9 +10,9 @@
 
 use bytes::{Buf, BufMut, Bytes};
 
-use super::sums::{Dimension, LABELS_MAX, Label};
+use super::totals::{Dimension, LABELS_MAX, ReportLabel};
 use super::types::{
-    AGENTS_MAX, BLOB_BYTES_MAX, CUSTOMER_BYTES_MAX, Facts, Hash16, NAME_BYTES_MAX, Record, hash16,
+    AGENTS_MAX, BLOB_BYTES_MAX, CUSTOMER_BYTES_MAX, ReportFacts, Hash16, NAME_BYTES_MAX, ArchiveRecord, hash16,
 };
 
 /// Maximum number of records in a block. Larger blocks compress better, but a lookup must
@@ -20,16 +20,16 @@ use super::types::{
 /// of 8, 1,102 in a block of 16 and 1,070 in a block of 32.
 pub const BLOCK_RECORDS_MAX: usize = 16;
 /// Uncompressed size in bytes at which a block stops accepting records.
-const BLOCK_BYTES_ENOUGH: usize = 64 << 10;
+const BLOCK_TARGET_BYTES: usize = 64 << 10;
 /// Maximum size of a record without its blob: all names at their limits, plus 128 bytes of numbers
 /// and lengths.
-const RECORD_BYTES_BESIDE_BLOB: usize =
+const RECORD_OVERHEAD_BYTES_MAX: usize =
     CUSTOMER_BYTES_MAX + (AGENTS_MAX + LABELS_MAX) * (NAME_BYTES_MAX + 13) + 128;
 /// Maximum uncompressed size of a block: a nearly full block plus the largest possible record.
-pub const BLOCK_BYTES_MAX: usize = BLOCK_BYTES_ENOUGH + BLOB_BYTES_MAX + RECORD_BYTES_BESIDE_BLOB;
-const HEAD_BYTES: usize = 8;
-const PACKING_NONE: u8 = 0;
-const PACKING_LZ4: u8 = 1;
+pub const BLOCK_BYTES_MAX: usize = BLOCK_TARGET_BYTES + BLOB_BYTES_MAX + RECORD_OVERHEAD_BYTES_MAX;
+const HEADER_BYTES: usize = 8;
+const COMPRESSION_NONE: u8 = 0;
+const COMPRESSION_LZ4: u8 = 1;
 
 const ANSWERED: u8 = 1;
 const ABANDONED: u8 = 2;
@@ -38,16 +38,16 @@ const SHORT: u8 = 8;
 
 /// A record decoded from a block, with the verified hash of its blob.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Kept {
-    pub record: Record,
+pub struct HashedRecord {
+    pub record: ArchiveRecord,
     pub blob_hash: Hash16,
 }
 
 /// Returns how many records from the start of `records` fit into the next block.
-pub fn fill(records: &[Record]) -> usize {
+pub fn records_for_next_block(records: &[ArchiveRecord]) -> usize {
     let mut bytes = 0;
     let fitting = records.iter().take(BLOCK_RECORDS_MAX).take_while(|record| {
-        let fits = bytes < BLOCK_BYTES_ENOUGH;
+        let fits = bytes < BLOCK_TARGET_BYTES;
         bytes += record.blob.len();
         fits
     });
@@ -56,49 +56,49 @@ pub fn fill(records: &[Record]) -> usize {
 
 /// Encodes `records` as one block and appends it to `out`. Use [`records_for_next_block`] to choose
 /// how many records to pass.
-pub fn put(out: &mut Vec<u8>, records: &[Record]) {
-    let mut unpacked = Vec::new();
+pub fn encode(out: &mut Vec<u8>, records: &[ArchiveRecord]) {
+    let mut uncompressed = Vec::new();
     records
         .iter()
-        .for_each(|record| put_record(&mut unpacked, record));
-    let packed = lz4_flex::block::compress(&unpacked);
-    let (packing, bytes) = match packed.len() < unpacked.len() {
-        true => (PACKING_LZ4, &packed),
-        false => (PACKING_NONE, &unpacked),
+        .for_each(|record| put_record(&mut uncompressed, record));
+    let compressed = lz4_flex::block::compress(&uncompressed);
+    let (compression, bytes) = match compressed.len() < uncompressed.len() {
+        true => (COMPRESSION_LZ4, &compressed),
+        false => (COMPRESSION_NONE, &uncompressed),
     };
-    out.put_u32_le(unpacked.len() as u32);
-    out.put_slice(&[packing, records.len() as u8, 0, 0]);
+    out.put_u32_le(uncompressed.len() as u32);
+    out.put_slice(&[compression, records.len() as u8, 0, 0]);
     out.put_slice(bytes);
 }
 
 /// Decodes a block of records of `cell`. Returns `None` if the block is malformed or a blob does
 /// not match its hash.
-pub fn get(cell: u32, mut block: Bytes) -> Option<Vec<Kept>> {
-    if block.len() < HEAD_BYTES {
+pub fn decode(cell: u32, mut block: Bytes) -> Option<Vec<HashedRecord>> {
+    if block.len() < HEADER_BYTES {
         return None;
     }
-    let (unpacked_len, packing) = (block.get_u32_le() as usize, block.get_u8());
+    let (uncompressed_len, compression) = (block.get_u32_le() as usize, block.get_u8());
     let count = usize::from(block.get_u8());
     block.advance(2);
-    if unpacked_len > BLOCK_BYTES_MAX {
+    if uncompressed_len > BLOCK_BYTES_MAX {
         return None;
     }
-    let mut unpacked: Bytes = match packing {
-        PACKING_NONE => block,
-        PACKING_LZ4 => lz4_flex::block::decompress(&block, unpacked_len)
+    let mut uncompressed: Bytes = match compression {
+        COMPRESSION_NONE => block,
+        COMPRESSION_LZ4 => lz4_flex::block::decompress(&block, uncompressed_len)
             .ok()?
             .into(),
         _ => return None,
     };
-    let whole = unpacked.len() == unpacked_len;
-    let records: Option<Vec<Kept>> = (0..count)
-        .map(|_| get_record(cell, &mut unpacked))
+    let length_matches = uncompressed.len() == uncompressed_len;
+    let records: Option<Vec<HashedRecord>> = (0..count)
+        .map(|_| get_record(cell, &mut uncompressed))
         .collect();
-    records.filter(|_| whole && unpacked.is_empty())
+    records.filter(|_| length_matches && uncompressed.is_empty())
 }
 
-fn put_record(out: &mut Vec<u8>, record: &Record) {
-    let Facts {
+fn put_record(out: &mut Vec<u8>, record: &ArchiveRecord) {
+    let ReportFacts {
         answered,
         abandoned,
         abandoned_short,
@@ -106,22 +106,22 @@ fn put_record(out: &mut Vec<u8>, record: &Record) {
         rating,
     } = record.facts;
     let flag = |set: bool, flag: u8| if set { flag } else { 0 };
-    let left = flag(abandoned, ABANDONED) | flag(abandoned_short, SHORT);
-    out.push(flag(answered, ANSWERED) | left | flag(rating.is_some(), RATED));
-    put_number(out, record.sealed);
-    put_number(out, record.conversation);
-    put_number(out, record.opened_wall_ms);
-    put_number(out, record.closed_wall_ms);
-    put_number(out, wait_ms);
-    put_number(out, u64::from(rating.unwrap_or(0)));
+    let abandon_flags = flag(abandoned, ABANDONED) | flag(abandoned_short, SHORT);
+    out.push(flag(answered, ANSWERED) | abandon_flags | flag(rating.is_some(), RATED));
+    put_varint(out, record.sealed);
+    put_varint(out, record.conversation);
+    put_varint(out, record.opened_wall_ms);
+    put_varint(out, record.closed_wall_ms);
+    put_varint(out, wait_ms);
+    put_varint(out, u64::from(rating.unwrap_or(0)));
     put_bytes(out, &record.customer);
-    put_number(out, record.labels.len() as u64);
+    put_varint(out, record.labels.len() as u64);
     for label in &record.labels {
-        out.push(label.of as u8);
+        out.push(label.dimension as u8);
         put_bytes(out, label.name.as_bytes());
-        put_number(out, label.handle_ms);
+        put_varint(out, label.handle_ms);
     }
-    put_number(out, record.agents.len() as u64);
+    put_varint(out, record.agents.len() as u64);
     for agent in &record.agents {
         put_bytes(out, agent.as_bytes());
     }
@@ -129,23 +129,23 @@ fn put_record(out: &mut Vec<u8>, record: &Record) {
     put_bytes(out, &record.blob);
 }
 
-fn get_record(cell: u32, from: &mut Bytes) -> Option<Kept> {
+fn get_record(cell: u32, from: &mut Bytes) -> Option<HashedRecord> {
     let flags = from.try_get_u8().ok()?;
-    let sealed = get_number(from)?;
-    let conversation = get_number(from)?;
-    let opened_wall_ms = get_number(from)?;
-    let closed_wall_ms = get_number(from)?;
-    let wait_ms = get_number(from)?;
-    let rating = u32::try_from(get_number(from)?).ok()?;
+    let sealed = get_varint(from)?;
+    let conversation = get_varint(from)?;
+    let opened_wall_ms = get_varint(from)?;
+    let closed_wall_ms = get_varint(from)?;
+    let wait_ms = get_varint(from)?;
+    let rating = u32::try_from(get_varint(from)?).ok()?;
     let customer = get_bytes(from)?;
-    let labels = get_number(from)?;
+    let labels = get_varint(from)?;
     if labels > LABELS_MAX as u64 {
         return None;
     }
     let labels = (0..labels)
         .map(|_| get_label(from))
         .collect::<Option<_>>()?;
-    let agents = get_number(from)?;
+    let agents = get_varint(from)?;
     if agents > AGENTS_MAX as u64 {
         return None;
     }
@@ -153,14 +153,14 @@ fn get_record(cell: u32, from: &mut Bytes) -> Option<Kept> {
     let mut blob_hash = Hash16::default();
     from.try_copy_to_slice(&mut blob_hash).ok()?;
     let blob = get_bytes(from)?;
-    let facts = Facts {
+    let facts = ReportFacts {
         answered: flags & ANSWERED != 0,
         abandoned: flags & ABANDONED != 0,
         abandoned_short: flags & SHORT != 0,
         wait_ms,
         rating: (flags & RATED != 0).then_some(rating),
     };
-    let record = Record {
+    let record = ArchiveRecord {
         cell,
         sealed,
         conversation,
@@ -172,14 +172,14 @@ fn get_record(cell: u32, from: &mut Bytes) -> Option<Kept> {
         facts,
         blob,
     };
-    (hash16(&[&record.blob]) == blob_hash).then_some(Kept { record, blob_hash })
+    (hash16(&[&record.blob]) == blob_hash).then_some(HashedRecord { record, blob_hash })
 }
 
-fn get_label(from: &mut Bytes) -> Option<Label> {
-    Some(Label {
-        of: get_dimension(from)?,
+fn get_label(from: &mut Bytes) -> Option<ReportLabel> {
+    Some(ReportLabel {
+        dimension: get_dimension(from)?,
         name: get_text(from)?,
-        handle_ms: get_number(from)?,
+        handle_ms: get_varint(from)?,
     })
 }
 
@@ -189,7 +189,7 @@ pub(super) fn get_dimension(from: &mut Bytes) -> Option<Dimension> {
     all.find(|dimension| *dimension as u8 == number)
 }
 
-pub(super) fn put_number(out: &mut Vec<u8>, mut number: u64) {
+pub(super) fn put_varint(out: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
         number >>= 7;
@@ -197,7 +197,7 @@ pub(super) fn put_number(out: &mut Vec<u8>, mut number: u64) {
     out.push(number as u8);
 }
 
-pub(super) fn get_number(from: &mut Bytes) -> Option<u64> {
+pub(super) fn get_varint(from: &mut Bytes) -> Option<u64> {
     let mut number = 0_u64;
     for shift in (0..u64::BITS).step_by(7) {
         let byte = from.try_get_u8().ok()?;
@@ -213,12 +213,12 @@ pub(super) fn get_number(from: &mut Bytes) -> Option<u64> {
 }
 
 pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
-    put_number(out, bytes.len() as u64);
+    put_varint(out, bytes.len() as u64);
     out.put_slice(bytes);
 }
 
 pub(super) fn get_bytes(from: &mut Bytes) -> Option<Bytes> {
-    let len = usize::try_from(get_number(from)?).ok()?;
+    let len = usize::try_from(get_varint(from)?).ok()?;
     (len <= from.len()).then(|| from.split_to(len))
 }
 
@@ -230,17 +230,17 @@ pub(super) fn get_text(from: &mut Bytes) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn record(conversation: u64, blob: Vec<u8>) -> Record {
-        Record {
+    fn record(conversation: u64, blob: Vec<u8>) -> ArchiveRecord {
+        ArchiveRecord {
             cell: 7,
             sealed: u64::MAX,
             conversation,
             customer: Bytes::from_static(b"web/ana"),
             agents: vec!["jo".into(), "li".into()],
-            labels: vec![Label::new(Dimension::Queue, "help", 12)],
+            labels: vec![ReportLabel::new(Dimension::Queue, "help", 12)],
             opened_wall_ms: 1,
             closed_wall_ms: 1 << 40,
-            facts: Facts {
+            facts: ReportFacts {
                 answered: true,
                 abandoned: false,
                 abandoned_short: true,
@@ -259,35 +259,35 @@ mod tests {
         for blob in [Vec::new(), vec![b'x'; 5_000], noise] {
             let records = [record(1, blob.clone()), record(2, blob)];
             let mut block = Vec::new();
-            put(&mut block, &records);
-            let read = get(7, block.into()).unwrap();
-            let read: Vec<Record> = read.into_iter().map(|kept| kept.record).collect();
+            encode(&mut block, &records);
+            let read = decode(7, block.into()).unwrap();
+            let read: Vec<ArchiveRecord> = read.into_iter().map(|kept| kept.record).collect();
             assert_eq!(read, records);
         }
     }
 
     #[test]
     fn block_ends_at_record_or_byte_limit() {
-        let small: Vec<Record> = (0..40).map(|n| record(n, vec![1; 10])).collect();
-        assert_eq!(fill(&small), BLOCK_RECORDS_MAX);
-        let large: Vec<Record> = (0..40).map(|n| record(n, vec![1; 40 << 10])).collect();
-        assert_eq!(fill(&large), 2);
-        assert_eq!(fill(&[record(1, vec![0; BLOB_BYTES_MAX])]), 1);
+        let small: Vec<ArchiveRecord> = (0..40).map(|n| record(n, vec![1; 10])).collect();
+        assert_eq!(records_for_next_block(&small), BLOCK_RECORDS_MAX);
+        let large: Vec<ArchiveRecord> = (0..40).map(|n| record(n, vec![1; 40 << 10])).collect();
+        assert_eq!(records_for_next_block(&large), 2);
+        assert_eq!(records_for_next_block(&[record(1, vec![0; BLOB_BYTES_MAX])]), 1);
     }
 
     #[test]
     fn malformed_block_decodes_to_none() {
         let mut block = Vec::new();
-        put(&mut block, &[record(1, vec![b'x'; 300])]);
+        encode(&mut block, &[record(1, vec![b'x'; 300])]);
         for len in 0..block.len() {
             assert_eq!(
-                get(7, Bytes::copy_from_slice(&block[..len])),
+                decode(7, Bytes::copy_from_slice(&block[..len])),
                 None,
                 "{len} bytes"
             );
         }
         // Claim an uncompressed length that exceeds the block size limit.
         block[..4].copy_from_slice(&u32::MAX.to_le_bytes());
-        assert_eq!(get(7, block.into()), None);
+        assert_eq!(decode(7, block.into()), None);
     }
 }

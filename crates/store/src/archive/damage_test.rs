@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use runtime::index::{Change, Index, IndexFault, OpenIndex, Pair};
+use runtime::index::{IndexChange, Index, IndexError, IndexFactory, IndexEntry};
 use runtime::memory::{MemoryDisk, MemoryIndexes, Unsynced};
 use runtime::{Compute, Random};
 
@@ -12,17 +12,17 @@ use super::*;
 
 /// Returns a record with an incompressible blob, so that the blob appears verbatim in the segment
 /// file.
-fn noise(n: u64) -> Record {
+fn incompressible_record(n: u64) -> ArchiveRecord {
     let bytes: Vec<u8> = (0..20_u64)
         .flat_map(|part| super::types::hash16(&[&n.to_le_bytes(), &part.to_le_bytes()]))
         .collect();
-    Record {
+    ArchiveRecord {
         blob: bytes.into(),
         ..record(n)
     }
 }
 
-fn find_blob(disk: &MemoryDisk, record: &Record) -> u64 {
+fn find_blob(disk: &MemoryDisk, record: &ArchiveRecord) -> u64 {
     let content = disk.content(&segment(0)).unwrap();
     let mut windows = content.windows(64);
     windows
@@ -30,7 +30,7 @@ fn find_blob(disk: &MemoryDisk, record: &Record) -> u64 {
         .unwrap() as u64
 }
 
-async fn present(archive: &Archive, upto: u64) -> Vec<Record> {
+async fn readable_records(archive: &Archive, upto: u64) -> Vec<ArchiveRecord> {
     let mut found = Vec::new();
     for n in 1..upto {
         found.extend(archive.get(CELL, n).await.unwrap());
@@ -43,21 +43,21 @@ async fn flipped_byte_damages_at_most_one_block_and_is_repairable() {
     let whole = MemoryDisk::default();
     let archive = open_report(&whole, ArchiveOptions::default()).await.0;
     // Two full blocks, then five small ones.
-    archive.append((1..33).map(noise).collect()).await.unwrap();
+    archive.append((1..33).map(incompressible_record).collect()).await.unwrap();
     for n in 33..38 {
-        archive.append(vec![noise(n)]).await.unwrap();
+        archive.append(vec![incompressible_record(n)]).await.unwrap();
     }
     drop(archive);
-    let all: Vec<Record> = (1..38).map(noise).collect();
+    let all: Vec<ArchiveRecord> = (1..38).map(incompressible_record).collect();
     let whole = whole.crash(&Unsynced::Kept);
     let content = whole.content(&segment(0)).unwrap();
     let step = if cfg!(debug_assertions) { 13 } else { 1 };
     for offset in (0..content.len()).step_by(step) {
         let disk = MemoryDisk::default();
         copy(&content, &disk).await;
-        disk.damage(&segment(0), offset as u64, &[0x40]);
+        disk.corrupt(&segment(0), offset as u64, &[0x40]);
         let (archive, report) = open_report(&disk, ArchiveOptions::default()).await;
-        let found = present(&archive, 38).await;
+        let found = readable_records(&archive, 38).await;
         assert!(
             found.len() >= 38 - 1 - 16,
             "byte {offset}: {} of 37",
@@ -67,7 +67,7 @@ async fn flipped_byte_damages_at_most_one_block_and_is_repairable() {
             found.iter().all(|record| all.contains(record)),
             "byte {offset}"
         );
-        assert_eq!(chain(&archive).await.unwrap(), folded(&found));
+        assert_eq!(chain(&archive).await.unwrap(), expected_digest(&found));
         // Damage may go unreported only if it loses no record: in one of the two header copies, or
         // in a sync marker.
         assert!(
@@ -78,11 +78,11 @@ async fn flipped_byte_damages_at_most_one_block_and_is_repairable() {
         archive.append(all[20..].to_vec()).await.unwrap();
         assert_eq!(
             chain(&archive).await.unwrap(),
-            folded(&all),
+            expected_digest(&all),
             "byte {offset}"
         );
         let closed: u64 = archive
-            .figures(CELL, Dimension::Queue, DAY..=DAY)
+            .report_totals(CELL, Dimension::Queue, DAY..=DAY)
             .await
             .unwrap()
             .values()
@@ -94,9 +94,9 @@ async fn flipped_byte_damages_at_most_one_block_and_is_repairable() {
 
 async fn copy(content: &[u8], disk: &MemoryDisk) {
     let env = env(disk, 1);
-    let open = runtime::Open {
-        create: runtime::Create::New,
-        lane: runtime::DiskLane::Bulk,
+    let open = runtime::OpenFileOptions {
+        create: runtime::CreateMode::New,
+        queue: runtime::DiskQueue::Bulk,
     };
     let file = env.disk.open(&segment(0), open).await.unwrap();
     file.write_at(0, Bytes::copy_from_slice(content))
@@ -117,12 +117,12 @@ async fn bit_rot_at_runtime_is_reported_and_repairable() {
         for batch in 0..8 {
             let from = batch * 4 + 1;
             archive
-                .append((from..from + 4).map(noise).collect())
+                .append((from..from + 4).map(incompressible_record).collect())
                 .await
                 .unwrap();
         }
-        let all: Vec<Record> = (1..33).map(noise).collect();
-        disk.damage(&segment(0), find_blob(&disk, &noise(3)), &[1]);
+        let all: Vec<ArchiveRecord> = (1..33).map(incompressible_record).collect();
+        disk.corrupt(&segment(0), find_blob(&disk, &incompressible_record(3)), &[1]);
         match archive.get(CELL, 3).await.unwrap_err() {
             ArchiveError::Damaged {
                 conversation: 3,
@@ -136,34 +136,34 @@ async fn bit_rot_at_runtime_is_reported_and_repairable() {
         }
         // The whole block is lost, and its first record is also the first of the range.
         match chain(&archive).await.unwrap_err() {
-            ChainError::Missing { at, .. } => assert_eq!(at, noise(1).sealing()),
+            ChainError::Missing { at, .. } => assert_eq!(at, incompressible_record(1).seal_position()),
             other => panic!("{other}"),
         }
-        let page = Page {
+        let page = PageRequest {
             after: None,
             records_max: 100,
         };
-        let found = archive.by_time(Within::default(), page).await.unwrap();
+        let found = archive.by_time(SearchScope::default(), page).await.unwrap();
         let lost: Vec<(u64, usize)> = found
             .damaged
             .iter()
-            .map(|lost| (lost.conversation, lost.before))
+            .map(|lost| (lost.conversation, lost.preceding_records))
             .collect();
         assert_eq!(found.records.len(), 28);
-        let oldest: Vec<u64> = (1..5).rev().map(|n| noise(n).conversation).collect();
+        let oldest: Vec<u64> = (1..5).rev().map(|n| incompressible_record(n).conversation).collect();
         assert_eq!(lost, oldest.iter().map(|id| (*id, 28)).collect::<Vec<_>>());
         let copied = archive
-            .in_order(CELL, Sealing::default(), u64::MAX)
+            .in_seal_order(CELL, SealPosition::default(), u64::MAX)
             .await
             .unwrap();
         assert_eq!((copied.records.len(), copied.damaged), (28, 4));
         assert_eq!(archive.status().await.damages, 1);
         archive.append(all.clone()).await.unwrap();
-        assert_eq!(chain(&archive).await.unwrap(), folded(&all));
+        assert_eq!(chain(&archive).await.unwrap(), expected_digest(&all));
         let status = archive.status().await;
-        assert_eq!((status.records, status.set_aside), (32, 0));
+        assert_eq!((status.records, status.index_resets), (32, 0));
         let archive = open(&disk.crash(&Unsynced::Lost)).await;
-        assert_eq!(chain(&archive).await.unwrap(), folded(&all));
+        assert_eq!(chain(&archive).await.unwrap(), expected_digest(&all));
     }
 }
 
@@ -171,31 +171,31 @@ async fn bit_rot_at_runtime_is_reported_and_repairable() {
 async fn torn_tail_is_truncated_once_and_damage_before_a_marker_is_reported() {
     let disk = MemoryDisk::default();
     let archive = open_report(&disk, ArchiveOptions::default()).await.0;
-    archive.append(vec![noise(1)]).await.unwrap();
-    archive.append(vec![noise(2)]).await.unwrap();
+    archive.append(vec![incompressible_record(1)]).await.unwrap();
+    archive.append(vec![incompressible_record(2)]).await.unwrap();
     // The sync marker of the last batch was not itself synced.
     let disk = disk.crash(&Unsynced::Lost);
-    let at = find_blob(&disk, &noise(2));
-    disk.damage(&segment(0), at, &[1]);
+    let at = find_blob(&disk, &incompressible_record(2));
+    disk.corrupt(&segment(0), at, &[1]);
     let (archive, report) = open_report(&disk, ArchiveOptions::default()).await;
     assert!(
-        matches!(&report.notices[..], [ArchiveNotice::TornTailCut { file, offset }] if *file == segment(0) && *offset < at),
+        matches!(&report.notices[..], [ArchiveNotice::TornTailTruncated { file, offset }] if *file == segment(0) && *offset < at),
         "{report:?}"
     );
-    assert_eq!(present(&archive, 4).await, [noise(1)]);
+    assert_eq!(readable_records(&archive, 4).await, [incompressible_record(1)]);
     let disk = disk.crash(&Unsynced::Lost);
     let (archive, report) = open_report(&disk, ArchiveOptions::default()).await;
     assert_eq!(report.notices, []);
-    archive.append(vec![noise(3)]).await.unwrap();
+    archive.append(vec![incompressible_record(3)]).await.unwrap();
     let disk = disk.crash(&Unsynced::Kept);
     let content = disk.content(&segment(1)).unwrap();
-    disk.damage(&segment(1), content.len() as u64 - 40, &[1]);
+    disk.corrupt(&segment(1), content.len() as u64 - 40, &[1]);
     let (archive, report) = open_report(&disk, ArchiveOptions::default()).await;
     assert!(
         matches!(&report.notices[..], [ArchiveNotice::Damaged(damage)] if damage.file == segment(1)),
         "{report:?}"
     );
-    assert_eq!(present(&archive, 4).await, [noise(1)]);
+    assert_eq!(readable_records(&archive, 4).await, [incompressible_record(1)]);
 }
 
 #[tokio::test]
@@ -203,26 +203,26 @@ async fn scrub_finds_bit_rot_in_every_file_within_one_pass() {
     let disk = MemoryDisk::default();
     let archive = open(&disk).await;
     for n in 1..33 {
-        archive.append(vec![noise(n)]).await.unwrap();
+        archive.append(vec![incompressible_record(n)]).await.unwrap();
     }
-    let round = scrub_round(&archive).await;
+    let round = scrub_pass(&archive).await;
     assert_eq!((round.records, round.damages), (32, 0));
-    disk.damage(&segment(0), find_blob(&disk, &noise(2)), &[1]);
+    disk.corrupt(&segment(0), find_blob(&disk, &incompressible_record(2)), &[1]);
     let last = archive.status().await.files - 1;
-    disk.damage(&segment(last), 100, &[1]);
-    let round = scrub_round(&archive).await;
+    disk.corrupt(&segment(last), 100, &[1]);
+    let round = scrub_pass(&archive).await;
     assert_eq!((round.records, round.damages), (30, 2));
     // Damage that was already reported is not reported again.
-    assert_eq!(scrub_round(&archive).await.damages, 0);
+    assert_eq!(scrub_pass(&archive).await.damages, 0);
 }
 
-async fn scrub_round(archive: &Archive) -> Scrubbed {
-    let mut sum = Scrubbed::default();
+async fn scrub_pass(archive: &Archive) -> ScrubReport {
+    let mut sum = ScrubReport::default();
     for _ in 0..1_000 {
         let step = archive.scrub_step(1).await.unwrap();
         sum.records += step.records;
         sum.damages += step.damages;
-        if step.round_ended {
+        if step.pass_finished {
             return sum;
         }
     }
@@ -231,12 +231,12 @@ async fn scrub_round(archive: &Archive) -> Scrubbed {
 
 /// Opens indexes that fail according to a shared `FaultPlan`.
 #[derive(Clone, Default)]
-struct Shaky {
-    plan: Arc<Mutex<Plan>>,
+struct FaultyIndexOpener {
+    plan: Arc<Mutex<FaultPlan>>,
 }
 
 #[derive(Default)]
-struct Plan {
+struct FaultPlan {
     /// Number of calls that succeed before one fails.
     calls: Option<u64>,
     panics: bool,
@@ -245,17 +245,17 @@ struct Plan {
     /// If true, calls run on a separate thread, like those of a real index.
     threaded: bool,
     /// The next write silently drops the last key with this prefix.
-    forgets: Option<Vec<u8>>,
+    drop_key_prefix: Option<Vec<u8>>,
     set_aside: u64,
 }
 
-struct ShakyIndex {
+struct FaultyIndex {
     inner: Box<dyn Index>,
-    plan: Arc<Mutex<Plan>>,
+    plan: Arc<Mutex<FaultPlan>>,
 }
 
-impl ShakyIndex {
-    fn step(&self) -> Result<(), IndexFault> {
+impl FaultyIndex {
+    fn inject_fault(&self) -> Result<(), IndexError> {
         let hangs = self.plan.lock().hangs.clone();
         if let Some(hangs) = hangs {
             drop(hangs.lock());
@@ -265,7 +265,7 @@ impl ShakyIndex {
             Some(0) => {
                 plan.calls = None;
                 assert!(!plan.panics, "injected index panic");
-                Err(IndexFault::Failed("injected fault".to_owned()))
+                Err(IndexError::Failed("injected fault".to_owned()))
             }
             Some(calls) => {
                 plan.calls = Some(calls - 1);
@@ -276,15 +276,15 @@ impl ShakyIndex {
     }
 }
 
-impl OpenIndex for Shaky {
-    fn open(&self, dir: &Path) -> Result<Box<dyn Index>, IndexFault> {
-        Ok(Box::new(ShakyIndex {
+impl IndexFactory for FaultyIndexOpener {
+    fn open(&self, dir: &Path) -> Result<Box<dyn Index>, IndexError> {
+        Ok(Box::new(FaultyIndex {
             inner: MemoryIndexes.open(dir)?,
             plan: self.plan.clone(),
         }))
     }
 
-    fn set_aside(&self, _: &Path) -> Result<(), IndexFault> {
+    fn set_aside(&self, _: &Path) -> Result<(), IndexError> {
         self.plan.lock().set_aside += 1;
         Ok(())
     }
@@ -297,37 +297,37 @@ impl OpenIndex for Shaky {
     }
 }
 
-impl Index for ShakyIndex {
-    fn last_within(&self, low: &[u8], high: &[u8]) -> Result<Option<Pair>, IndexFault> {
-        self.step()?;
+impl Index for FaultyIndex {
+    fn last_within(&self, low: &[u8], high: &[u8]) -> Result<Option<IndexEntry>, IndexError> {
+        self.inject_fault()?;
         self.inner.last_within(low, high)
     }
 
-    fn each(&self, prefix: &[u8], visit: &mut dyn FnMut(&[u8], &[u8])) -> Result<(), IndexFault> {
-        self.step()?;
-        self.inner.each(prefix, visit)
+    fn scan_prefix(&self, prefix: &[u8], visit: &mut dyn FnMut(&[u8], &[u8])) -> Result<(), IndexError> {
+        self.inject_fault()?;
+        self.inner.scan_prefix(prefix, visit)
     }
 
-    fn write(&mut self, mut changes: Vec<Change>) -> Result<(), IndexFault> {
-        self.step()?;
+    fn write(&mut self, mut changes: Vec<IndexChange>) -> Result<(), IndexError> {
+        self.inject_fault()?;
         let mut plan = self.plan.lock();
-        if let Some(prefix) = &plan.forgets {
+        if let Some(prefix) = &plan.drop_key_prefix {
             let last = changes.iter().rposition(|(key, _)| key.starts_with(prefix));
             if let Some(last) = last {
                 changes.remove(last);
-                plan.forgets = None;
+                plan.drop_key_prefix = None;
             }
         }
         self.inner.write(changes)
     }
 
-    fn flush(&mut self) -> Result<(), IndexFault> {
-        self.step()?;
+    fn flush(&mut self) -> Result<(), IndexError> {
+        self.inject_fault()?;
         self.inner.flush()
     }
 
-    fn check(&self) -> Result<(), IndexFault> {
-        self.step()
+    fn check(&self) -> Result<(), IndexError> {
+        self.inject_fault()
     }
 
     fn bytes(&self) -> u64 {
@@ -339,13 +339,13 @@ impl Index for ShakyIndex {
 async fn index_error_or_panic_at_any_call_triggers_rebuild_without_wrong_results() {
     for (calls, panics) in (0..25).flat_map(|calls| [(calls, false), (calls, true)]) {
         let disk = MemoryDisk::default();
-        let shaky = Shaky::default();
-        let opened = Archive::open(&env(&disk, 1), dir(), Arc::new(shaky.clone()), SMALL).await;
+        let faulty = FaultyIndexOpener::default();
+        let opened = Archive::open(&env(&disk, 1), dir(), Arc::new(faulty.clone()), SMALL).await;
         let archive = opened.unwrap().0;
-        *shaky.plan.lock() = Plan {
+        *faulty.plan.lock() = FaultPlan {
             calls: Some(calls),
             panics,
-            ..Plan::default()
+            ..FaultPlan::default()
         };
         let all = records(1..25);
         for batch in all.chunks(4) {
@@ -361,12 +361,12 @@ async fn index_error_or_panic_at_any_call_triggers_rebuild_without_wrong_results
         }
         assert_eq!(
             chain(&archive).await.unwrap(),
-            folded(&all),
+            expected_digest(&all),
             "after {calls} calls"
         );
-        assert_eq!(present(&archive, 25).await, all, "after {calls} calls");
-        assert_eq!(shaky.plan.lock().set_aside, 1, "after {calls} calls");
-        assert_eq!(archive.status().await.set_aside, 1);
+        assert_eq!(readable_records(&archive, 25).await, all, "after {calls} calls");
+        assert_eq!(faulty.plan.lock().set_aside, 1, "after {calls} calls");
+        assert_eq!(archive.status().await.index_resets, 1);
     }
 }
 
@@ -374,33 +374,33 @@ async fn index_error_or_panic_at_any_call_triggers_rebuild_without_wrong_results
 async fn lost_index_page_is_detected_by_the_lookup_that_needs_it() {
     for table in 1..=5 {
         let disk = MemoryDisk::default();
-        let shaky = Shaky::default();
-        let opened = Archive::open(&env(&disk, 1), dir(), Arc::new(shaky.clone()), SMALL).await;
+        let faulty = FaultyIndexOpener::default();
+        let opened = Archive::open(&env(&disk, 1), dir(), Arc::new(faulty.clone()), SMALL).await;
         let archive = opened.unwrap().0;
-        shaky.plan.lock().forgets = Some(vec![table]);
+        faulty.plan.lock().drop_key_prefix = Some(vec![table]);
         for n in 1..33 {
-            archive.append(vec![noise(n)]).await.unwrap();
+            archive.append(vec![incompressible_record(n)]).await.unwrap();
         }
-        let page = Page {
+        let page = PageRequest {
             after: None,
             records_max: 100,
         };
-        let all: Vec<Record> = (1..33).map(noise).collect();
-        assert_eq!(present(&archive, 33).await, all);
-        assert_eq!(chain(&archive).await.unwrap(), folded(&all));
-        let found = archive.by_time(Within::default(), page).await.unwrap();
+        let all: Vec<ArchiveRecord> = (1..33).map(incompressible_record).collect();
+        assert_eq!(readable_records(&archive, 33).await, all);
+        assert_eq!(chain(&archive).await.unwrap(), expected_digest(&all));
+        let found = archive.by_time(SearchScope::default(), page).await.unwrap();
         assert_eq!(found.records.len(), 32);
         let found = archive
-            .by_customer(b"web/customer-1", Within::default(), page)
+            .by_customer(b"web/customer-1", SearchScope::default(), page)
             .await
             .unwrap();
         assert_eq!(found.records.len(), 7);
         let found = archive
-            .by_agent("agent-1", Within::default(), page)
+            .by_agent("agent-1", SearchScope::default(), page)
             .await
             .unwrap();
         assert_eq!(found.records.len(), 11);
-        assert_eq!(shaky.plan.lock().set_aside, 1, "table {table}");
+        assert_eq!(faulty.plan.lock().set_aside, 1, "table {table}");
     }
 }
 
@@ -408,32 +408,32 @@ async fn lost_index_page_is_detected_by_the_lookup_that_needs_it() {
 async fn loss_of_the_last_of_several_index_pages_is_detected() {
     for table in 1..=5 {
         let disk = MemoryDisk::default();
-        let shaky = Shaky::default();
+        let faulty = FaultyIndexOpener::default();
         let options = ArchiveOptions::default();
         let env = env(&disk, 1);
-        let opened = Archive::open(&env, dir(), Arc::new(shaky.clone()), options).await;
+        let opened = Archive::open(&env, dir(), Arc::new(faulty.clone()), options).await;
         let archive = opened.unwrap().0;
         // Enough records for more than one page in every table. The ID table has the shortest
         // entries, 307 per page.
         let all = records(1..400);
         archive.append(all.clone()).await.unwrap();
-        shaky.plan.lock().forgets = Some(vec![table]);
+        faulty.plan.lock().drop_key_prefix = Some(vec![table]);
         // Discarding an empty range forces the active file to be finished and indexed.
-        let nothing = Sealing::last_of(u64::MAX);
+        let nothing = SealPosition::last_of(u64::MAX);
         archive.discard(CELL, nothing, nothing).await.unwrap();
-        assert_eq!(shaky.plan.lock().forgets, None);
+        assert_eq!(faulty.plan.lock().drop_key_prefix, None);
         assert_eq!(archive.get(CELL, 399).await.unwrap(), Some(record(399)));
-        assert_eq!(chain(&archive).await.unwrap(), folded(&all));
-        let page = Page {
+        assert_eq!(chain(&archive).await.unwrap(), expected_digest(&all));
+        let page = PageRequest {
             after: None,
             records_max: 1,
         };
-        let newest = archive.by_time(Within::default(), page).await.unwrap();
+        let newest = archive.by_time(SearchScope::default(), page).await.unwrap();
         assert_eq!(newest.records, [record(399)]);
         for n in 0..5 {
             let customer = format!("web/customer-{n}");
             let found = archive
-                .by_customer(customer.as_bytes(), Within::default(), page)
+                .by_customer(customer.as_bytes(), SearchScope::default(), page)
                 .await
                 .unwrap();
             assert_eq!(found.records, [record(395 + n)]);
@@ -441,30 +441,30 @@ async fn loss_of_the_last_of_several_index_pages_is_detected() {
         for (n, last) in [(0, 399), (1, 397), (2, 398)] {
             let agent = format!("agent-{n}");
             let found = archive
-                .by_agent(&agent, Within::default(), page)
+                .by_agent(&agent, SearchScope::default(), page)
                 .await
                 .unwrap();
             assert_eq!(found.records, [record(last)]);
         }
-        assert_eq!(shaky.plan.lock().set_aside, 1, "table {table}");
+        assert_eq!(faulty.plan.lock().set_aside, 1, "table {table}");
     }
 }
 
 #[tokio::test]
 async fn scrub_verifies_the_index_against_the_segments() {
     let disk = MemoryDisk::default();
-    let shaky = Shaky::default();
-    let opened = Archive::open(&env(&disk, 1), dir(), Arc::new(shaky.clone()), SMALL).await;
+    let faulty = FaultyIndexOpener::default();
+    let opened = Archive::open(&env(&disk, 1), dir(), Arc::new(faulty.clone()), SMALL).await;
     let archive = opened.unwrap().0;
     // Drop the page of the seal-order table.
-    shaky.plan.lock().forgets = Some(vec![2]);
+    faulty.plan.lock().drop_key_prefix = Some(vec![2]);
     for n in 1..33 {
-        archive.append(vec![noise(n)]).await.unwrap();
+        archive.append(vec![incompressible_record(n)]).await.unwrap();
     }
-    assert_eq!(shaky.plan.lock().set_aside, 0);
-    scrub_round(&archive).await;
-    assert_eq!(archive.status().await.set_aside, 1);
-    assert_eq!(scrub_round(&archive).await.records, 32);
+    assert_eq!(faulty.plan.lock().set_aside, 0);
+    scrub_pass(&archive).await;
+    assert_eq!(archive.status().await.index_resets, 1);
+    assert_eq!(scrub_pass(&archive).await.records, 32);
 }
 
 #[tokio::test]
@@ -483,14 +483,14 @@ async fn power_loss_at_any_operation_keeps_acknowledged_records() {
         }
         let disk = disk.crash(&Unsynced::Torn(Random::from_seed(seed)));
         let archive = open(&disk).await;
-        let found = present(&archive, 33).await;
+        let found = readable_records(&archive, 33).await;
         assert!(
             found.starts_with(&acknowledged),
             "{operations} operations, seed {seed}"
         );
         assert!(found.len() <= acknowledged.len() + 3);
         archive.append(records(1..33)).await.unwrap();
-        assert_eq!(chain(&archive).await.unwrap(), folded(&records(1..33)));
+        assert_eq!(chain(&archive).await.unwrap(), expected_digest(&records(1..33)));
     }
 }
 
@@ -498,16 +498,16 @@ async fn power_loss_at_any_operation_keeps_acknowledged_records() {
 #[allow(clippy::await_holding_lock, reason = "holding the lock simulates the hang")]
 async fn hung_index_is_abandoned_and_replaced() {
     let disk = MemoryDisk::default();
-    let shaky = Shaky::default();
-    shaky.plan.lock().threaded = true;
-    let opened = Archive::open(&env(&disk, 1), dir(), Arc::new(shaky.clone()), SMALL).await;
+    let faulty = FaultyIndexOpener::default();
+    faulty.plan.lock().threaded = true;
+    let opened = Archive::open(&env(&disk, 1), dir(), Arc::new(faulty.clone()), SMALL).await;
     let archive = opened.unwrap().0;
     for n in 1..10 {
-        archive.append(vec![noise(n)]).await.unwrap();
+        archive.append(vec![incompressible_record(n)]).await.unwrap();
     }
     let hang = Arc::new(Mutex::new(()));
     let held = hang.lock();
-    shaky.plan.lock().hangs = Some(hang.clone());
+    faulty.plan.lock().hangs = Some(hang.clone());
     // No other task can make progress, so the paused clock advances to the timeout.
     tokio::time::pause();
     let asked = archive.get(CELL, 1).await;
@@ -516,13 +516,13 @@ async fn hung_index_is_abandoned_and_replaced() {
         "{asked:?}"
     );
     tokio::time::resume();
-    shaky.plan.lock().hangs = None;
+    faulty.plan.lock().hangs = None;
     let mut asked = archive.get(CELL, 1).await;
     while let Err(ArchiveError::Rebuilding { .. }) = asked {
         asked = archive.get(CELL, 1).await;
     }
-    assert_eq!(asked, Ok(Some(noise(1))));
-    assert_eq!(archive.status().await.set_aside, 1);
+    assert_eq!(asked, Ok(Some(incompressible_record(1))));
+    assert_eq!(archive.status().await.index_resets, 1);
     drop(held);
 }
 
@@ -531,12 +531,12 @@ async fn file_truncated_at_runtime_does_not_stall_scrub_or_rebuild() {
     // Cut off only the last marker, then part of the last block, then everything but the header.
     for (cut, left) in [(24, 16), (40, 12), (1 << 20, 12)] {
         let disk = MemoryDisk::default();
-        let shaky = Shaky::default();
+        let faulty = FaultyIndexOpener::default();
         let env = env(&disk, 1);
-        let opened = Archive::open(&env, dir(), Arc::new(shaky.clone()), SMALL).await;
+        let opened = Archive::open(&env, dir(), Arc::new(faulty.clone()), SMALL).await;
         let archive = opened.unwrap().0;
         for n in (1..17).step_by(4) {
-            let batch = (n..n + 4).map(noise).collect();
+            let batch = (n..n + 4).map(incompressible_record).collect();
             archive.append(batch).await.unwrap();
         }
         let last = archive.status().await.files - 1;
@@ -546,13 +546,13 @@ async fn file_truncated_at_runtime_does_not_stall_scrub_or_rebuild() {
         file.truncate(bytes.saturating_sub(cut).max(64))
             .await
             .unwrap();
-        scrub_round(&archive).await;
+        scrub_pass(&archive).await;
         // Discarding an empty range forces the active file to be finished and indexed.
-        let nothing = Sealing::last_of(u64::MAX);
+        let nothing = SealPosition::last_of(u64::MAX);
         archive.discard(CELL, nothing, nothing).await.unwrap();
-        shaky.plan.lock().calls = Some(0);
+        faulty.plan.lock().calls = Some(0);
         drop(archive.get(CELL, 1).await);
-        let found = present(&archive, 17).await.len();
+        let found = readable_records(&archive, 17).await.len();
         match cut {
             24 => assert_eq!((found, archive.status().await.damages), (left, 0)),
             _ => assert!(

@@ -9,29 +9,29 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use runtime::index::{Index, IndexFault};
+use runtime::index::{Index, IndexError};
 
-use super::core::{Core, Holds};
-use super::entries::{Entries, Hit, Table, hit, key, key_before};
-use super::pages::{Mark, Sheet, Span};
-use super::segment::FileId;
+use super::core::{ArchiveCore, EntryLocation};
+use super::entries::{FileEntries, IndexHit, IndexTable, decode_entry, key, key_before};
+use super::pages::{FileSummary, TableReader, ValueRange};
+use super::segment::SegmentId;
 use super::types::ArchiveError;
 
 /// Maximum number of attempts when a file or the index changes during a lookup. After that the
 /// lookup reports a rebuild to the caller.
-const TRIES_MAX: usize = 4;
+const ATTEMPTS_MAX: usize = 4;
 
 /// The sort direction of a lookup's results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
-    Up,
-    Down,
+    Ascending,
+    Descending,
 }
 
 /// A range query over one index table.
 #[derive(Clone, Debug)]
-pub struct Query {
-    pub table: Table,
+pub struct IndexQuery {
+    pub table: IndexTable,
     /// The hash of the customer or agent, for the tables that are keyed by one.
     pub hash: Option<[u8; 8]>,
     pub cell: Option<u32>,
@@ -45,32 +45,32 @@ pub struct Query {
     pub limit: usize,
 }
 
-impl Query {
+impl IndexQuery {
     /// Returns a query for all stored copies of one conversation.
-    pub fn of_conversation(cell: u32, conversation: u64) -> Self {
+    pub fn for_conversation(cell: u32, conversation: u64) -> Self {
         Self {
-            table: Table::Id,
+            table: IndexTable::Id,
             hash: None,
             cell: Some(cell),
             low: (conversation, conversation),
             high: (conversation, conversation),
             before: None,
-            direction: Direction::Up,
+            direction: Direction::Ascending,
             limit: 1,
         }
     }
 
-    fn takes(&self, file: FileId, mark: &Mark) -> bool {
-        let customer = (self.table == Table::Customer)
+    fn may_match(&self, file: SegmentId, summary: &FileSummary) -> bool {
+        let customer = (self.table == IndexTable::Customer)
             .then_some(self.hash)
             .flatten();
         self.cell.is_none_or(|cell| cell == file.cell)
-            && mark.span(self.table).meets(&(self.low.0..=self.high.0))
-            && customer.is_none_or(|hash| mark.customers.may_hold(&hash))
+            && summary.span(self.table).overlaps(&(self.low.0..=self.high.0))
+            && customer.is_none_or(|hash| summary.customers.may_contain(&hash))
     }
 
     /// Returns the key range to read from `file`, or `None` if it is empty.
-    fn keys(&self, file: FileId) -> Option<RangeInclusive<Vec<u8>>> {
+    fn keys(&self, file: SegmentId) -> Option<RangeInclusive<Vec<u8>>> {
         let low = key(self.table, self.hash, self.low.0, self.low.1);
         let mut high = key(self.table, self.hash, self.high.0, self.high.1);
         if let Some((major, conversation, cell)) = self.before {
@@ -84,68 +84,68 @@ impl Query {
         (low <= high).then_some(low..=high)
     }
 
-    fn in_memory(&self, file: FileId, entries: &Entries, hits: &mut Vec<Hit>) {
+    fn search_memory(&self, file: SegmentId, entries: &FileEntries, hits: &mut Vec<IndexHit>) {
         let Some(keys) = self.keys(file) else { return };
         let within = entries.within(self.table, &keys.start()[..]..=&keys.end()[..]);
-        let found = within.filter_map(|entry| hit(self.table, file, entry));
+        let found = within.filter_map(|entry| decode_entry(self.table, file, entry));
         match self.direction {
-            Direction::Up => hits.extend(found.take(self.limit)),
-            Direction::Down => hits.extend(found.rev().take(self.limit)),
+            Direction::Ascending => hits.extend(found.take(self.limit)),
+            Direction::Descending => hits.extend(found.rev().take(self.limit)),
         }
     }
 
-    fn in_index(
+    fn search_index(
         &self,
         index: &dyn Index,
-        file: FileId,
-        hits: &mut Vec<Hit>,
-    ) -> Result<(), IndexFault> {
+        file: SegmentId,
+        hits: &mut Vec<IndexHit>,
+    ) -> Result<(), IndexError> {
         let Some(keys) = self.keys(file) else {
             return Ok(());
         };
-        let sheet = Sheet {
+        let table_reader = TableReader {
             index,
             file,
             table: self.table,
         };
         let enough = hits.len() + self.limit;
         let mut visit = |entry: &[u8]| {
-            hits.extend(hit(self.table, file, entry));
+            hits.extend(decode_entry(self.table, file, entry));
             hits.len() < enough
         };
         let keys = &keys.start()[..]..=&keys.end()[..];
         match self.direction {
-            Direction::Up => sheet.up(keys, &mut visit),
-            Direction::Down => sheet.down(keys, &mut visit),
+            Direction::Ascending => table_reader.scan_ascending(keys, &mut visit),
+            Direction::Descending => table_reader.scan_descending(keys, &mut visit),
         }
     }
 
-    fn sort(&self, hits: &mut [Hit]) {
+    fn sort(&self, hits: &mut [IndexHit]) {
         hits.sort_by(|a, b| match self.direction {
-            Direction::Up => a.rank().cmp(&b.rank()),
-            Direction::Down => b.rank().cmp(&a.rank()),
+            Direction::Ascending => a.sort_key().cmp(&b.sort_key()),
+            Direction::Descending => b.sort_key().cmp(&a.sort_key()),
         });
     }
 
     /// Returns true if `hits` already holds `limit` records that sort before anything in `span`, so
     /// the remaining files can be skipped.
-    fn is_settled(&self, hits: &[Hit], span: Span) -> bool {
+    fn has_enough_hits(&self, hits: &[IndexHit], span: ValueRange) -> bool {
         let ahead = hits.iter().filter(|hit| match self.direction {
-            Direction::Up => hit.major < span.min,
-            Direction::Down => hit.major > span.max,
+            Direction::Ascending => hit.major < span.min,
+            Direction::Descending => hit.major > span.max,
         });
-        let records: BTreeSet<(u64, u64, u32)> = ahead.map(Hit::rank).collect();
+        let records: BTreeSet<(u64, u64, u32)> = ahead.map(IndexHit::sort_key).collect();
         records.len() >= self.limit
     }
 
     /// Sorts `hits` and truncates it to the first `limit` records, keeping all copies of each.
-    fn cut(&self, hits: &mut Vec<Hit>) {
+    fn truncate_to_limit(&self, hits: &mut Vec<IndexHit>) {
         self.sort(hits);
         let mut records = 0;
         let mut last = None;
         let kept = hits.iter().take_while(|hit| {
-            records += usize::from(last != Some(hit.rank()));
-            last = Some(hit.rank());
+            records += usize::from(last != Some(hit.sort_key()));
+            last = Some(hit.sort_key());
             records <= self.limit
         });
         let kept = kept.count();
@@ -154,77 +154,77 @@ impl Query {
 }
 
 /// A query in progress: the hits from memory and the indexed files that remain to be searched.
-struct Plan {
-    query: Query,
-    hits: Vec<Hit>,
-    files: Vec<(FileId, Arc<Mark>)>,
+struct QueryPlan {
+    query: IndexQuery,
+    hits: Vec<IndexHit>,
+    files: Vec<(SegmentId, Arc<FileSummary>)>,
 }
 
-impl Plan {
-    fn run(mut self, index: &dyn Index) -> Result<Vec<Hit>, IndexFault> {
+impl QueryPlan {
+    fn run(mut self, index: &dyn Index) -> Result<Vec<IndexHit>, IndexError> {
         let table = self.query.table;
         match self.query.direction {
-            Direction::Up => self.files.sort_by_key(|(_, mark)| mark.span(table).min),
-            Direction::Down => {
+            Direction::Ascending => self.files.sort_by_key(|(_, summary)| summary.span(table).min),
+            Direction::Descending => {
                 self.files
-                    .sort_by_key(|(_, mark)| std::cmp::Reverse(mark.span(table).max));
+                    .sort_by_key(|(_, summary)| std::cmp::Reverse(summary.span(table).max));
             }
         }
-        for (file, mark) in &self.files {
-            if self.query.is_settled(&self.hits, mark.span(table)) {
+        for (file, summary) in &self.files {
+            if self.query.has_enough_hits(&self.hits, summary.span(table)) {
                 break;
             }
-            self.query.in_index(index, *file, &mut self.hits)?;
+            self.query.search_index(index, *file, &mut self.hits)?;
         }
-        self.query.cut(&mut self.hits);
+        self.query.truncate_to_limit(&mut self.hits);
         Ok(self.hits)
     }
 }
 
-impl Core {
+impl ArchiveCore {
     /// Runs the queries and returns the sorted hits of each.
     pub async fn look_up(
         self: &Arc<Self>,
-        queries: Vec<Query>,
-    ) -> Result<Vec<Vec<Hit>>, ArchiveError> {
-        for _ in 0..TRIES_MAX {
-            self.until_whole().await?;
+        queries: Vec<IndexQuery>,
+    ) -> Result<Vec<Vec<IndexHit>>, ArchiveError> {
+        for _ in 0..ATTEMPTS_MAX {
+            self.wait_for_index().await?;
             let Some((index, plans)) = self.plan(&queries) else {
                 continue;
             };
-            let marks: Vec<(FileId, Arc<Mark>)> =
+            let summaries: Vec<(SegmentId, Arc<FileSummary>)> =
                 plans.iter().flat_map(|plan| plan.files.clone()).collect();
-            let answered = index
+            let result = index
                 .run(|index| plans.into_iter().map(|plan| plan.run(index)).collect())
                 .await;
-            match answered {
+            match result {
                 Ok(hits) => return Ok(hits),
-                Err(IndexFault::Page { file, .. }) if self.has_changed(file, &marks) => {}
-                Err(fault) => self.fault(index.generation, &fault),
+                Err(IndexError::Page { file, .. }) if self.has_changed(file, &summaries) => {}
+                Err(fault) => self.reset_index(index.generation, &fault),
             }
         }
-        Err(self.rebuilding())
+        Err(self.rebuilding_error())
     }
 
-    fn plan(&self, queries: &[Query]) -> Option<(super::index::Opened, Vec<Plan>)> {
+    fn plan(&self, queries: &[IndexQuery]) -> Option<(super::index::IndexHandle, Vec<QueryPlan>)> {
         let state = self.state.lock();
         let index = state.index.clone()?;
-        if !state.is_whole() {
+        if !state.is_index_ready() {
             return None;
         }
         let plans = queries.iter().map(|query| {
-            let mut plan = Plan {
+            let mut plan = QueryPlan {
                 query: query.clone(),
                 hits: Vec::new(),
                 files: Vec::new(),
             };
             for (&id, file) in &state.files {
-                match &file.holds {
-                    Holds::Active(entries) if query.cell.is_none_or(|cell| cell == id.cell) => {
-                        query.in_memory(id, entries, &mut plan.hits);
+                match &file.entry_location {
+                    EntryLocation::InMemory(entries) if query.cell.is_none_or(|cell| cell == id.cell) => {
+                        query.search_memory(id, entries, &mut plan.hits);
                     }
-                    Holds::Indexed(mark) if query.takes(id, mark) => {
-                        plan.files.push((id, mark.clone()));
+                    EntryLocation::Indexed(summary) if query.may_match(id, summary) => {
+                        plan.files.push((id, summary.clone()));
                     }
                     _ => {}
                 }
@@ -235,14 +235,14 @@ impl Core {
     }
 
     /// Returns true if `file` was removed or reindexed since `summaries` was read.
-    fn has_changed(&self, file: u64, marks: &[(FileId, Arc<Mark>)]) -> bool {
-        let file = FileId::unpacked(file);
+    fn has_changed(&self, file: u64, summaries: &[(SegmentId, Arc<FileSummary>)]) -> bool {
+        let file = SegmentId::from_packed(file);
         let state = self.state.lock();
-        let Some((_, before)) = marks.iter().find(|(id, _)| *id == file) else {
+        let Some((_, before)) = summaries.iter().find(|(id, _)| *id == file) else {
             return false;
         };
-        match state.files.get(&file).map(|state| &state.holds) {
-            Some(Holds::Indexed(mark)) => !Arc::ptr_eq(mark, before),
+        match state.files.get(&file).map(|state| &state.entry_location) {
+            Some(EntryLocation::Indexed(summary)) => !Arc::ptr_eq(summary, before),
             _ => true,
         }
     }

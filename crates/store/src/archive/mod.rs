@@ -14,7 +14,7 @@
 //! order* sorts by seal index and then by conversation ID.
 
 mod block;
-mod builder;
+mod index_builder;
 mod core;
 mod discard;
 mod entries;
@@ -28,7 +28,7 @@ mod recover;
 mod scrub;
 mod segment;
 mod sled_index;
-mod sums;
+mod totals;
 mod types;
 mod writer;
 
@@ -36,28 +36,28 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use runtime::index::OpenIndex;
+use runtime::index::IndexFactory;
 use runtime::mailbox::{Sender, bounded};
 use runtime::{Env, supervise};
 use tokio::sync::oneshot;
 
-use self::core::Core;
+use self::core::ArchiveCore;
 use self::recover::recover;
-use self::writer::{Mail, Writer};
+use self::writer::{ArchiveRequest, SegmentWriter};
 
 pub use sled_index::SledIndexes;
-pub use sums::{Dimension, Figures, LABELS_MAX, LABELS_OF_FILE_MAX, Label, WITHIN_S};
+pub use totals::{Dimension, ReportTotals, LABELS_MAX, LABELS_PER_FILE_MAX, ReportLabel, WAIT_THRESHOLDS_S};
 pub use types::{
     AGENTS_MAX, APPEND_BYTES_MAX, APPEND_RECORDS_MAX, ArchiveError, ArchiveNotice,
     ArchiveOpenError, ArchiveOptions, ArchiveStatus, BLOB_BYTES_MAX, CUSTOMER_BYTES_MAX,
-    ChainError, Chained, Damage, Facts, Found, HASHES_MAX, Hash16, Hashed, Hashes, IndexState,
-    Keep, Lost, NAME_BYTES_MAX, OpenReport, PAGE_BYTES_MAX, PAGE_RECORDS_MAX, Page, PageToken,
-    Pruned, Record, Scrubbed, Sealed, Sealing, Within, blob_hash, chain_step,
+    ChainError, RangeDigest, DamagedRegion, ReportFacts, SearchResults, HASHES_MAX, Hash16, RecordHash, RecordHashPage, IndexState,
+    CellRetention, UnreadableRecord, NAME_BYTES_MAX, ArchiveOpenReport, PAGE_BYTES_MAX, PAGE_RECORDS_MAX, PageRequest, PageToken,
+    PruneReport, ArchiveRecord, ScrubReport, SealOrderPage, SealPosition, SearchScope, blob_hash, chain_step,
 };
 
 /// Capacity of the writer task's queue: enough for one append and one repair per cell, plus a
 /// prune. Callers wait when it is full.
-const WAITING_OPERATIONS_MAX: usize = 64;
+const REQUEST_QUEUE_CAPACITY: usize = 64;
 /// Maximum number of unindexed segment bytes for which `open` waits. It covers the files that were
 /// being written when the process ended. A larger backlog is indexed in the background.
 const OPEN_BUILD_BYTES_MAX: u64 = 256 << 20;
@@ -68,8 +68,8 @@ const OPEN_BUILD_WAIT: Duration = Duration::from_secs(30);
 /// dropped.
 #[derive(Clone)]
 pub struct Archive {
-    core: Arc<Core>,
-    mail: Sender<Mail>,
+    core: Arc<ArchiveCore>,
+    requests: Sender<ArchiveRequest>,
 }
 
 impl Archive {
@@ -82,33 +82,33 @@ impl Archive {
     pub async fn open(
         env: &Env,
         dir: &Path,
-        opener: Arc<dyn OpenIndex>,
+        opener: Arc<dyn IndexFactory>,
         options: ArchiveOptions,
-    ) -> Result<(Self, OpenReport), ArchiveOpenError> {
-        let core = Arc::new(Core::new(env, dir.to_owned(), opener, options));
+    ) -> Result<(Self, ArchiveOpenReport), ArchiveOpenError> {
+        let core = Arc::new(ArchiveCore::new(env, dir.to_owned(), opener, options));
         recover(&core).await?;
         let unindexed = core.state.lock().unindexed_bytes();
         if unindexed <= OPEN_BUILD_BYTES_MAX {
-            let mut whole = core.whole.subscribe();
+            let mut index_ready = core.index_ready.subscribe();
             // A timeout is not an error: the archive opens and the rebuild continues in the
             // background.
-            drop(tokio::time::timeout(OPEN_BUILD_WAIT, whole.wait_for(|whole| *whole)).await);
+            drop(tokio::time::timeout(OPEN_BUILD_WAIT, index_ready.wait_for(|index_ready| *index_ready)).await);
         }
-        let (mail, receiver) = bounded("archive", WAITING_OPERATIONS_MAX);
-        let writer = Writer::new(core.clone(), receiver);
+        let (requests, receiver) = bounded("archive", REQUEST_QUEUE_CAPACITY);
+        let writer = SegmentWriter::new(core.clone(), receiver);
         // A panic closes the request queue, so callers get `ArchiveError::Closed`. Appended records
         // are unaffected.
         supervise(&env.edge, "archive", writer.run(), || {}).detach();
         let report = {
             let state = core.state.lock();
-            OpenReport {
+            ArchiveOpenReport {
                 files: state.files.len() as u64,
                 bytes: state.files.values().map(|file| file.bytes).sum(),
                 notices: state.notices.iter().cloned().collect(),
-                rebuilding: !state.is_whole(),
+                rebuilding: !state.is_index_ready(),
             }
         };
-        Ok((Self { core, mail }, report))
+        Ok((Self { core, requests }, report))
     }
 
     /// Archives `records`. On success they are durable and have been read back and compared.
@@ -118,8 +118,8 @@ impl Archive {
     /// [`ArchiveError::Conflict`]. A batch is limited to [`APPEND_RECORDS_MAX`] records and
     /// [`APPEND_BYTES_MAX`] bytes. After an error some records may have been stored; retry the
     /// whole batch.
-    pub async fn append(&self, records: Vec<Record>) -> Result<(), ArchiveError> {
-        self.ask(|answer| Mail::Append(records, answer)).await
+    pub async fn append(&self, records: Vec<ArchiveRecord>) -> Result<(), ArchiveError> {
+        self.request(|reply| ArchiveRequest::Append(records, reply)).await
     }
 
     /// Discards the currently stored records of `cell` from `from` to `to`, inclusive.
@@ -127,21 +127,21 @@ impl Archive {
     /// Use this for records that are damaged or differ from the history that the replicas agreed
     /// on. Discarded records are never served again, and the same conversations can be archived
     /// again. Their disk space is reclaimed when their files are pruned.
-    pub async fn discard(&self, cell: u32, from: Sealing, to: Sealing) -> Result<(), ArchiveError> {
-        let mail = |answer| Mail::Discard {
+    pub async fn discard(&self, cell: u32, from: SealPosition, to: SealPosition) -> Result<(), ArchiveError> {
+        let mail = |reply| ArchiveRequest::Discard {
             cell,
             from,
             to,
-            answer,
+            answer: reply,
         };
-        self.ask(mail).await
+        self.request(mail).await
     }
 
     /// Durably marks the records of `cell` sealed up to log index `upto` as evicted for lack of
     /// space, as if this node had pruned them. Any that are stored here remain until they are
     /// pruned.
-    pub async fn forgo(&self, cell: u32, upto: u64) -> Result<(), ArchiveError> {
-        self.ask(|answer| Mail::Forgo { cell, upto, answer }).await
+    pub async fn mark_evicted(&self, cell: u32, upto: u64) -> Result<(), ArchiveError> {
+        self.request(|reply| ArchiveRequest::MarkEvicted { cell, upto, answer: reply }).await
     }
 
     /// Deletes files that contain only expired records, then evicts the oldest files while the
@@ -149,14 +149,14 @@ impl Archive {
     ///
     /// Cells without a retention policy keep all their files, and while any such cell has files,
     /// nothing is evicted for lack of space.
-    pub async fn prune(&self, keeps: Vec<Keep>) -> Result<Pruned, ArchiveError> {
-        self.ask(|answer| Mail::Prune { keeps, answer }).await
+    pub async fn prune(&self, policies: Vec<CellRetention>) -> Result<PruneReport, ArchiveError> {
+        self.request(|reply| ArchiveRequest::Prune { keeps: policies, answer: reply }).await
     }
 
     /// Flushes all pending entries to the index and stops the writer task. Later operations fail.
     pub async fn close(&self) {
-        let (answer, closed) = oneshot::channel();
-        if self.mail.send(Mail::Close(answer)).await.is_ok() {
+        let (reply, closed) = oneshot::channel();
+        if self.requests.send(ArchiveRequest::Close(reply)).await.is_ok() {
             // An error means that the task has already ended.
             let _ = closed.await;
         }
@@ -167,13 +167,13 @@ impl Archive {
         let index = self.core.state.lock().index.clone();
         let mut bytes = 0;
         if let Some(index) = index {
-            let asked = index.run(|index| {
+            let result = index.run(|index| {
                 index.check()?;
                 Ok(index.bytes())
             });
-            match asked.await {
+            match result.await {
                 Ok(found) => bytes = found,
-                Err(fault) => self.core.fault(index.generation, &fault),
+                Err(fault) => self.core.reset_index(index.generation, &fault),
             }
         }
         self.core.status(bytes)
@@ -181,18 +181,18 @@ impl Archive {
 
     /// Returns and clears the recovery and damage notices since the last call, including those from
     /// opening. Only the last 64 are kept.
-    pub fn notices(&self) -> Vec<ArchiveNotice> {
+    pub fn take_notices(&self) -> Vec<ArchiveNotice> {
         self.core.state.lock().notices.drain(..).collect()
     }
 
-    async fn ask<T>(
+    async fn request<T>(
         &self,
-        mail: impl FnOnce(writer::Answer<T>) -> Mail,
+        mail: impl FnOnce(writer::ReplySender<T>) -> ArchiveRequest,
     ) -> Result<T, ArchiveError> {
-        let (answer, answered) = oneshot::channel();
-        let sent = self.mail.send(mail(answer)).await;
+        let (reply, response) = oneshot::channel();
+        let sent = self.requests.send(mail(reply)).await;
         sent.map_err(|_| ArchiveError::Closed)?;
-        answered.await.map_err(|_| ArchiveError::Closed)?
+        response.await.map_err(|_| ArchiveError::Closed)?
     }
 }
 
@@ -203,7 +203,7 @@ mod damage_test;
 #[cfg(test)]
 mod full_test;
 #[cfg(test)]
-mod lying_test;
+mod faulty_disk_test;
 #[cfg(test)]
 mod model_test;
 #[cfg(test)]
@@ -211,4 +211,4 @@ mod prune_test;
 #[cfg(test)]
 mod sled_test;
 #[cfg(test)]
-mod sums_test;
+mod totals_test;

@@ -21,17 +21,17 @@ enum Step {
         records: u64,
         bytes: usize,
     },
-    Again {
-        share: u64,
+    AppendDuplicates {
+        percent: u64,
     },
     Discard {
         cell: u32,
-        share: u64,
+        percent: u64,
         length: u64,
     },
     Prune {
         cell: u32,
-        share: u64,
+        percent: u64,
     },
     Scrub,
     Close,
@@ -47,10 +47,10 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
         10 => (cell.clone(), 0..6_u64, 1..20_u64, 0..600_usize)
             .prop_map(|(cell, day, records, bytes)| Step::Append { cell, day, records, bytes }),
-        2 => (0..101_u64).prop_map(|share| Step::Again { share }),
+        2 => (0..101_u64).prop_map(|percent| Step::AppendDuplicates { share: percent }),
         1 => (cell.clone(), 0..101_u64, 0..9_u64)
-            .prop_map(|(cell, share, length)| Step::Discard { cell, share, length }),
-        1 => (cell, 0..101_u64).prop_map(|(cell, share)| Step::Prune { cell, share }),
+            .prop_map(|(cell, percent, length)| Step::Discard { cell, share: percent, length }),
+        1 => (cell, 0..101_u64).prop_map(|(cell, percent)| Step::Prune { cell, share: percent }),
         1 => Just(Step::Scrub),
         1 => Just(Step::Close),
         2 => (0..40_u64, 0..3_u8, any::<u64>())
@@ -61,18 +61,18 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 const OPTIONS: ArchiveOptions = SMALL;
 
-type Records = BTreeMap<(u32, u64), Record>;
+type Records = BTreeMap<(u32, u64), ArchiveRecord>;
 
-struct World {
+struct Harness {
     disk: MemoryDisk,
     archive: Archive,
     acknowledged: Records,
     /// Records whose append was interrupted by a power loss. They may or may not be stored.
-    perhaps: Records,
+    in_doubt: Records,
     next: u64,
 }
 
-impl World {
+impl Harness {
     async fn new() -> Self {
         let disk = MemoryDisk::default();
         let archive = open_report(&disk, OPTIONS).await.0;
@@ -80,16 +80,16 @@ impl World {
             disk,
             archive,
             acknowledged: Records::new(),
-            perhaps: Records::new(),
+            in_doubt: Records::new(),
             next: 1,
         }
     }
 
-    fn batch(&mut self, cell: u32, day: u64, records: u64, bytes: usize) -> Vec<Record> {
+    fn batch(&mut self, cell: u32, day: u64, records: u64, bytes: usize) -> Vec<ArchiveRecord> {
         let from = self.next;
         self.next += records;
         (from..self.next)
-            .map(|n| Record {
+            .map(|n| ArchiveRecord {
                 cell,
                 // Some log entries seal several conversations.
                 sealed: n / 3 * 3,
@@ -100,7 +100,7 @@ impl World {
             .collect()
     }
 
-    async fn take(&mut self, step: Step) {
+    async fn apply(&mut self, step: Step) {
         match step {
             Step::Append {
                 cell,
@@ -112,9 +112,9 @@ impl World {
                 self.archive.append(batch.clone()).await.unwrap();
                 self.acknowledged.extend(keyed(batch));
             }
-            Step::Again { share } => {
-                let nth = self.acknowledged.len() as u64 * share / 101;
-                let again: Vec<Record> = self
+            Step::AppendDuplicates { percent } => {
+                let nth = self.acknowledged.len() as u64 * percent / 101;
+                let again: Vec<ArchiveRecord> = self
                     .acknowledged
                     .values()
                     .skip(nth as usize)
@@ -125,10 +125,10 @@ impl World {
             }
             Step::Discard {
                 cell,
-                share,
+                percent,
                 length,
-            } => self.discard(cell, share, length).await,
-            Step::Prune { cell, share } => self.prune(cell, share).await,
+            } => self.discard(cell, percent, length).await,
+            Step::Prune { cell, percent } => self.prune(cell, percent).await,
             Step::Scrub => {
                 let step = self.archive.scrub_step(1 << 20).await.unwrap();
                 assert_eq!(step.damages, 0);
@@ -147,18 +147,18 @@ impl World {
 
     /// Prunes the archive and updates the model. An expired record is removed only when its whole
     /// file has expired.
-    async fn prune(&mut self, cell: u32, share: u64) {
-        let after = self.next * share / 101;
-        let keep = Keep {
+    async fn prune(&mut self, cell: u32, percent: u64) {
+        let expired_upto = self.next * percent / 101;
+        let policy = CellRetention {
             cell,
-            after,
-            spared_after: after,
-            ends: Vec::new(),
-            before: None,
+            expired_upto,
+            protected_after: expired_upto,
+            range_ends: Vec::new(),
+            replicated_after: None,
         };
-        self.archive.prune(vec![keep]).await.unwrap();
+        self.archive.prune(vec![policy]).await.unwrap();
         let old = self.acknowledged.iter();
-        let old = old.filter(|(_, record)| record.cell == cell && record.sealed <= after);
+        let old = old.filter(|(_, record)| record.cell == cell && record.sealed <= expired_upto);
         let old: Vec<(u32, u64)> = old.map(|(key, _)| *key).collect();
         for key in old {
             if self.archive.get(key.0, key.1).await.unwrap().is_none() {
@@ -167,15 +167,15 @@ impl World {
         }
     }
 
-    async fn discard(&mut self, cell: u32, share: u64, length: u64) {
-        let from = Sealing {
-            sealed: self.next * share / 101,
+    async fn discard(&mut self, cell: u32, percent: u64, length: u64) {
+        let from = SealPosition {
+            sealed: self.next * percent / 101,
             conversation: 0,
         };
-        let to = Sealing::last_of(from.sealed + length);
+        let to = SealPosition::last_of(from.sealed + length);
         self.archive.discard(cell, from, to).await.unwrap();
         self.acknowledged
-            .retain(|_, record| record.cell != cell || !(from..=to).contains(&record.sealing()));
+            .retain(|_, record| record.cell != cell || !(from..=to).contains(&record.seal_position()));
     }
 
     async fn power_loss(&mut self, after: u64, unsynced: u8, seed: u64) {
@@ -185,7 +185,7 @@ impl World {
             let batch = self.batch(1 + round as u32 % 2, round % 3, 1 + seed % 7, 300);
             match self.archive.append(batch.clone()).await {
                 Ok(()) => self.acknowledged.extend(keyed(batch)),
-                Err(_) => self.perhaps.extend(keyed(batch)),
+                Err(_) => self.in_doubt.extend(keyed(batch)),
             }
         }
         let unsynced = match unsynced {
@@ -200,10 +200,10 @@ impl World {
     async fn reopen(&mut self) {
         let (archive, report) = open_report(&self.disk, OPTIONS).await;
         self.archive = archive;
-        let torn = |notice: &ArchiveNotice| matches!(notice, ArchiveNotice::TornTailCut { .. });
+        let torn = |notice: &ArchiveNotice| matches!(notice, ArchiveNotice::TornTailTruncated { .. });
         assert!(report.notices.iter().all(torn), "{report:?}");
         // An unacknowledged record that survived the crash must remain from now on.
-        for (key, record) in std::mem::take(&mut self.perhaps) {
+        for (key, record) in std::mem::take(&mut self.in_doubt) {
             if self.archive.get(key.0, key.1).await.unwrap().is_some() {
                 self.acknowledged.insert(key, record);
             }
@@ -212,17 +212,17 @@ impl World {
 
     async fn check(&self) {
         for cell in 1..3 {
-            let mut wanted: Vec<Record> = self
+            let mut wanted: Vec<ArchiveRecord> = self
                 .acknowledged
                 .values()
                 .filter(|record| record.cell == cell)
                 .cloned()
                 .collect();
-            wanted.sort_by_key(Record::sealing);
+            wanted.sort_by_key(ArchiveRecord::seal_position);
             let mut found = Vec::new();
-            let mut after = Sealing::default();
+            let mut after = SealPosition::default();
             loop {
-                let page = self.archive.in_order(cell, after, u64::MAX).await.unwrap();
+                let page = self.archive.in_seal_order(cell, after, u64::MAX).await.unwrap();
                 found.extend(page.records);
                 let Some(next) = page.next else { break };
                 after = next;
@@ -234,7 +234,7 @@ impl World {
                 .await
                 .unwrap();
             let unsealed = wanted.iter().filter(|record| record.sealed == 0).count();
-            assert_eq!(chained, folded(&wanted[unsealed..]));
+            assert_eq!(chained, expected_digest(&wanted[unsealed..]));
         }
         let customers: BTreeSet<&Bytes> = self
             .acknowledged
@@ -242,16 +242,16 @@ impl World {
             .map(|record| &record.customer)
             .collect();
         for customer in customers {
-            let page = Page {
+            let page = PageRequest {
                 after: None,
                 records_max: 5,
             };
             let found = self
                 .archive
-                .by_customer(customer, Within::default(), page)
+                .by_customer(customer, SearchScope::default(), page)
                 .await
                 .unwrap();
-            let mut wanted: Vec<&Record> = self
+            let mut wanted: Vec<&ArchiveRecord> = self
                 .acknowledged
                 .values()
                 .filter(|record| record.customer == customer)
@@ -262,7 +262,7 @@ impl World {
         for cell in 1..3 {
             let figures = self
                 .archive
-                .figures(cell, Dimension::Queue, 0..=u32::MAX)
+                .report_totals(cell, Dimension::Queue, 0..=u32::MAX)
                 .await
                 .unwrap();
             let closed: u64 = figures.values().map(|figures| figures.closed).sum();
@@ -272,7 +272,7 @@ impl World {
     }
 }
 
-fn keyed(batch: Vec<Record>) -> impl Iterator<Item = ((u32, u64), Record)> {
+fn keyed(batch: Vec<ArchiveRecord>) -> impl Iterator<Item = ((u32, u64), ArchiveRecord)> {
     batch
         .into_iter()
         .map(|record| ((record.cell, record.conversation), record))
@@ -294,13 +294,13 @@ proptest! {
     #[test]
     fn acknowledged_records_remain_until_discarded_or_pruned(steps in steps()) {
         run(async {
-            let mut world = World::new().await;
+            let mut harness = Harness::new().await;
             for step in steps {
-                world.take(step).await;
-                world.check().await;
+                harness.apply(step).await;
+                harness.check().await;
             }
-            world.power_loss(0, 0, 0).await;
-            world.check().await;
+            harness.power_loss(0, 0, 0).await;
+            harness.check().await;
         });
     }
 }

@@ -14,45 +14,45 @@
 use std::ops::RangeInclusive;
 
 use bytes::{Buf, Bytes};
-use runtime::index::{Index, IndexFault};
+use runtime::index::{Index, IndexError};
 
-use super::block::{get_bytes, get_dimension, get_number, get_text, put_bytes, put_number};
-use super::entries::{Entries, Sums, Table, hit};
-use super::segment::FileId;
-use super::sums::Figures;
+use super::block::{get_bytes, get_dimension, get_varint, get_text, put_bytes, put_varint};
+use super::entries::{FileEntries, LabelTotals, IndexTable, decode_entry};
+use super::segment::SegmentId;
+use super::totals::ReportTotals;
 
 /// Maximum total size of the entries in one page, in bytes.
 const PAGE_BYTES: usize = 4_000;
 /// The format version of summaries and pages. An index with any other version is rebuilt.
 const FORMAT: u8 = 3;
 /// The first byte of every summary key. It sorts before all table prefixes.
-pub const MARKS: u8 = 0;
+pub const SUMMARY_PREFIX: u8 = 0;
 /// Bloom filter bits per customer, for a false positive rate of about 1%.
 const FILTER_BITS: usize = 10;
 const FILTER_PROBES: u64 = 5;
 
 /// The summary of one indexed file: covered length, key ranges, customer filter and report totals.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Mark {
+pub struct FileSummary {
     /// The number of bytes of the file that the index entries cover.
     pub bytes: u64,
     pub records: u32,
     /// The smallest and largest conversation ID in the file.
-    pub conversations: Span,
-    pub sealed: Span,
-    pub closed: Span,
-    pub customers: Filter,
-    pub sums: Sums,
+    pub conversations: ValueRange,
+    pub sealed: ValueRange,
+    pub closed: ValueRange,
+    pub customers: CustomerFilter,
+    pub totals: LabelTotals,
 }
 
 /// The minimum and maximum of a set of values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Span {
+pub struct ValueRange {
     pub min: u64,
     pub max: u64,
 }
 
-impl Default for Span {
+impl Default for ValueRange {
     /// Returns the empty range, which overlaps nothing.
     fn default() -> Self {
         Self {
@@ -62,14 +62,14 @@ impl Default for Span {
     }
 }
 
-impl Span {
-    pub fn meets(&self, range: &RangeInclusive<u64>) -> bool {
+impl ValueRange {
+    pub fn overlaps(&self, range: &RangeInclusive<u64>) -> bool {
         self.min <= *range.end() && *range.start() <= self.max
     }
 
-    fn of(entries: &Entries, table: Table, file: FileId) -> Self {
-        let major = |entry| hit(table, file, entry).map(|hit| hit.major);
-        let mut all = entries.of(table);
+    fn from_entries(entries: &FileEntries, table: IndexTable, file: SegmentId) -> Self {
+        let major = |entry| decode_entry(table, file, entry).map(|hit| hit.major);
+        let mut all = entries.iter_table(table);
         let first = all.next().and_then(major);
         let last = all.next_back().and_then(major).or(first);
         match (first, last) {
@@ -81,13 +81,13 @@ impl Span {
 
 /// A Bloom filter over the customer hashes of one file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Filter {
+pub struct CustomerFilter {
     bits: Bytes,
 }
 
-impl Filter {
-    fn of(entries: &Entries) -> Self {
-        let hashes = || entries.of(Table::Customer).map(|entry| &entry[..8]);
+impl CustomerFilter {
+    fn from_entries(entries: &FileEntries) -> Self {
+        let hashes = || entries.iter_table(IndexTable::Customer).map(|entry| &entry[..8]);
         let mut bits = vec![0_u8; hashes().count() * FILTER_BITS / 8 + 8];
         for hash in hashes() {
             for bit in Self::probes(hash, bits.len()) {
@@ -97,7 +97,7 @@ impl Filter {
         Self { bits: bits.into() }
     }
 
-    pub fn may_hold(&self, hash: &[u8]) -> bool {
+    pub fn may_contain(&self, hash: &[u8]) -> bool {
         !self.bits.is_empty()
             && Self::probes(hash, self.bits.len())
                 .all(|bit| self.bits[bit / 8] & 1 << (bit % 8) != 0)
@@ -110,104 +110,104 @@ impl Filter {
     }
 }
 
-impl Mark {
+impl FileSummary {
     /// Builds the summary of a file whose first `bytes` bytes are covered by `entries`.
-    pub fn of(file: FileId, entries: &Entries, bytes: u64) -> Self {
+    pub fn build(file: SegmentId, entries: &FileEntries, bytes: u64) -> Self {
         Self {
             bytes,
             records: entries.records,
-            conversations: Span::of(entries, Table::Id, file),
-            sealed: Span::of(entries, Table::Order, file),
-            closed: Span::of(entries, Table::Time, file),
-            customers: Filter::of(entries),
-            sums: entries.sums.clone(),
+            conversations: ValueRange::from_entries(entries, IndexTable::Id, file),
+            sealed: ValueRange::from_entries(entries, IndexTable::SealOrder, file),
+            closed: ValueRange::from_entries(entries, IndexTable::Time, file),
+            customers: CustomerFilter::from_entries(entries),
+            totals: entries.totals.clone(),
         }
     }
 
     /// Returns the range of the primary sort value of `table` in this file.
-    pub fn span(&self, table: Table) -> Span {
+    pub fn span(&self, table: IndexTable) -> ValueRange {
         match table {
-            Table::Id => self.conversations,
-            Table::Order => self.sealed,
-            Table::Time | Table::Customer | Table::Agent => self.closed,
+            IndexTable::Id => self.conversations,
+            IndexTable::SealOrder => self.sealed,
+            IndexTable::Time | IndexTable::Customer | IndexTable::Agent => self.closed,
         }
     }
 
     /// Returns the index key under which the summary of `file` is stored.
-    pub fn key(file: FileId) -> Vec<u8> {
-        prefix(MARKS, file)
+    pub fn key(file: SegmentId) -> Vec<u8> {
+        prefix(SUMMARY_PREFIX, file)
     }
 
     /// Serializes the summary as an index value, with a checksum that also covers `key`.
     pub fn encode(&self, key: &[u8]) -> Vec<u8> {
         let mut out = vec![0; 4];
         out.push(FORMAT);
-        put_number(&mut out, self.bytes);
-        put_number(&mut out, u64::from(self.records));
+        put_varint(&mut out, self.bytes);
+        put_varint(&mut out, u64::from(self.records));
         for span in [self.conversations, self.sealed, self.closed] {
-            put_number(&mut out, span.min);
-            put_number(&mut out, span.max);
+            put_varint(&mut out, span.min);
+            put_varint(&mut out, span.max);
         }
         put_bytes(&mut out, &self.customers.bits);
-        put_number(&mut out, self.sums.len() as u64);
-        for ((of, name), figures) in &self.sums {
+        put_varint(&mut out, self.totals.len() as u64);
+        for ((of, name), figures) in &self.totals {
             out.push(*of as u8);
             put_bytes(&mut out, name.as_bytes());
             let mut figures = *figures;
             figures
-                .parts_mut()
-                .for_each(|part| put_number(&mut out, *part));
+                .counters_mut()
+                .for_each(|part| put_varint(&mut out, *part));
         }
-        seal(key, &mut out);
+        write_checksum(key, &mut out);
         out
     }
 
     /// Deserializes a summary and its file ID. Returns `None` if it is damaged or has a different
     /// format version.
-    pub fn decode(key: &[u8], value: &[u8]) -> Option<(FileId, Self)> {
-        let file = FileId::unpacked(u64::from_be_bytes(key.get(1..)?.try_into().ok()?));
-        let mut from = Bytes::copy_from_slice(unseal(key, value)?);
+    pub fn decode(key: &[u8], value: &[u8]) -> Option<(SegmentId, Self)> {
+        let file = SegmentId::from_packed(u64::from_be_bytes(key.get(1..)?.try_into().ok()?));
+        let mut from = Bytes::copy_from_slice(verify_checksum(key, value)?);
         if from.try_get_u8().ok()? != FORMAT {
             return None;
         }
-        let mut mark = Self {
-            bytes: get_number(&mut from)?,
-            records: u32::try_from(get_number(&mut from)?).ok()?,
+        let mut summary = Self {
+            bytes: get_varint(&mut from)?,
+            records: u32::try_from(get_varint(&mut from)?).ok()?,
             ..Self::default()
         };
-        for span in [&mut mark.conversations, &mut mark.sealed, &mut mark.closed] {
-            span.min = get_number(&mut from)?;
-            span.max = get_number(&mut from)?;
+        for span in [&mut summary.conversations, &mut summary.sealed, &mut summary.closed] {
+            span.min = get_varint(&mut from)?;
+            span.max = get_varint(&mut from)?;
         }
         // Copy the filter, so that the long-lived summary does not keep the whole value in memory.
-        mark.customers.bits = Bytes::copy_from_slice(&get_bytes(&mut from)?);
-        for _ in 0..get_number(&mut from)? {
+        summary.customers.bits = Bytes::copy_from_slice(&get_bytes(&mut from)?);
+        for _ in 0..get_varint(&mut from)? {
             let of = get_dimension(&mut from)?;
             let name = get_text(&mut from)?;
-            let mut figures = Figures::default();
-            for part in figures.parts_mut() {
-                *part = get_number(&mut from)?;
+            let mut figures = ReportTotals::default();
+            for part in figures.counters_mut() {
+                *part = get_varint(&mut from)?;
             }
-            mark.sums.insert((of, name), figures);
+            summary.totals.insert((of, name), figures);
         }
-        Some((file, mark))
+        Some((file, summary))
     }
 }
 
 /// Returns the key prefix shared by all pages of one table and file.
-pub fn prefix(table: u8, file: FileId) -> Vec<u8> {
+pub fn prefix(table: u8, file: SegmentId) -> Vec<u8> {
     let mut prefix = vec![table];
     prefix.extend_from_slice(&file.packed().to_be_bytes());
     prefix
 }
 
 /// Splits the entries of a file into pages and returns them as key-value pairs.
-pub fn pages(file: FileId, entries: &Entries) -> Vec<(Vec<u8>, Vec<u8>)> {
+pub fn pages(file: SegmentId, entries: &FileEntries) -> Vec<(Vec<u8>, Vec<u8>)> {
     let mut all = Vec::new();
-    for table in Table::ALL {
-        let whole: Vec<&[u8]> = entries.of(table).collect();
+    for table in IndexTable::ALL {
+        let sorted: Vec<&[u8]> = entries.iter_table(table).collect();
         let first = vec![0; table.entry_bytes()];
-        let mut starts: Vec<(&[u8], &[&[u8]])> = whole
+        let mut starts: Vec<(&[u8], &[&[u8]])> = sorted
             .chunks(PAGE_BYTES / table.entry_bytes())
             .map(|chunk| (chunk[0], chunk))
             .collect();
@@ -225,7 +225,7 @@ pub fn pages(file: FileId, entries: &Entries) -> Vec<(Vec<u8>, Vec<u8>)> {
             chunk
                 .iter()
                 .for_each(|entry| value.extend_from_slice(entry));
-            seal(&key, &mut value);
+            write_checksum(&key, &mut value);
             all.push((key, value));
         }
     }
@@ -234,26 +234,26 @@ pub fn pages(file: FileId, entries: &Entries) -> Vec<(Vec<u8>, Vec<u8>)> {
 
 /// Reads the index entries of one table for one file.
 #[derive(Clone, Copy)]
-pub struct Sheet<'a> {
+pub struct TableReader<'a> {
     pub index: &'a dyn Index,
-    pub file: FileId,
-    pub table: Table,
+    pub file: SegmentId,
+    pub table: IndexTable,
 }
 
-struct Page {
+struct IndexPage {
     start: Vec<u8>,
     bound: Vec<u8>,
     entries: Vec<u8>,
 }
 
-impl Sheet<'_> {
+impl TableReader<'_> {
     /// Calls `visit` in ascending order for each entry whose key is in `keys`, until it returns
     /// false.
-    pub fn up(
+    pub fn scan_ascending(
         self,
         keys: RangeInclusive<&[u8]>,
         visit: &mut dyn FnMut(&[u8]) -> bool,
-    ) -> Result<(), IndexFault> {
+    ) -> Result<(), IndexError> {
         let (low, high) = self.range(keys);
         let mut at = low.clone();
         loop {
@@ -272,11 +272,11 @@ impl Sheet<'_> {
 
     /// Calls `visit` in descending order for each entry whose key is in `keys`, until it returns
     /// false.
-    pub fn down(
+    pub fn scan_descending(
         self,
         keys: RangeInclusive<&[u8]>,
         visit: &mut dyn FnMut(&[u8]) -> bool,
-    ) -> Result<(), IndexFault> {
+    ) -> Result<(), IndexError> {
         let (low, high) = self.range(keys);
         let mut at = high.clone();
         loop {
@@ -302,12 +302,12 @@ impl Sheet<'_> {
     }
 
     /// Reads and validates the page whose key range contains `entry`.
-    fn page(self, entry: &[u8]) -> Result<Page, IndexFault> {
+    fn page(self, entry: &[u8]) -> Result<IndexPage, IndexError> {
         let prefix = prefix(self.table as u8, self.file);
         let high = [&prefix, entry].concat();
         let found = self.index.last_within(&prefix, &high)?;
         let (key, value) = found.ok_or_else(|| self.fault("a page is missing"))?;
-        let body = unseal(&key, &value).ok_or_else(|| self.fault("a page is damaged"))?;
+        let body = verify_checksum(&key, &value).ok_or_else(|| self.fault("a page is damaged"))?;
         let (bound, entries) = body
             .split_first()
             .and_then(|(len, rest)| rest.split_at_checked(usize::from(*len)))
@@ -315,15 +315,15 @@ impl Sheet<'_> {
         if !bound.is_empty() && entry >= bound {
             return Err(self.fault("a page is missing"));
         }
-        Ok(Page {
+        Ok(IndexPage {
             start: key[prefix.len()..].to_vec(),
             bound: bound.to_vec(),
             entries: entries.to_vec(),
         })
     }
 
-    fn fault(self, what: &str) -> IndexFault {
-        IndexFault::Page {
+    fn fault(self, what: &str) -> IndexError {
+        IndexError::Page {
             file: self.file.packed(),
             what: format!("{what} in table {:?}", self.table),
         }
@@ -332,12 +332,12 @@ impl Sheet<'_> {
 
 /// Writes the checksum of the key and value into the first four bytes of `value`, which are
 /// reserved for it.
-fn seal(key: &[u8], value: &mut [u8]) {
+fn write_checksum(key: &[u8], value: &mut [u8]) {
     let crc = crc32c::crc32c_append(crc32c::crc32c(key), &value[4..]);
     value[..4].copy_from_slice(&crc.to_le_bytes());
 }
 
-fn unseal<'v>(key: &[u8], value: &'v [u8]) -> Option<&'v [u8]> {
+fn verify_checksum<'v>(key: &[u8], value: &'v [u8]) -> Option<&'v [u8]> {
     let (mut crc, body) = value.split_at_checked(4)?;
     (crc.get_u32_le() == crc32c::crc32c_append(crc32c::crc32c(key), body)).then_some(body)
 }

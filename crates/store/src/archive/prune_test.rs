@@ -13,7 +13,7 @@ async fn prune_deletes_expired_files_then_evicts_to_size_limit() {
     let disk = MemoryDisk::default();
     let options = SMALL;
     let archive = open_report(&disk, options).await.0;
-    let on_day = |day: u64, n: u64| Record {
+    let on_day = |day: u64, n: u64| ArchiveRecord {
         closed_wall_ms: START_MS + day * DAY_MS + n,
         conversation: 100 * day + n,
         sealed: 100 * day + n,
@@ -26,33 +26,33 @@ async fn prune_deletes_expired_files_then_evicts_to_size_limit() {
         }
     }
     let before = archive.status().await;
-    let keep = |after, spared_after| {
-        vec![Keep {
+    let policy = |expired_upto, protected_after| {
+        vec![CellRetention {
             cell: CELL,
-            after,
-            spared_after,
-            ends: Vec::new(),
-            before: None,
+            expired_upto,
+            protected_after,
+            range_ends: Vec::new(),
+            replicated_after: None,
         }]
     };
-    let pruned = archive.prune(keep(200, 400)).await.unwrap();
+    let pruned = archive.prune(policy(200, 400)).await.unwrap();
     assert_eq!(
         (&pruned.days[..], pruned.records),
         (&[DAY, DAY + 1][..], 36)
     );
-    let after = archive.status().await;
-    assert_eq!(after.segment_bytes, before.segment_bytes - pruned.bytes);
+    let expired_upto = archive.status().await;
+    assert_eq!(expired_upto.segment_bytes, before.segment_bytes - pruned.bytes);
     assert_eq!(
-        (after.files, after.records),
+        (expired_upto.files, expired_upto.records),
         (before.files - pruned.files, 54)
     );
-    assert_eq!(after.oldest_day, Some(DAY + 2));
+    assert_eq!(expired_upto.oldest_day, Some(DAY + 2));
     assert_eq!(archive.get(CELL, 101).await.unwrap(), None);
-    let figures = archive.figures(CELL, Dimension::Queue, 0..=DAY + 1).await;
+    let figures = archive.report_totals(CELL, Dimension::Queue, 0..=DAY + 1).await;
     assert!(figures.unwrap().is_empty());
-    let again = archive.prune(keep(200, 400)).await.unwrap();
-    assert_eq!(again, Pruned::default());
-    assert_eq!(archive.dropped_upto(CELL), 0, "nothing should have been evicted");
+    let again = archive.prune(policy(200, 400)).await.unwrap();
+    assert_eq!(again, PruneReport::default());
+    assert_eq!(archive.evicted_upto(CELL), 0, "nothing should have been evicted");
     archive.close().await;
 
     let options = ArchiveOptions {
@@ -60,10 +60,10 @@ async fn prune_deletes_expired_files_then_evicts_to_size_limit() {
         ..options
     };
     let (archive, report) = open_report(&disk, options).await;
-    assert_eq!((report.files, report.notices), (after.files, Vec::new()));
-    let pruned = archive.prune(keep(200, 400)).await.unwrap();
+    assert_eq!((report.files, report.notices), (expired_upto.files, Vec::new()));
+    let pruned = archive.prune(policy(200, 400)).await.unwrap();
     assert_eq!(pruned.days, [DAY + 2, DAY + 3]);
-    assert_eq!(archive.dropped_upto(CELL), 318);
+    assert_eq!(archive.evicted_upto(CELL), 318);
     assert_eq!(archive.get(CELL, 401).await.unwrap(), Some(on_day(4, 1)));
     // The name of a deleted file can be reused.
     archive.append(vec![on_day(3, 1)]).await.unwrap();
@@ -71,7 +71,7 @@ async fn prune_deletes_expired_files_then_evicts_to_size_limit() {
     archive.close().await;
     let (archive, _) = open_report(&disk, options).await;
     assert_eq!(
-        archive.dropped_upto(CELL),
+        archive.evicted_upto(CELL),
         318,
         "the watermark should survive a restart"
     );
@@ -95,15 +95,15 @@ async fn eviction_removes_whole_ranges_and_keeps_the_newest() {
     };
     let (archive, _) = open_report(&disk, options).await;
     let sealed = |n: u64| record(n).sealed;
-    let keep = Keep {
+    let policy = CellRetention {
         cell: CELL,
-        after: 0,
-        spared_after: sealed(24),
-        ends: vec![sealed(18), sealed(24)],
-        before: None,
+        expired_upto: 0,
+        protected_after: sealed(24),
+        range_ends: vec![sealed(18), sealed(24)],
+        replicated_after: None,
     };
-    archive.prune(vec![keep.clone()]).await.unwrap();
-    assert_eq!(archive.dropped_upto(CELL), sealed(18));
+    archive.prune(vec![policy.clone()]).await.unwrap();
+    assert_eq!(archive.evicted_upto(CELL), sealed(18));
     let rest = chain(&archive).await.unwrap();
     assert!(rest.count >= 12, "the other ranges should be intact: {rest:?}");
     for n in 19..=30 {
@@ -111,7 +111,7 @@ async fn eviction_removes_whole_ranges_and_keeps_the_newest() {
         assert_eq!(kept, Some(record(n)));
     }
     assert_eq!(archive.get(CELL, record(1).conversation).await, Ok(None));
-    assert_eq!(archive.over_cap(&[keep]), 0);
+    assert_eq!(archive.bytes_over_limit(&[policy]), 0);
     archive.close().await;
 
     let options = ArchiveOptions {
@@ -119,20 +119,20 @@ async fn eviction_removes_whole_ranges_and_keeps_the_newest() {
         ..SMALL
     };
     let (archive, _) = open_report(&disk, options).await;
-    let keep = Keep {
+    let policy = CellRetention {
         cell: CELL,
-        after: 0,
-        spared_after: sealed(24),
-        ends: vec![sealed(18), sealed(24)],
-        before: None,
+        expired_upto: 0,
+        protected_after: sealed(24),
+        range_ends: vec![sealed(18), sealed(24)],
+        replicated_after: None,
     };
-    let over = archive.over_cap(std::slice::from_ref(&keep));
-    archive.prune(vec![keep.clone()]).await.unwrap();
-    assert_eq!(archive.dropped_upto(CELL), sealed(24));
+    let over = archive.bytes_over_limit(std::slice::from_ref(&policy));
+    archive.prune(vec![policy.clone()]).await.unwrap();
+    assert_eq!(archive.evicted_upto(CELL), sealed(24));
     let left = archive.status().await.segment_bytes;
     assert!(left > 1, "the newest range should be protected");
     assert_eq!(over, left - 1, "the excess should match the prediction made before pruning");
-    assert_eq!(archive.over_cap(&[keep]), left - 1);
+    assert_eq!(archive.bytes_over_limit(&[policy]), left - 1);
 }
 
 #[tokio::test]
@@ -143,22 +143,22 @@ async fn record_with_wrong_timestamp_is_pruned_by_seal_order() {
         ..SMALL
     };
     let archive = open_report(&disk, options).await.0;
-    let of_1970 = Record {
+    let of_1970 = ArchiveRecord {
         closed_wall_ms: 5,
         ..record(50)
     };
     archive.append(records(1..10)).await.unwrap();
     archive.append(vec![of_1970.clone()]).await.unwrap();
-    let keep = Keep {
+    let policy = CellRetention {
         cell: CELL,
-        after: 0,
-        spared_after: 400,
-        ends: Vec::new(),
-        before: None,
+        expired_upto: 0,
+        protected_after: 400,
+        range_ends: Vec::new(),
+        replicated_after: None,
     };
-    let pruned = archive.prune(vec![keep]).await.unwrap();
+    let pruned = archive.prune(vec![policy]).await.unwrap();
     assert_eq!(pruned.records, 9);
-    assert_eq!(archive.dropped_upto(CELL), 90);
+    assert_eq!(archive.evicted_upto(CELL), 90);
     assert_eq!(archive.get(CELL, 50).await.unwrap(), Some(of_1970));
 }
 
@@ -169,7 +169,7 @@ async fn nothing_is_evicted_until_every_cell_has_a_policy() {
         ..SMALL
     };
     let archive = open_report(&MemoryDisk::default(), options).await.0;
-    let of = |cell: u32, day: u64| Record {
+    let of = |cell: u32, day: u64| ArchiveRecord {
         cell,
         closed_wall_ms: START_MS + day * DAY_MS,
         ..record(1)
@@ -177,17 +177,17 @@ async fn nothing_is_evicted_until_every_cell_has_a_policy() {
     // The other cell's record is older.
     archive.append(vec![of(CELL, 1)]).await.unwrap();
     archive.append(vec![of(CELL + 1, 0)]).await.unwrap();
-    let keep = |cell| Keep {
+    let policy = |cell| CellRetention {
         cell,
-        after: 0,
-        spared_after: 10,
-        ends: Vec::new(),
-        before: None,
+        expired_upto: 0,
+        protected_after: 10,
+        range_ends: Vec::new(),
+        replicated_after: None,
     };
-    let first = [keep(CELL)];
+    let first = [policy(CELL)];
     let pruned = archive.prune(first.to_vec()).await.unwrap();
-    assert_eq!((pruned.files, archive.over_cap(&first)), (0, 0));
-    let pruned = archive.prune(vec![keep(CELL), keep(CELL + 1)]).await;
+    assert_eq!((pruned.files, archive.bytes_over_limit(&first)), (0, 0));
+    let pruned = archive.prune(vec![policy(CELL), policy(CELL + 1)]).await;
     assert_eq!(pruned.unwrap().files, 2);
 }
 
@@ -200,18 +200,18 @@ async fn replicated_files_are_deleted_while_older_files_remain() {
         archive.append(records(first..first + 3)).await.unwrap();
     }
     let newest = record(30).sealed;
-    assert_eq!(archive.newest(CELL), Some(newest));
-    let keep = Keep {
+    assert_eq!(archive.max_sealed(CELL), Some(newest));
+    let policy = CellRetention {
         cell: CELL,
-        before: Some(record(12).sealed),
-        ..Keep::default()
+        replicated_after: Some(record(12).sealed),
+        ..CellRetention::default()
     };
-    assert!(archive.prune(vec![keep]).await.unwrap().files > 0);
+    assert!(archive.prune(vec![policy]).await.unwrap().files > 0);
     for n in 1..=12 {
         let kept = archive.get(CELL, record(n).conversation).await.unwrap();
         assert_eq!(kept, Some(record(n)));
     }
     assert_eq!(archive.get(CELL, record(30).conversation).await, Ok(None));
-    assert!(archive.newest(CELL).unwrap() < newest);
-    assert_eq!(archive.dropped_upto(CELL), 0, "nothing should have been evicted");
+    assert!(archive.max_sealed(CELL).unwrap() < newest);
+    assert_eq!(archive.evicted_upto(CELL), 0, "nothing should have been evicted");
 }

@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use super::Archive;
-use super::core::Holds;
-use super::entries::{Hit, Table, name_hash};
-use super::lookup::{Direction, Query};
-use super::reader::{Read, Reader, copies};
-use super::sums::{Dimension, Figures};
+use super::core::EntryLocation;
+use super::entries::{IndexHit, IndexTable, name_hash};
+use super::lookup::{Direction, IndexQuery};
+use super::reader::{ReadOutcome, RecordReader, group_copies};
+use super::totals::{Dimension, ReportTotals};
 use super::types::{
-    ArchiveError, ChainError, Chained, Found, HASHED_BYTES_MAX, HASHES_MAX, Hash16, Hashed, Hashes,
-    Lost, PAGE_BYTES_MAX, PAGE_RECORDS_MAX, Page, PageToken, Record, Sealed, Sealing, Within,
+    ArchiveError, ChainError, RangeDigest, SearchResults, HASHED_BYTES_MAX, HASHES_MAX, Hash16, RecordHash, RecordHashPage,
+    UnreadableRecord, PAGE_BYTES_MAX, PAGE_RECORDS_MAX, PageRequest, PageToken, ArchiveRecord, SealOrderPage, SealPosition, SearchScope,
     chain_step,
 };
 
@@ -26,26 +26,26 @@ impl Archive {
         sealed: u64,
         conversation: u64,
     ) -> Result<bool, ArchiveError> {
-        let at = Sealing {
+        let at = SealPosition {
             sealed,
             conversation,
         };
-        Ok(!self.ordered(cell, at, at, 1).await?.is_empty())
+        Ok(!self.seal_order_hits(cell, at, at, 1).await?.is_empty())
     }
 
     /// Returns the record of a conversation, or `None` if it is not in this archive.
-    pub async fn get(&self, cell: u32, conversation: u64) -> Result<Option<Record>, ArchiveError> {
-        let query = Query::of_conversation(cell, conversation);
+    pub async fn get(&self, cell: u32, conversation: u64) -> Result<Option<ArchiveRecord>, ArchiveError> {
+        let query = IndexQuery::for_conversation(cell, conversation);
         let hits = self
             .core
             .look_up(vec![query])
             .await?
             .pop()
             .unwrap_or_default();
-        match Reader::new(self.core.clone()).any(&hits).await? {
-            Read::Kept(kept) => Ok(Some(kept.record)),
-            Read::Gone => Ok(None),
-            Read::Damaged(damage) => Err(ArchiveError::Damaged {
+        match RecordReader::new(self.core.clone()).read_any_copy(&hits).await? {
+            ReadOutcome::Intact(stored) => Ok(Some(stored.record)),
+            ReadOutcome::Absent => Ok(None),
+            ReadOutcome::Damaged(damage) => Err(ArchiveError::Damaged {
                 cell,
                 conversation,
                 damage,
@@ -58,32 +58,32 @@ impl Archive {
     pub async fn by_customer(
         &self,
         customer: &[u8],
-        within: Within,
-        page: Page,
-    ) -> Result<Found, ArchiveError> {
+        scope: SearchScope,
+        page: PageRequest,
+    ) -> Result<SearchResults, ArchiveError> {
         let hash = Some(name_hash(customer));
-        let query = newest(Table::Customer, hash, within, page);
-        self.found(query, |record| record.customer == customer)
+        let query = newest_first_query(IndexTable::Customer, hash, scope, page);
+        self.search_page(query, |record| record.customer == customer)
             .await
     }
 
     /// Returns a page of conversations by close time, newest first.
-    pub async fn by_time(&self, within: Within, page: Page) -> Result<Found, ArchiveError> {
-        let query = newest(Table::Time, None, within, page);
-        self.found(query, |_| true).await
+    pub async fn by_time(&self, scope: SearchScope, page: PageRequest) -> Result<SearchResults, ArchiveError> {
+        let query = newest_first_query(IndexTable::Time, None, scope, page);
+        self.search_page(query, |_| true).await
     }
 
     /// Returns a page of the conversations that were assigned to `agent`, newest first.
     pub async fn by_agent(
         &self,
         agent: &str,
-        within: Within,
-        page: Page,
-    ) -> Result<Found, ArchiveError> {
+        scope: SearchScope,
+        page: PageRequest,
+    ) -> Result<SearchResults, ArchiveError> {
         let hash = Some(name_hash(agent.as_bytes()));
-        let query = newest(Table::Agent, hash, within, page);
-        let of_agent = |record: &Record| record.agents.iter().any(|name| name == agent);
-        self.found(query, of_agent).await
+        let query = newest_first_query(IndexTable::Agent, hash, scope, page);
+        let cell_for_agent = |record: &ArchiveRecord| record.agents.iter().any(|name| name == agent);
+        self.search_page(query, cell_for_agent).await
     }
 
     /// Returns a page of the records of `cell` after `after` and sealed up to `upto_sealed`, in
@@ -91,43 +91,43 @@ impl Archive {
     ///
     /// A page holds at most [`PAGE_RECORDS_MAX`] records and [`PAGE_BYTES_MAX`] bytes, except that
     /// the first record is returned regardless of its size.
-    pub async fn in_order(
+    pub async fn in_seal_order(
         &self,
         cell: u32,
-        after: Sealing,
+        after: SealPosition,
         upto_sealed: u64,
-    ) -> Result<Sealed, ArchiveError> {
-        let mut page = Sealed::default();
+    ) -> Result<SealOrderPage, ArchiveError> {
+        let mut page = SealOrderPage::default();
         let Some(from) = after.next() else {
             return Ok(page);
         };
-        let hits = self.ordered(
+        let hits = self.seal_order_hits(
             cell,
             from,
-            Sealing::last_of(upto_sealed),
+            SealPosition::last_of(upto_sealed),
             PAGE_RECORDS_MAX + 1,
         );
         let hits = hits.await?;
-        let mut reader = Reader::new(self.core.clone());
+        let mut reader = RecordReader::new(self.core.clone());
         let (mut bytes, mut last) = (0, after);
-        for (number, copies) in copies(&hits).enumerate() {
+        for (number, copies) in group_copies(&hits).enumerate() {
             if number == PAGE_RECORDS_MAX {
                 page.next = Some(last);
                 break;
             }
-            match reader.any(copies).await? {
-                Read::Kept(kept) => {
-                    bytes += kept.record.blob.len();
+            match reader.read_any_copy(copies).await? {
+                ReadOutcome::Intact(stored) => {
+                    bytes += stored.record.blob.len();
                     if bytes > PAGE_BYTES_MAX && !page.records.is_empty() {
                         page.next = Some(last);
                         break;
                     }
-                    page.records.push(kept.record);
+                    page.records.push(stored.record);
                 }
-                Read::Damaged(_) => page.damaged += 1,
-                Read::Gone => {}
+                ReadOutcome::Damaged(_) => page.damaged += 1,
+                ReadOutcome::Absent => {}
             }
-            last = sealing(&copies[0]);
+            last = seal_position(&copies[0]);
         }
         Ok(page)
     }
@@ -138,32 +138,32 @@ impl Archive {
     pub async fn hashes(
         &self,
         cell: u32,
-        after: Sealing,
+        after: SealPosition,
         upto_sealed: u64,
-    ) -> Result<Hashes, ArchiveError> {
-        let mut page = Hashes::default();
+    ) -> Result<RecordHashPage, ArchiveError> {
+        let mut page = RecordHashPage::default();
         let Some(from) = after.next() else {
             return Ok(page);
         };
-        let hits = self.ordered(cell, from, Sealing::last_of(upto_sealed), HASHES_MAX + 1);
+        let hits = self.seal_order_hits(cell, from, SealPosition::last_of(upto_sealed), HASHES_MAX + 1);
         let hits = hits.await?;
-        let mut reader = Reader::new(self.core.clone());
+        let mut reader = RecordReader::new(self.core.clone());
         let (mut bytes, mut last) = (0, after);
-        for (number, copies) in copies(&hits).enumerate() {
+        for (number, copies) in group_copies(&hits).enumerate() {
             if number == HASHES_MAX || bytes > HASHED_BYTES_MAX {
                 page.next = Some(last);
                 break;
             }
-            last = sealing(&copies[0]);
-            let hash = match reader.any(copies).await? {
-                Read::Kept(kept) => {
-                    bytes += kept.record.blob.len();
-                    Some(kept.blob_hash)
+            last = seal_position(&copies[0]);
+            let hash = match reader.read_any_copy(copies).await? {
+                ReadOutcome::Intact(stored) => {
+                    bytes += stored.record.blob.len();
+                    Some(stored.blob_hash)
                 }
-                Read::Damaged(_) => None,
-                Read::Gone => continue,
+                ReadOutcome::Damaged(_) => None,
+                ReadOutcome::Absent => continue,
             };
-            page.hashes.push(Hashed { at: last, hash });
+            page.hashes.push(RecordHash { at: last, hash });
         }
         Ok(page)
     }
@@ -180,28 +180,28 @@ impl Archive {
         after: u64,
         upto: u64,
         start: Hash16,
-    ) -> Result<Chained, ChainError> {
-        let mut chained = Chained {
+    ) -> Result<RangeDigest, ChainError> {
+        let mut chained = RangeDigest {
             digest: start,
             count: 0,
         };
-        let mut reader = Reader::new(self.core.clone());
-        let mut from = Sealing::last_of(after).next();
+        let mut reader = RecordReader::new(self.core.clone());
+        let mut from = SealPosition::last_of(after).next();
         while let Some(first) = from {
-            let hits = self.ordered(cell, first, Sealing::last_of(upto), PAGE_RECORDS_MAX);
+            let hits = self.seal_order_hits(cell, first, SealPosition::last_of(upto), PAGE_RECORDS_MAX);
             let hits = hits.await?;
-            for copies in copies(&hits) {
-                let at = sealing(&copies[0]);
-                match reader.any(copies).await? {
-                    Read::Kept(kept) => {
-                        chained.digest = chain_step(chained.digest, kept.blob_hash);
+            for copies in group_copies(&hits) {
+                let at = seal_position(&copies[0]);
+                match reader.read_any_copy(copies).await? {
+                    ReadOutcome::Intact(stored) => {
+                        chained.digest = chain_step(chained.digest, stored.blob_hash);
                         chained.count += 1;
                     }
-                    Read::Damaged(damage) => return Err(ChainError::Missing { cell, at, damage }),
-                    Read::Gone => {}
+                    ReadOutcome::Damaged(damage) => return Err(ChainError::Missing { cell, at, damage }),
+                    ReadOutcome::Absent => {}
                 }
             }
-            from = hits.last().and_then(|last| sealing(last).next());
+            from = hits.last().and_then(|last| seal_position(last).next());
         }
         Ok(chained)
     }
@@ -215,52 +215,52 @@ impl Archive {
 
     /// Returns report totals for the conversations of `cell` that closed on the UTC days `days`
     /// (days since 1970-01-01), keyed by day and label name.
-    pub async fn figures(
+    pub async fn report_totals(
         &self,
         cell: u32,
         by: Dimension,
         days: RangeInclusive<u32>,
-    ) -> Result<BTreeMap<(u32, String), Figures>, ArchiveError> {
-        self.core.until_whole().await?;
-        let mut sums: BTreeMap<(u32, String), Figures> = BTreeMap::new();
+    ) -> Result<BTreeMap<(u32, String), ReportTotals>, ArchiveError> {
+        self.core.wait_for_index().await?;
+        let mut totals: BTreeMap<(u32, String), ReportTotals> = BTreeMap::new();
         let state = self.core.state.lock();
         for (id, file) in &state.files {
             let day = u32::from(id.day);
-            let labels = match &file.holds {
+            let labels = match &file.entry_location {
                 _ if id.cell != cell || !days.contains(&day) => continue,
-                Holds::Active(entries) => &entries.sums,
-                Holds::Indexed(mark) => &mark.sums,
+                EntryLocation::InMemory(entries) => &entries.totals,
+                EntryLocation::Indexed(summary) => &summary.totals,
                 // Reindexing of this file started after the wait above.
-                Holds::Unindexed => {
+                EntryLocation::Unindexed => {
                     drop(state);
-                    return Err(self.core.rebuilding());
+                    return Err(self.core.rebuilding_error());
                 }
             };
-            for ((_, name), figures) in labels.iter().filter(|((of, _), _)| *of == by) {
-                sums.entry((day, name.clone())).or_default().merge(figures);
+            for ((_, name), report_totals) in labels.iter().filter(|((of, _), _)| *of == by) {
+                totals.entry((day, name.clone())).or_default().merge(report_totals);
             }
         }
-        Ok(sums)
+        Ok(totals)
     }
 
-    async fn ordered(
+    async fn seal_order_hits(
         &self,
         cell: u32,
-        from: Sealing,
-        to: Sealing,
+        from: SealPosition,
+        to: SealPosition,
         limit: usize,
-    ) -> Result<Vec<Hit>, ArchiveError> {
+    ) -> Result<Vec<IndexHit>, ArchiveError> {
         if from > to {
             return Ok(Vec::new());
         }
-        let query = Query {
-            table: Table::Order,
+        let query = IndexQuery {
+            table: IndexTable::SealOrder,
             hash: None,
             cell: Some(cell),
             low: (from.sealed, from.conversation),
             high: (to.sealed, to.conversation),
             before: None,
-            direction: Direction::Up,
+            direction: Direction::Ascending,
             limit,
         };
         Ok(self
@@ -271,11 +271,11 @@ impl Archive {
             .unwrap_or_default())
     }
 
-    async fn found(
+    async fn search_page(
         &self,
-        query: Query,
-        wanted: impl Fn(&Record) -> bool,
-    ) -> Result<Found, ArchiveError> {
+        query: IndexQuery,
+        wanted: impl Fn(&ArchiveRecord) -> bool,
+    ) -> Result<SearchResults, ArchiveError> {
         let records_max = query.limit - 1;
         let hits = self
             .core
@@ -283,30 +283,30 @@ impl Archive {
             .await?
             .pop()
             .unwrap_or_default();
-        let mut reader = Reader::new(self.core.clone());
-        let mut page = Found::default();
+        let mut reader = RecordReader::new(self.core.clone());
+        let mut page = SearchResults::default();
         let (mut bytes, mut last) = (0, None);
-        for (number, copies) in copies(&hits).enumerate() {
+        for (number, copies) in group_copies(&hits).enumerate() {
             if number == records_max {
                 page.next = last;
                 break;
             }
-            match reader.any(copies).await? {
+            match reader.read_any_copy(copies).await? {
                 // Check the record itself, because another customer or agent may have the same
                 // hash.
-                Read::Kept(kept) if wanted(&kept.record) => {
-                    bytes += kept.record.blob.len();
+                ReadOutcome::Intact(stored) if wanted(&stored.record) => {
+                    bytes += stored.record.blob.len();
                     if bytes > PAGE_BYTES_MAX && !page.records.is_empty() {
                         page.next = last;
                         break;
                     }
-                    page.records.push(kept.record);
+                    page.records.push(stored.record);
                 }
-                Read::Damaged(_) => page.damaged.push(Lost {
+                ReadOutcome::Damaged(_) => page.damaged.push(UnreadableRecord {
                     conversation: copies[0].conversation,
-                    before: page.records.len(),
+                    preceding_records: page.records.len(),
                 }),
-                Read::Kept(_) | Read::Gone => {}
+                ReadOutcome::Intact(_) | ReadOutcome::Absent => {}
             }
             last = Some(PageToken {
                 closed_ms: copies[0].major,
@@ -318,33 +318,33 @@ impl Archive {
     }
 }
 
-fn newest(table: Table, hash: Option<[u8; 8]>, within: Within, page: Page) -> Query {
+fn newest_first_query(table: IndexTable, hash: Option<[u8; 8]>, scope: SearchScope, page: PageRequest) -> IndexQuery {
     let before = page
         .after
         .map(|token| (token.closed_ms, token.conversation, token.cell));
-    Query {
+    IndexQuery {
         table,
         hash,
-        cell: within.cell,
-        low: (*within.closed_ms.start(), 0),
-        high: (*within.closed_ms.end(), u64::MAX),
+        cell: scope.cell,
+        low: (*scope.closed_ms.start(), 0),
+        high: (*scope.closed_ms.end(), u64::MAX),
         before,
-        direction: Direction::Down,
+        direction: Direction::Descending,
         // Fetch one extra record to detect whether there is a next page.
         limit: page.records_max.clamp(1, PAGE_RECORDS_MAX) + 1,
     }
 }
 
-fn sealing(hit: &Hit) -> Sealing {
-    Sealing {
+fn seal_position(hit: &IndexHit) -> SealPosition {
+    SealPosition {
         sealed: hit.major,
         conversation: hit.conversation,
     }
 }
 
-impl Sealing {
+impl SealPosition {
     /// Returns the preceding position in seal order, or `None` if this is the first.
-    pub fn before(self) -> Option<Self> {
+    pub fn previous(self) -> Option<Self> {
         match self.conversation.checked_sub(1) {
             Some(conversation) => Some(Self {
                 conversation,

@@ -8,14 +8,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use runtime::DiskFile;
-use runtime::index::IndexFault;
+use runtime::index::IndexError;
 
-use super::block::Kept;
-use super::core::{Core, read_patiently};
-use super::entries::Hit;
-use super::segment::{FileId, block_at, frame_bytes};
-use super::types::{ArchiveError, Damage};
-use crate::frame::HEAD_BYTES;
+use super::block::HashedRecord;
+use super::core::{ArchiveCore, read_with_retries};
+use super::entries::IndexHit;
+use super::segment::{SegmentId, block_at, frame_bytes};
+use super::types::{ArchiveError, DamagedRegion};
+use crate::frame::FRAME_HEADER_BYTES;
 
 /// Size of the first read of a frame. It covers most blocks completely: 16 conversations of ten
 /// short messages take 18 KB.
@@ -25,39 +25,39 @@ const FIRST_READ_BYTES: usize = 24 << 10;
 const INLINE_BYTES_MAX: usize = 64 << 10;
 
 /// Reads records and caches the last block, so that adjacent records need only one disk read.
-pub struct Reader {
-    core: Arc<Core>,
-    block: Option<(FileId, u32, Vec<Kept>)>,
+pub struct RecordReader {
+    core: Arc<ArchiveCore>,
+    block: Option<(SegmentId, u32, Vec<HashedRecord>)>,
 }
 
 /// The result of reading one record.
-pub enum Read {
-    Kept(Kept),
-    Damaged(Damage),
+pub enum ReadOutcome {
+    Intact(HashedRecord),
+    Damaged(DamagedRegion),
     /// The file was deleted after the lookup.
-    Gone,
+    Absent,
 }
 
-impl Reader {
-    pub fn new(core: Arc<Core>) -> Self {
+impl RecordReader {
+    pub fn new(core: Arc<ArchiveCore>) -> Self {
         Self { core, block: None }
     }
 
     /// Returns the first intact copy among `hits`, which must all refer to the same record.
-    pub async fn any(&mut self, hits: &[Hit]) -> Result<Read, ArchiveError> {
-        let mut outcome = Read::Gone;
+    pub async fn read_any_copy(&mut self, hits: &[IndexHit]) -> Result<ReadOutcome, ArchiveError> {
+        let mut outcome = ReadOutcome::Absent;
         for hit in hits {
-            match self.one(hit).await? {
-                Read::Gone => {}
-                Read::Damaged(damage) => outcome = Read::Damaged(damage),
+            match self.read_copy(hit).await? {
+                ReadOutcome::Absent => {}
+                ReadOutcome::Damaged(damage) => outcome = ReadOutcome::Damaged(damage),
                 kept => return Ok(kept),
             }
         }
         Ok(outcome)
     }
 
-    async fn one(&mut self, hit: &Hit) -> Result<Read, ArchiveError> {
-        let at = (hit.file, hit.place.offset);
+    async fn read_copy(&mut self, hit: &IndexHit) -> Result<ReadOutcome, ArchiveError> {
+        let at = (hit.file, hit.location.offset);
         if self
             .block
             .as_ref()
@@ -67,34 +67,34 @@ impl Reader {
             match self.read_block(hit).await? {
                 Some(Some(block)) => self.block = Some((at.0, at.1, block)),
                 Some(None) => {
-                    let offset = u64::from(hit.place.offset);
+                    let offset = u64::from(hit.location.offset);
                     let damage =
                         self.core
-                            .damaged(hit.file, offset, "record checksum mismatch");
-                    return Ok(Read::Damaged(damage));
+                            .report_damage(hit.file, offset, "record checksum mismatch");
+                    return Ok(ReadOutcome::Damaged(damage));
                 }
-                None => return Ok(Read::Gone),
+                None => return Ok(ReadOutcome::Absent),
             }
         }
         let block = self.block.as_ref().map_or(&[][..], |(_, _, block)| block);
-        match block.get(usize::from(hit.place.number)) {
+        match block.get(usize::from(hit.location.number)) {
             Some(kept) if kept.record.conversation == hit.conversation => {
-                Ok(Read::Kept(kept.clone()))
+                Ok(ReadOutcome::Intact(kept.clone()))
             }
             _ => {
-                self.misled(hit);
-                Err(self.core.rebuilding())
+                self.report_wrong_index_entry(hit);
+                Err(self.core.rebuilding_error())
             }
         }
     }
 
     /// Reads the block that contains `hit`. Returns `None` if the file was deleted and `Some(None)`
     /// if the block is damaged.
-    async fn read_block(&self, hit: &Hit) -> Result<Option<Option<Vec<Kept>>>, ArchiveError> {
+    async fn read_block(&self, hit: &IndexHit) -> Result<Option<Option<Vec<HashedRecord>>>, ArchiveError> {
         let Some(salt) = self.salt(hit.file) else {
             return Ok(None);
         };
-        let (cell, offset) = (hit.file.cell, u64::from(hit.place.offset));
+        let (cell, offset) = (hit.file.cell, u64::from(hit.location.offset));
         let handle = match self.core.handle(hit.file).await {
             Ok(handle) => handle,
             // The file was deleted between the lookup and this read.
@@ -102,7 +102,7 @@ impl Reader {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Some(None)),
             Err(error) => return Err(error.into()),
         };
-        let bytes = match read_patiently(|| read_frame(&*handle, offset)).await {
+        let bytes = match read_with_retries(|| read_frame(&*handle, offset)).await {
             Ok(bytes) => bytes,
             Err(_) if self.salt(hit.file).is_none() => return Ok(None),
             Err(error) => {
@@ -121,8 +121,8 @@ impl Reader {
     }
 
     /// Resets the index after it pointed to the wrong record in an intact segment.
-    fn misled(&self, hit: &Hit) {
-        let fault = IndexFault::Page {
+    fn report_wrong_index_entry(&self, hit: &IndexHit) {
+        let fault = IndexError::Page {
             file: hit.file.packed(),
             what: format!(
                 "the index entry for conversation {} points to a different record",
@@ -130,10 +130,10 @@ impl Reader {
             ),
         };
         let generation = self.core.state.lock().generation;
-        self.core.fault(generation, &fault);
+        self.core.reset_index(generation, &fault);
     }
 
-    fn salt(&self, file: FileId) -> Option<u32> {
+    fn salt(&self, file: SegmentId) -> Option<u32> {
         let state = self.core.state.lock();
         state.files.get(&file).map(|file| file.salt)
     }
@@ -143,7 +143,7 @@ impl Reader {
 async fn read_frame(file: &dyn DiskFile, offset: u64) -> io::Result<Bytes> {
     let first = match file.read_at(offset, FIRST_READ_BYTES).await {
         // The unreadable bytes may be after this frame, so retry with only its header.
-        Err(_) => file.read_at(offset, HEAD_BYTES).await?,
+        Err(_) => file.read_at(offset, FRAME_HEADER_BYTES).await?,
         Ok(first) => first,
     };
     match frame_bytes(&first) {
@@ -153,6 +153,6 @@ async fn read_frame(file: &dyn DiskFile, offset: u64) -> io::Result<Bytes> {
 }
 
 /// Groups adjacent hits that are copies of the same record.
-pub fn copies(hits: &[Hit]) -> impl Iterator<Item = &[Hit]> {
-    hits.chunk_by(|a, b| a.rank() == b.rank())
+pub fn group_copies(hits: &[IndexHit]) -> impl Iterator<Item = &[IndexHit]> {
+    hits.chunk_by(|a, b| a.sort_key() == b.sort_key())
 }

@@ -6,20 +6,20 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use runtime::index::{Index, IndexFault};
+use runtime::index::{Index, IndexError};
 
-use super::builder::removal;
-use super::core::{BULK, Core, FileState, Holds, read_patiently};
-use super::discard::{self, Loaded};
-use super::index::Opened;
-use super::pages::{MARKS, Mark};
-use super::segment::{ARCHIVE, FileId, SEGMENT_HEAD_BYTES, read_head};
+use super::index_builder::removal_changes;
+use super::core::{BULK, ArchiveCore, FileState, EntryLocation, read_with_retries};
+use super::discard::{self, DiscardsFile};
+use super::index::IndexHandle;
+use super::pages::{SUMMARY_PREFIX, FileSummary};
+use super::segment::{ARCHIVE_FORMAT, SegmentId, SEGMENT_HEADER_BYTES, read_header};
 use super::types::{ArchiveNotice, ArchiveOpenError};
-use crate::frame::FileHead;
+use crate::frame::FileHeader;
 
 /// Loads the file list, the discards and the index, then starts the index builder for any unindexed
 /// files.
-pub async fn recover(core: &Arc<Core>) -> Result<(), ArchiveOpenError> {
+pub async fn recover(core: &Arc<ArchiveCore>) -> Result<(), ArchiveOpenError> {
     core.disk.create_dir_all(&core.dir).await?;
     let dirs = core.disk.list_dirs(&core.dir).await?;
     for dir in dirs {
@@ -32,41 +32,41 @@ pub async fn recover(core: &Arc<Core>) -> Result<(), ArchiveOpenError> {
         }
     }
     match open_index(core).await {
-        Ok((index, marks)) => take_over(core, index, marks),
+        Ok((index, summaries)) => adopt_index(core, index, summaries),
         Err(fault) => {
             tracing::error!(%fault, "the archive index is broken; setting it aside and rebuilding");
             let mut state = core.state.lock();
-            state.set_aside += 1;
-            state.note(ArchiveNotice::IndexSetAside {
+            state.index_resets += 1;
+            state.push_notice(ArchiveNotice::IndexSetAside {
                 why: fault.to_string(),
             });
         }
     }
-    core.build();
+    core.start_index_builder();
     Ok(())
 }
 
-async fn recover_cell(core: &Arc<Core>, cell: u32) -> Result<(), ArchiveOpenError> {
+async fn recover_cell(core: &Arc<ArchiveCore>, cell: u32) -> Result<(), ArchiveOpenError> {
     let dir = core.dir.join(cell.to_string());
     for name in core.disk.list(&dir).await? {
-        if let Some(id) = FileId::named(cell, &name) {
+        if let Some(id) = SegmentId::from_file_name(cell, &name) {
             recover_file(core, id).await?;
         }
     }
     // A killed process may have created or renamed a file without syncing the directory.
     core.disk.sync_dir(&dir).await?;
     match discard::load(&*core.disk, &core.dir, cell).await? {
-        Loaded::Discards {
+        DiscardsFile::Discards {
             mut discards,
-            floor,
+            watermark,
         } => {
             let mut state = core.state.lock();
             state.discards.append(&mut discards);
-            state.floors.insert(cell, floor);
+            state.eviction_watermarks.insert(cell, watermark);
         }
-        Loaded::Newer(file, found) => return Err(newer(file, found)),
-        Loaded::Damaged(file) => {
-            let damage = super::types::Damage {
+        DiscardsFile::Newer(file, found) => return Err(newer_format_error(file, found)),
+        DiscardsFile::Damaged(file) => {
+            let damage = super::types::DamagedRegion {
                 file,
                 offset: 0,
                 what: "the list of discarded ranges is unreadable",
@@ -74,40 +74,40 @@ async fn recover_cell(core: &Arc<Core>, cell: u32) -> Result<(), ArchiveOpenErro
             tracing::error!(%damage, "archive");
             let mut state = core.state.lock();
             state.last_damage = Some(damage.clone());
-            state.note(ArchiveNotice::Damaged(damage));
+            state.push_notice(ArchiveNotice::Damaged(damage));
         }
     }
     Ok(())
 }
 
-async fn recover_file(core: &Arc<Core>, id: FileId) -> Result<(), ArchiveOpenError> {
+async fn recover_file(core: &Arc<ArchiveCore>, id: SegmentId) -> Result<(), ArchiveOpenError> {
     let path = core.path(id);
     let file = core.disk.open(&path, BULK).await?;
     let bytes = file.len().await?;
     // Treat a read error in the header like any other header damage.
-    let content = read_patiently(|| file.read_at(0, SEGMENT_HEAD_BYTES as usize)).await;
+    let content = read_with_retries(|| file.read_at(0, SEGMENT_HEADER_BYTES as usize)).await;
     let content = content.unwrap_or_default();
     let mut state = FileState {
         salt: 0,
         bytes,
-        settled: false,
+        length_verified: false,
         revision: 0,
-        holds: Holds::Unindexed,
-        waits: false,
-        newest_before: None,
+        entry_location: EntryLocation::Unindexed,
+        indexing_deferred: false,
+        last_known_max_sealed: None,
     };
-    match read_head(&content, id) {
-        FileHead::Valid { salt } => state.salt = salt,
-        FileHead::Newer(found) => return Err(newer(path, found)),
+    match read_header(&content, id) {
+        FileHeader::Valid { salt } => state.salt = salt,
+        FileHeader::Newer(found) => return Err(newer_format_error(path, found)),
         // Records are written only after the header is durable, so this file never held any.
-        FileHead::Invalid if bytes <= SEGMENT_HEAD_BYTES => {
+        FileHeader::Invalid if bytes <= SEGMENT_HEADER_BYTES => {
             core.disk.remove(&path).await?;
             return Ok(());
         }
-        FileHead::Invalid => {
-            core.damaged(id, 0, "the segment header is unreadable");
-            state.settled = true;
-            state.holds = Holds::Indexed(Arc::default());
+        FileHeader::Invalid => {
+            core.report_damage(id, 0, "the segment header is unreadable");
+            state.length_verified = true;
+            state.entry_location = EntryLocation::Indexed(Arc::default());
         }
     }
     core.state.lock().files.insert(id, state);
@@ -115,9 +115,9 @@ async fn recover_file(core: &Arc<Core>, id: FileId) -> Result<(), ArchiveOpenErr
 }
 
 /// Opens the index and returns it with the valid file summaries that it contains.
-async fn open_index(core: &Core) -> Result<(Opened, BTreeMap<FileId, Mark>), IndexFault> {
-    let index = Opened::open(&core.opener, &core.dir, 1).await?;
-    let sizes: BTreeMap<FileId, u64> = {
+async fn open_index(core: &ArchiveCore) -> Result<(IndexHandle, BTreeMap<SegmentId, FileSummary>), IndexError> {
+    let index = IndexHandle::open(&core.opener, &core.dir, 1).await?;
+    let sizes: BTreeMap<SegmentId, u64> = {
         let state = core.state.lock();
         state
             .files
@@ -125,59 +125,59 @@ async fn open_index(core: &Core) -> Result<(Opened, BTreeMap<FileId, Mark>), Ind
             .map(|(id, file)| (*id, file.bytes))
             .collect()
     };
-    let marks = index.run(move |index| read_marks(index, &sizes)).await;
-    if marks.is_err()
+    let summaries = index.run(move |index| read_summaries(index, &sizes)).await;
+    if summaries.is_err()
         && let Err(fault) = index.close().await
     {
         tracing::warn!(%fault, "failed to close the broken archive index; abandoning its thread");
     }
-    Ok((index, marks?))
+    Ok((index, summaries?))
 }
 
 /// Returns the summaries that match their file's length, and removes index data for files that no
 /// longer exist.
-fn read_marks(
+fn read_summaries(
     index: &mut dyn Index,
-    sizes: &BTreeMap<FileId, u64>,
-) -> Result<BTreeMap<FileId, Mark>, IndexFault> {
-    let mut marks = BTreeMap::new();
+    sizes: &BTreeMap<SegmentId, u64>,
+) -> Result<BTreeMap<SegmentId, FileSummary>, IndexError> {
+    let mut summaries = BTreeMap::new();
     let mut damaged = false;
-    index.each(&[MARKS], &mut |key, value| match Mark::decode(key, value) {
-        Some((file, mark)) => drop(marks.insert(file, mark)),
+    index.scan_prefix(&[SUMMARY_PREFIX], &mut |key, value| match FileSummary::decode(key, value) {
+        Some((file, summary)) => drop(summaries.insert(file, summary)),
         None => damaged = true,
     })?;
     if damaged {
-        return Err(IndexFault::Failed("a file summary is unreadable".to_owned()));
+        return Err(IndexError::Failed("a file summary is unreadable".to_owned()));
     }
-    let gone: Vec<FileId> = marks
+    let missing: Vec<SegmentId> = summaries
         .keys()
         .copied()
         .filter(|file| !sizes.contains_key(file))
         .collect();
-    for file in gone {
-        let changes = removal(index, file)?;
+    for file in missing {
+        let changes = removal_changes(index, file)?;
         index.write(changes)?;
     }
-    marks.retain(|file, mark| sizes.get(file) == Some(&mark.bytes));
-    Ok(marks)
+    summaries.retain(|file, summary| sizes.get(file) == Some(&summary.bytes));
+    Ok(summaries)
 }
 
-fn take_over(core: &Core, index: Opened, marks: BTreeMap<FileId, Mark>) {
+fn adopt_index(core: &ArchiveCore, index: IndexHandle, summaries: BTreeMap<SegmentId, FileSummary>) {
     let mut state = core.state.lock();
     state.generation = index.generation;
     state.index = Some(index);
-    for (id, mark) in marks {
+    for (id, summary) in summaries {
         if let Some(file) = state.files.get_mut(&id) {
-            file.settled = true;
-            file.holds = Holds::Indexed(Arc::new(mark));
+            file.length_verified = true;
+            file.entry_location = EntryLocation::Indexed(Arc::new(summary));
         }
     }
 }
 
-fn newer(file: std::path::PathBuf, found: u8) -> ArchiveOpenError {
+fn newer_format_error(file: std::path::PathBuf, found: u8) -> ArchiveOpenError {
     ArchiveOpenError::NewerFormat {
         file,
         found,
-        known: ARCHIVE.version,
+        known: ARCHIVE_FORMAT.version,
     }
 }

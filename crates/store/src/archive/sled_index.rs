@@ -8,7 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use runtime::Compute;
-use runtime::index::{Change, Index, IndexFault, OpenIndex, Pair};
+use runtime::index::{IndexChange, Index, IndexError, IndexFactory, IndexEntry};
 
 /// Name of the index directory inside the archive directory. It cannot collide with a cell
 /// directory, whose name is a number.
@@ -21,7 +21,7 @@ const CACHE_BYTES: u64 = 16 << 20;
 
 /// Free disk space required before writing to the index. It allows for twice the 12 MB of entries
 /// of a full segment, plus the 8 MiB internal segments that sled copies as it writes.
-const ROOM_BYTES: u64 = 64 << 20;
+const REQUIRED_FREE_BYTES: u64 = 64 << 20;
 
 /// Opens archive indexes that are stored in sled.
 #[derive(Clone, Copy, Debug, Default)]
@@ -35,8 +35,8 @@ struct SledIndex {
     dir: PathBuf,
 }
 
-impl OpenIndex for SledIndexes {
-    fn open(&self, dir: &Path) -> Result<Box<dyn Index>, IndexFault> {
+impl IndexFactory for SledIndexes {
+    fn open(&self, dir: &Path) -> Result<Box<dyn Index>, IndexError> {
         let dir = dir.join(DIR);
         let config = sled::Config::new()
             .path(&dir)
@@ -53,12 +53,12 @@ impl OpenIndex for SledIndexes {
         }))
     }
 
-    fn set_aside(&self, dir: &Path) -> Result<(), IndexFault> {
-        set_aside(dir).map_err(|error| IndexFault::Failed(error.to_string()))
+    fn set_aside(&self, dir: &Path) -> Result<(), IndexError> {
+        set_aside(dir).map_err(|error| IndexError::Failed(error.to_string()))
     }
 
-    fn room_bytes(&self) -> u64 {
-        ROOM_BYTES
+    fn min_free_bytes(&self) -> u64 {
+        REQUIRED_FREE_BYTES
     }
 
     fn compute(&self) -> io::Result<Compute> {
@@ -66,8 +66,8 @@ impl OpenIndex for SledIndexes {
     }
 }
 
-fn failed(error: sled::Error) -> IndexFault {
-    IndexFault::Failed(error.to_string())
+fn failed(error: sled::Error) -> IndexError {
+    IndexError::Failed(error.to_string())
 }
 
 /// Renames the index to `index.damaged-N` with the next unused N, and deletes all but the newest
@@ -96,13 +96,13 @@ fn set_aside(dir: &Path) -> io::Result<()> {
 }
 
 impl Index for SledIndex {
-    fn last_within(&self, low: &[u8], high: &[u8]) -> Result<Option<Pair>, IndexFault> {
+    fn last_within(&self, low: &[u8], high: &[u8]) -> Result<Option<IndexEntry>, IndexError> {
         let found = self.tree.range(low..=high).next_back();
         let found = found.transpose().map_err(failed)?;
         Ok(found.map(|(key, value)| (key.to_vec(), value.to_vec())))
     }
 
-    fn each(&self, prefix: &[u8], visit: &mut dyn FnMut(&[u8], &[u8])) -> Result<(), IndexFault> {
+    fn scan_prefix(&self, prefix: &[u8], visit: &mut dyn FnMut(&[u8], &[u8])) -> Result<(), IndexError> {
         for pair in self.tree.scan_prefix(prefix) {
             let (key, value) = pair.map_err(failed)?;
             visit(&key, &value);
@@ -110,7 +110,7 @@ impl Index for SledIndex {
         Ok(())
     }
 
-    fn write(&mut self, changes: Vec<Change>) -> Result<(), IndexFault> {
+    fn write(&mut self, changes: Vec<IndexChange>) -> Result<(), IndexError> {
         let mut batch = sled::Batch::default();
         for (key, value) in changes {
             match value {
@@ -121,14 +121,14 @@ impl Index for SledIndex {
         self.tree.apply_batch(batch).map_err(failed)
     }
 
-    fn flush(&mut self) -> Result<(), IndexFault> {
+    fn flush(&mut self) -> Result<(), IndexError> {
         self.database.flush().map(drop).map_err(failed)
     }
 
-    fn check(&self) -> Result<(), IndexFault> {
-        let there = fs::metadata(self.dir.join("db"));
-        there.map(drop).map_err(|error| {
-            IndexFault::Failed(format!(
+    fn check(&self) -> Result<(), IndexError> {
+        let metadata = fs::metadata(self.dir.join("db"));
+        metadata.map(drop).map_err(|error| {
+            IndexError::Failed(format!(
                 "the index file is missing from {}: {error}",
                 self.dir.display()
             ))

@@ -10,7 +10,7 @@ use runtime::real::RealDisk;
 use runtime::{Compute, Env, Random, memory};
 use tempfile::TempDir;
 
-use super::archive_test::{CELL, DAY, SMALL, chain, folded, record, records};
+use super::archive_test::{CELL, DAY, SMALL, chain, expected_digest, record, records};
 use super::*;
 
 fn env() -> Env {
@@ -45,18 +45,18 @@ impl Rebuilding for ChainError {
 
 /// Retries a call until the index rebuild has finished. Each attempt already waits for the rebuild,
 /// so no delay is needed.
-async fn answer<T, E: Rebuilding>(ask: impl AsyncFn() -> Result<T, E>) -> Result<T, E> {
+async fn retry_while_rebuilding<T, E: Rebuilding>(call: impl AsyncFn() -> Result<T, E>) -> Result<T, E> {
     for _ in 0..100 {
-        match ask().await {
+        match call().await {
             Err(error) if error.is_rebuilding() => {}
-            answered => return answered,
+            result => return result,
         }
     }
     panic!("the index rebuild did not finish");
 }
 
 /// Overwrites random parts of sled's data file with random bytes.
-fn scribble(dir: &TempDir, random: &Random) {
+fn corrupt_index(dir: &TempDir, random: &Random) {
     let Ok(file) = fs::OpenOptions::new()
         .write(true)
         .open(dir.path().join("index/db"))
@@ -71,7 +71,7 @@ fn scribble(dir: &TempDir, random: &Random) {
     }
 }
 
-fn delete(dir: &TempDir) {
+fn delete_index(dir: &TempDir) {
     drop(fs::remove_dir_all(dir.path().join("index")));
 }
 
@@ -83,46 +83,46 @@ async fn archive_survives_deleted_or_overwritten_index_files() {
     let mut upto = 1;
     for round in 0..60 {
         let next = upto + 1 + random.below(12);
-        answer(async || archive.append(records(upto..next)).await)
+        retry_while_rebuilding(async || archive.append(records(upto..next)).await)
             .await
             .unwrap();
         upto = next;
         match random.below(6) {
-            0 => delete(&dir),
-            1 | 2 => scribble(&dir, &random),
-            harm @ (3 | 4) => {
+            0 => delete_index(&dir),
+            1 | 2 => corrupt_index(&dir, &random),
+            fault @ (3 | 4) => {
                 if random.below(2) == 0 {
                     archive.close().await;
                 }
                 drop(archive);
-                if harm == 3 {
-                    delete(&dir);
+                if fault == 3 {
+                    delete_index(&dir);
                 } else {
-                    scribble(&dir, &random);
+                    corrupt_index(&dir, &random);
                 }
                 archive = open(&dir).await;
             }
             _ => {}
         }
         let all = records(1..upto);
-        let chained = answer(async || chain(&archive).await).await;
-        assert_eq!(chained, Ok(folded(&all)), "round {round}");
+        let chained = retry_while_rebuilding(async || chain(&archive).await).await;
+        assert_eq!(chained, Ok(expected_digest(&all)), "round {round}");
         let n = 1 + random.below(upto - 1);
-        let got = answer(async || archive.get(CELL, n).await).await;
+        let got = retry_while_rebuilding(async || archive.get(CELL, n).await).await;
         assert_eq!(got, Ok(Some(record(n))), "round {round}");
-        let page = Page {
+        let page = PageRequest {
             after: None,
             records_max: 3,
         };
-        let (of, any) = (b"web/customer-1", Within::default());
-        let found = answer(async || archive.by_customer(of, any.clone(), page).await).await;
+        let (of, any) = (b"web/customer-1", SearchScope::default());
+        let found = retry_while_rebuilding(async || archive.by_customer(of, any.clone(), page).await).await;
         let wanted = all
             .iter()
             .rev()
             .filter(|record| record.conversation % 5 == 1)
             .take(3);
         assert!(found.unwrap().records.iter().eq(wanted), "round {round}");
-        let figures = answer(async || archive.figures(CELL, Dimension::Queue, DAY..=DAY).await)
+        let figures = retry_while_rebuilding(async || archive.report_totals(CELL, Dimension::Queue, DAY..=DAY).await)
             .await
             .unwrap();
         assert_eq!(
@@ -133,7 +133,7 @@ async fn archive_survives_deleted_or_overwritten_index_files() {
     // This call detects missing sled files, in case the last fault deleted them.
     archive.status().await;
     assert_eq!(
-        answer(async || archive.get(CELL, upto).await).await,
+        retry_while_rebuilding(async || archive.get(CELL, upto).await).await,
         Ok(None)
     );
     let status = archive.status().await;
@@ -156,7 +156,7 @@ async fn cleanly_closed_index_is_reused_without_rebuild() {
     let opened = Archive::open(&env, dir.path(), Arc::new(SledIndexes), SMALL).await;
     let (archive, report) = opened.unwrap();
     assert_eq!((report.rebuilding, report.notices), (false, Vec::new()));
-    assert_eq!(archive.status().await.set_aside, 0);
-    assert_eq!(chain(&archive).await.unwrap(), folded(&records(1..50)));
+    assert_eq!(archive.status().await.index_resets, 0);
+    assert_eq!(chain(&archive).await.unwrap(), expected_digest(&records(1..50)));
     archive.close().await;
 }

@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 
-use super::sums::Label;
-use crate::is_full;
+use super::totals::ReportLabel;
+use crate::is_disk_full;
 
 /// Maximum size of a record's blob: 1 MiB of conversation content, plus the same again for metadata
 /// (IDs, timestamps and routing decisions).
@@ -45,7 +45,7 @@ pub type Hash16 = [u8; 16];
 
 /// A closed conversation as stored in the archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Record {
+pub struct ArchiveRecord {
     /// The cell that owned the conversation.
     pub cell: u32,
     /// The seal index: the index of the Raft log entry that sealed the conversation.
@@ -57,14 +57,14 @@ pub struct Record {
     /// The agents that the conversation was assigned to.
     pub agents: Vec<String>,
     /// The report groups that the conversation counts toward.
-    pub labels: Vec<Label>,
+    pub labels: Vec<ReportLabel>,
     /// When the conversation was opened, in Unix milliseconds.
     pub opened_wall_ms: u64,
     /// When the conversation was closed, in Unix milliseconds. Its UTC day selects the segment
     /// file.
     pub closed_wall_ms: u64,
     /// The values that are aggregated in reports.
-    pub facts: Facts,
+    pub facts: ReportFacts,
     /// The serialized conversation, which the archive treats as opaque. At most [`BLOB_BYTES_MAX`]
     /// bytes.
     pub blob: Bytes,
@@ -72,7 +72,7 @@ pub struct Record {
 
 /// The outcome of a closed conversation, as needed for reports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Facts {
+pub struct ReportFacts {
     /// True if an agent accepted the conversation.
     pub answered: bool,
     /// True if the customer left before an agent accepted.
@@ -87,17 +87,17 @@ pub struct Facts {
 
 /// The position of a record in seal order: by seal index, then by conversation ID.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Sealing {
+pub struct SealPosition {
     /// The index of the Raft log entry that sealed the conversation.
     pub sealed: u64,
     /// The ID of the conversation.
     pub conversation: u64,
 }
 
-impl Record {
+impl ArchiveRecord {
     /// Returns the record's position in seal order.
-    pub fn sealing(&self) -> Sealing {
-        Sealing {
+    pub fn seal_position(&self) -> SealPosition {
+        SealPosition {
             sealed: self.sealed,
             conversation: self.conversation,
         }
@@ -126,9 +126,9 @@ pub(super) fn hash16(parts: &[&[u8]]) -> Hash16 {
     for part in parts {
         hasher.update(part);
     }
-    let mut cut = [0; 16];
-    cut.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
-    cut
+    let mut truncated = [0; 16];
+    truncated.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
+    truncated
 }
 
 /// Size and retention limits of the archive. The defaults are the production values.
@@ -156,7 +156,7 @@ impl Default for ArchiveOptions {
 
 /// Selects one page of search results.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Page {
+pub struct PageRequest {
     /// The token from the previous page, or `None` for the first page.
     pub after: Option<PageToken>,
     /// The maximum number of records to return, clamped between 1 and [`PAGE_RECORDS_MAX`].
@@ -165,14 +165,14 @@ pub struct Page {
 
 /// Restricts a search to a cell and a range of close times.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Within {
+pub struct SearchScope {
     /// The cell to search, or `None` for all cells.
     pub cell: Option<u32>,
     /// The range of close times to search, in Unix milliseconds.
     pub closed_ms: RangeInclusive<u64>,
 }
 
-impl Default for Within {
+impl Default for SearchScope {
     /// Returns a scope that matches every conversation.
     fn default() -> Self {
         Self {
@@ -218,56 +218,56 @@ impl PageToken {
 
 /// One page of search results, newest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Found {
+pub struct SearchResults {
     /// The records, in descending order of close time.
-    pub records: Vec<Record>,
+    pub records: Vec<ArchiveRecord>,
     /// The records that belong on this page but were omitted because they are damaged.
-    pub damaged: Vec<Lost>,
+    pub damaged: Vec<UnreadableRecord>,
     /// The token for the next page, or `None` if this is the last page.
     pub next: Option<PageToken>,
 }
 
 /// A search result that this node cannot read because it is damaged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Lost {
+pub struct UnreadableRecord {
     /// The ID of the conversation.
     pub conversation: u64,
     /// The number of returned records that precede this one on the page.
-    pub before: usize,
+    pub preceding_records: usize,
 }
 
 /// One page of records in seal order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Sealed {
+pub struct SealOrderPage {
     /// The records, sorted by seal index and then by conversation ID.
-    pub records: Vec<Record>,
+    pub records: Vec<ArchiveRecord>,
     /// The number of records that were omitted from this page because they are damaged.
     pub damaged: u32,
     /// The position after which the next page starts, or `None` at the end of the range.
-    pub next: Option<Sealing>,
+    pub next: Option<SealPosition>,
 }
 
 /// The position and blob hash of one record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Hashed {
+pub struct RecordHash {
     /// The record's position in seal order.
-    pub at: Sealing,
+    pub at: SealPosition,
     /// The hash of the record's blob, or `None` if the record is damaged.
     pub hash: Option<Hash16>,
 }
 
 /// One page of record hashes in seal order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Hashes {
+pub struct RecordHashPage {
     /// The hashes, sorted by seal index and then by conversation ID.
-    pub hashes: Vec<Hashed>,
+    pub hashes: Vec<RecordHash>,
     /// The position after which the next page starts, or `None` at the end of the range.
-    pub next: Option<Sealing>,
+    pub next: Option<SealPosition>,
 }
 
 /// The hash chain over a range of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Chained {
+pub struct RangeDigest {
     /// The value of the hash chain after the last blob.
     pub digest: Hash16,
     /// The number of blobs included in the digest.
@@ -276,7 +276,7 @@ pub struct Chained {
 
 /// A region of an archive file that failed validation. Its records are not served.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Damage {
+pub struct DamagedRegion {
     /// The path of the damaged file.
     pub file: PathBuf,
     /// The byte offset at which the damage starts.
@@ -285,7 +285,7 @@ pub struct Damage {
     pub what: &'static str,
 }
 
-impl fmt::Display for Damage {
+impl fmt::Display for DamagedRegion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { file, offset, what } = self;
         write!(f, "{} at byte {offset} of {}", what, file.display())
@@ -298,14 +298,14 @@ impl fmt::Display for Damage {
 pub enum ArchiveNotice {
     /// A write that a crash left incomplete was truncated from the end of a file. It had never been
     /// acknowledged.
-    TornTailCut {
+    TornTailTruncated {
         /// The path of the segment file.
         file: PathBuf,
         /// The byte offset at which the file was truncated.
         offset: u64,
     },
     /// Records are damaged on this node and must be fetched from a peer.
-    Damaged(Damage),
+    Damaged(DamagedRegion),
     /// The index was unusable and is being rebuilt from the segment files.
     IndexSetAside {
         /// The reason why the index was unusable.
@@ -316,7 +316,7 @@ pub enum ArchiveNotice {
 impl fmt::Display for ArchiveNotice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::TornTailCut { file, offset } => write!(
+            Self::TornTailTruncated { file, offset } => write!(
                 f,
                 "the last write before a crash was incomplete: {} was cut off at byte {offset}; \
                  no acknowledged data was lost",
@@ -337,7 +337,7 @@ impl fmt::Display for ArchiveNotice {
 
 /// A summary of what was found when the archive was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct OpenReport {
+pub struct ArchiveOpenReport {
     /// The number of segment files.
     pub files: u64,
     /// The total size of the segment files, in bytes.
@@ -352,13 +352,13 @@ pub struct OpenReport {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IndexState {
     /// The index covers every record.
-    Whole,
+    Ready,
     /// The index is being rebuilt.
     Rebuilding {
         /// The number of segment bytes indexed so far.
         done: u64,
         /// The total number of segment bytes to index.
-        of: u64,
+        total: u64,
     },
 }
 
@@ -378,48 +378,48 @@ pub struct ArchiveStatus {
     /// Whether the index is ready or being rebuilt.
     pub index: IndexState,
     /// The number of times the index was set aside since the archive was opened.
-    pub set_aside: u64,
+    pub index_resets: u64,
     /// The number of distinct damaged regions found since the archive was opened.
     pub damages: u64,
     /// The most recently encountered damaged region.
-    pub last_damage: Option<Damage>,
+    pub last_damage: Option<DamagedRegion>,
 }
 
 /// The retention policy for one cell's records, expressed in seal indexes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Keep {
+pub struct CellRetention {
     /// The cell that the policy applies to.
     pub cell: u32,
     /// Records sealed up to and including this log index have expired.
-    pub after: u64,
+    pub expired_upto: u64,
     /// Records sealed after this log index are never evicted for lack of space.
-    pub spared_after: u64,
+    pub protected_after: u64,
     /// The log indexes at which verifiable ranges end, in ascending order. Eviction extends to the
     /// next range end, because a partial range has no hash to verify it against.
-    pub ends: Vec<u64>,
+    pub range_ends: Vec<u64>,
     /// If set, records sealed after this log index may also be deleted, because other nodes store
     /// them.
-    pub before: Option<u64>,
+    pub replicated_after: Option<u64>,
 }
 
-impl Keep {
+impl CellRetention {
     /// Returns true if the policy allows any record to be deleted regardless of disk space.
-    pub fn lets_go(&self) -> bool {
-        self.after > 0 || self.before.is_some()
+    pub fn allows_deletion(&self) -> bool {
+        self.expired_upto > 0 || self.replicated_after.is_some()
     }
 
     /// Returns the log index up to which records must be evicted if the record sealed at `sealed`
     /// is evicted.
-    pub(super) fn end_of(&self, sealed: u64) -> u64 {
-        let at = self.ends.partition_point(|end| *end < sealed);
-        let end = self.ends.get(at).copied().unwrap_or(sealed);
-        end.min(self.spared_after).max(sealed)
+    pub(super) fn eviction_boundary(&self, sealed: u64) -> u64 {
+        let at = self.range_ends.partition_point(|end| *end < sealed);
+        let end = self.range_ends.get(at).copied().unwrap_or(sealed);
+        end.min(self.protected_after).max(sealed)
     }
 }
 
 /// A summary of what `prune` deleted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Pruned {
+pub struct PruneReport {
     /// The UTC days from which files were deleted, in days since 1970-01-01, oldest first.
     pub days: Vec<u32>,
     /// The number of files deleted.
@@ -432,7 +432,7 @@ pub struct Pruned {
 
 /// The result of one scrub step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Scrubbed {
+pub struct ScrubReport {
     /// The number of bytes read and verified.
     pub bytes: u64,
     /// The number of records that matched their hashes.
@@ -440,7 +440,7 @@ pub struct Scrubbed {
     /// The number of newly found damaged regions.
     pub damages: u64,
     /// True if the step finished a full pass. The next step starts again with the oldest file.
-    pub round_ended: bool,
+    pub pass_finished: bool,
 }
 
 /// An error from opening the archive.
@@ -469,12 +469,12 @@ pub enum ArchiveOpenError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ArchiveError {
     /// The index is being rebuilt. The caller should retry.
-    #[error("the archive index is being rebuilt ({done} of {of} bytes indexed); retry later")]
+    #[error("the archive index is being rebuilt ({done} of {total} bytes indexed); retry later")]
     Rebuilding {
         /// The number of segment bytes indexed so far.
         done: u64,
         /// The total number of segment bytes to index.
-        of: u64,
+        total: u64,
     },
     /// The record exists but fails its checksum or hash, so it is not served.
     #[error(
@@ -486,7 +486,7 @@ pub enum ArchiveError {
         /// The ID of the conversation.
         conversation: u64,
         /// The location and description of the damage.
-        damage: Damage,
+        damage: DamagedRegion,
     },
     /// The conversation is already archived with a different blob.
     #[error("conversation {conversation} of cell {cell} is already archived with different content")]
@@ -498,7 +498,7 @@ pub enum ArchiveError {
     },
     /// A record or batch exceeds a limit. This is a bug in the caller.
     #[error("conversation {conversation} of cell {cell} cannot be archived: {what}")]
-    Refused {
+    LimitExceeded {
         /// The ID of the cell.
         cell: u32,
         /// The ID of the conversation.
@@ -526,7 +526,7 @@ pub enum ArchiveError {
 impl From<io::Error> for ArchiveError {
     fn from(error: io::Error) -> Self {
         let reason = error.to_string().into();
-        match is_full(&error) {
+        match is_disk_full(&error) {
             true => Self::NoSpace { reason },
             false => Self::Io { reason },
         }
@@ -542,9 +542,9 @@ pub enum ChainError {
         /// The ID of the cell.
         cell: u32,
         /// The record's position in seal order.
-        at: Sealing,
+        at: SealPosition,
         /// The location and description of the damage.
-        damage: Damage,
+        damage: DamagedRegion,
     },
     /// The underlying archive operation failed.
     #[error(transparent)]

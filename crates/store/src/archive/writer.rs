@@ -9,23 +9,23 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use runtime::day::day_of;
+use runtime::day::day_from_unix_ms;
 use runtime::mailbox::Receiver;
-use runtime::{Commit, Create, DiskFile, DiskLane, Open};
+use runtime::{Commit, CreateMode, DiskFile, DiskQueue, OpenFileOptions};
 use tokio::sync::oneshot;
 
-use super::block::{self, Kept};
-use super::core::{Core, FileState, Holds};
+use super::block::{self, HashedRecord};
+use super::core::{ArchiveCore, FileState, EntryLocation};
 use super::discard::Discard;
-use super::entries::Place;
-use super::lookup::Query;
-use super::prune::{Doomed, Dropped};
-use super::reader::{Read, Reader};
-use super::segment::{FileId, MARKER_BYTES, SEGMENT_HEAD_BYTES, Stamp, Window, head};
-use super::sums::LABELS_MAX;
+use super::entries::RecordLocation;
+use super::lookup::IndexQuery;
+use super::prune::{PruneSelection, PruneProgress};
+use super::reader::{ReadOutcome, RecordReader};
+use super::segment::{SegmentId, MARKER_BYTES, SEGMENT_HEADER_BYTES, BatchEncoder, ScanWindow, head};
+use super::totals::LABELS_MAX;
 use super::types::{
     AGENTS_MAX, APPEND_BYTES_MAX, APPEND_RECORDS_MAX, ArchiveError, BLOB_BYTES_MAX,
-    CUSTOMER_BYTES_MAX, Keep, NAME_BYTES_MAX, Pruned, Record, Sealing,
+    CUSTOMER_BYTES_MAX, CellRetention, NAME_BYTES_MAX, PruneReport, ArchiveRecord, SealPosition,
 };
 
 /// Maximum number of records in one file. Their entries take about 20 MB of memory while the file
@@ -40,33 +40,33 @@ const ACTIVE_RECORDS_MAX: u32 = 4 * FILE_RECORDS_MAX;
 /// Hard limit on the segment size, regardless of the options, because record offsets are 32 bits.
 const SEGMENT_BYTES_MAX: u64 = 1 << 30;
 /// Number of file names to try for a new segment, in case unknown files already use some of them.
-const NAME_TRIES_MAX: usize = 16;
+const NAME_ATTEMPTS_MAX: usize = 16;
 
-pub type Answer<T> = oneshot::Sender<Result<T, ArchiveError>>;
+pub type ReplySender<T> = oneshot::Sender<Result<T, ArchiveError>>;
 
 /// A request to the writer task.
-pub enum Mail {
-    Append(Vec<Record>, Answer<()>),
+pub enum ArchiveRequest {
+    Append(Vec<ArchiveRecord>, ReplySender<()>),
     Discard {
         cell: u32,
-        from: Sealing,
-        to: Sealing,
-        answer: Answer<()>,
+        from: SealPosition,
+        to: SealPosition,
+        reply: ReplySender<()>,
     },
-    Forgo {
+    MarkEvicted {
         cell: u32,
         upto: u64,
-        answer: Answer<()>,
+        reply: ReplySender<()>,
     },
     Prune {
-        keeps: Vec<Keep>,
-        answer: Answer<Pruned>,
+        policies: Vec<CellRetention>,
+        reply: ReplySender<PruneReport>,
     },
     Close(oneshot::Sender<()>),
 }
 
 /// A segment file that is open for writing.
-struct Active {
+struct ActiveSegment {
     file: Arc<dyn DiskFile>,
     salt: u32,
     /// The file offset of the next batch.
@@ -75,21 +75,21 @@ struct Active {
     batch: u64,
     records: u32,
     /// The value of the append counter when the file was last written.
-    used: u64,
+    last_used: u64,
 }
 
-pub struct Writer {
-    pub core: Arc<Core>,
-    mail: Receiver<Mail>,
-    active: BTreeMap<FileId, Active>,
+pub struct SegmentWriter {
+    pub core: Arc<ArchiveCore>,
+    requests: Receiver<ArchiveRequest>,
+    active: BTreeMap<SegmentId, ActiveSegment>,
     appends: u64,
 }
 
-impl Writer {
-    pub fn new(core: Arc<Core>, mail: Receiver<Mail>) -> Self {
+impl SegmentWriter {
+    pub fn new(core: Arc<ArchiveCore>, requests: Receiver<ArchiveRequest>) -> Self {
         Self {
             core,
-            mail,
+            requests,
             active: BTreeMap::new(),
             appends: 0,
         }
@@ -98,46 +98,46 @@ impl Writer {
     /// Processes requests until the archive is closed or every handle is dropped.
     pub async fn run(mut self) {
         let mut closing = None;
-        while let Some(mail) = self.mail.recv().await {
+        while let Some(mail) = self.requests.recv().await {
             // The caller may have stopped waiting. The request is carried out regardless.
             match mail {
-                Mail::Append(records, answer) => drop(answer.send(self.append(records).await)),
-                Mail::Discard {
+                ArchiveRequest::Append(records, reply) => drop(reply.send(self.append(records).await)),
+                ArchiveRequest::Discard {
                     cell,
                     from,
                     to,
-                    answer,
-                } => drop(answer.send(self.discard(cell, &[(from, to)]).await)),
-                Mail::Forgo { cell, upto, answer } => {
-                    let noted = self.core.store_floor(cell, upto).await;
-                    drop(answer.send(noted.map_err(ArchiveError::from)));
+                    reply,
+                } => drop(reply.send(self.discard(cell, &[(from, to)]).await)),
+                ArchiveRequest::MarkEvicted { cell, upto, reply } => {
+                    let stored = self.core.store_eviction_watermark(cell, upto).await;
+                    drop(reply.send(stored.map_err(ArchiveError::from)));
                 }
-                Mail::Prune { keeps, answer } => {
-                    drop(answer.send(self.prune(&keeps).await));
+                ArchiveRequest::Prune { policies, reply } => {
+                    drop(reply.send(self.prune(&policies).await));
                 }
-                Mail::Close(answer) => {
-                    closing = Some(answer);
+                ArchiveRequest::Close(reply) => {
+                    closing = Some(reply);
                     break;
                 }
             }
         }
-        self.mail.close();
+        self.requests.close();
         if closing.is_some() {
-            self.complete_all().await;
+            self.finish_all_files().await;
         }
-        self.end().await;
+        self.shut_down().await;
         if let Some(closing) = closing {
             let _ = closing.send(());
         }
     }
 
-    async fn end(&mut self) {
+    async fn shut_down(&mut self) {
         let index = {
             let mut state = self.core.state.lock();
             state.closed = true;
             state.index.take()
         };
-        self.core.whole.send_replace(false);
+        self.core.index_ready.send_replace(false);
         if let Some(index) = index
             && let Err(fault) = index.close().await
         {
@@ -145,25 +145,25 @@ impl Writer {
         }
     }
 
-    async fn complete_all(&mut self) {
+    async fn finish_all_files(&mut self) {
         while let Some((&file, _)) = self.active.first_key_value() {
-            self.complete(file).await;
+            self.finish_file(file).await;
         }
     }
 
-    async fn append(&mut self, mut records: Vec<Record>) -> Result<(), ArchiveError> {
+    async fn append(&mut self, mut records: Vec<ArchiveRecord>) -> Result<(), ArchiveError> {
         self.appends += 1;
-        check(&records)?;
-        records.sort_by_key(|record| (record.cell, record.sealing()));
-        let fresh = self.fresh(records).await?;
-        let mut groups: BTreeMap<(u32, u16), Vec<Record>> = BTreeMap::new();
+        validate(&records)?;
+        records.sort_by_key(|record| (record.cell, record.seal_position()));
+        let fresh = self.filter_new_records(records).await?;
+        let mut groups: BTreeMap<(u32, u16), Vec<ArchiveRecord>> = BTreeMap::new();
         for record in fresh {
-            let day = day_of(record.closed_wall_ms).unwrap_or(u16::MAX);
+            let day = day_from_unix_ms(record.closed_wall_ms).unwrap_or(u16::MAX);
             groups.entry((record.cell, day)).or_default().push(record);
         }
         for ((cell, day), records) in groups {
             let file = self.file_for(cell, day).await?;
-            if let Err(error) = self.put(file, records).await {
+            if let Err(error) = self.write_batch(file, records).await {
                 self.abandon(file).await;
                 return Err(error);
             }
@@ -173,40 +173,40 @@ impl Writer {
 
     /// Returns the records that are not stored yet. Damaged stored copies are discarded so that the
     /// new records replace them.
-    async fn fresh(&mut self, records: Vec<Record>) -> Result<Vec<Record>, ArchiveError> {
+    async fn filter_new_records(&mut self, records: Vec<ArchiveRecord>) -> Result<Vec<ArchiveRecord>, ArchiveError> {
         let queries = records
             .iter()
-            .map(|record| Query::of_conversation(record.cell, record.conversation));
+            .map(|record| IndexQuery::for_conversation(record.cell, record.conversation));
         let found = self.core.look_up(queries.collect()).await?;
-        let mut reader = Reader::new(self.core.clone());
-        let mut fresh: Vec<Record> = Vec::with_capacity(records.len());
-        let mut giving_way: BTreeMap<u32, Vec<(Sealing, Sealing)>> = BTreeMap::new();
+        let mut reader = RecordReader::new(self.core.clone());
+        let mut fresh: Vec<ArchiveRecord> = Vec::with_capacity(records.len());
+        let mut to_discard: BTreeMap<u32, Vec<(SealPosition, SealPosition)>> = BTreeMap::new();
         for (record, hits) in records.into_iter().zip(found) {
             let conflict = ArchiveError::Conflict {
                 cell: record.cell,
                 conversation: record.conversation,
             };
-            let same = |other: &Record| {
+            let same = |other: &ArchiveRecord| {
                 (other.cell, other.conversation) == (record.cell, record.conversation)
             };
-            if let Some(twin) = fresh.iter().rfind(|other| same(other)) {
-                if twin.blob != record.blob {
+            if let Some(duplicate) = fresh.iter().rfind(|other| same(other)) {
+                if duplicate.blob != record.blob {
                     return Err(conflict);
                 }
                 continue;
             }
-            match reader.any(&hits).await? {
-                Read::Kept(kept) if kept.blob_hash == record.blob_hash() => continue,
-                Read::Kept(_) => return Err(conflict),
-                Read::Damaged(_) => {
-                    let at = (record.sealing(), record.sealing());
-                    giving_way.entry(record.cell).or_default().push(at);
+            match reader.read_any_copy(&hits).await? {
+                ReadOutcome::Intact(kept) if kept.blob_hash == record.blob_hash() => continue,
+                ReadOutcome::Intact(_) => return Err(conflict),
+                ReadOutcome::Damaged(_) => {
+                    let at = (record.seal_position(), record.seal_position());
+                    to_discard.entry(record.cell).or_default().push(at);
                 }
-                Read::Gone => {}
+                ReadOutcome::Absent => {}
             }
             fresh.push(record);
         }
-        for (cell, ranges) in giving_way {
+        for (cell, ranges) in to_discard {
             self.discard(cell, &ranges).await?;
         }
         Ok(fresh)
@@ -214,11 +214,11 @@ impl Writer {
 
     /// Returns the file for the next batch of `cell` and `day`, finishing and creating files as
     /// needed.
-    async fn file_for(&mut self, cell: u32, day: u16) -> Result<FileId, ArchiveError> {
+    async fn file_for(&mut self, cell: u32, day: u16) -> Result<SegmentId, ArchiveError> {
         let records: u32 = self.active.values().map(|active| active.records).sum();
         let fullest = self.active.iter().max_by_key(|(_, active)| active.records);
         if let Some((&file, _)) = fullest.filter(|_| records >= ACTIVE_RECORDS_MAX) {
-            self.complete(file).await;
+            self.finish_file(file).await;
         }
         let open = self
             .active
@@ -229,12 +229,12 @@ impl Writer {
             if active.offset < segment_bytes && active.records < FILE_RECORDS_MAX {
                 return Ok(file);
             }
-            self.complete(file).await;
+            self.finish_file(file).await;
         }
         if self.active.len() >= ACTIVE_FILES_MAX {
-            let idle = self.active.iter().min_by_key(|(_, active)| active.used);
+            let idle = self.active.iter().min_by_key(|(_, active)| active.last_used);
             if let Some((&file, _)) = idle {
-                self.complete(file).await;
+                self.finish_file(file).await;
             }
         }
         let first = {
@@ -246,8 +246,8 @@ impl Writer {
             of_day.map_or(Some(0), |file| file.number.checked_add(1))
         };
         let numbers = first.into_iter().flat_map(|first| first..=u16::MAX);
-        for number in numbers.take(NAME_TRIES_MAX) {
-            match self.create(FileId { cell, day, number }).await {
+        for number in numbers.take(NAME_ATTEMPTS_MAX) {
+            match self.create(SegmentId { cell, day, number }).await {
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
                 created => return Ok(created?),
             }
@@ -255,14 +255,14 @@ impl Writer {
         Err(io::Error::other("no segment file name is available for this day").into())
     }
 
-    async fn create(&mut self, id: FileId) -> io::Result<FileId> {
+    async fn create(&mut self, id: SegmentId) -> io::Result<SegmentId> {
         let disk = self.core.disk.clone();
         let path = self.core.path(id);
         let dir = self.core.dir.join(id.cell.to_string());
         disk.create_dir_all(&dir).await?;
-        let open = Open {
-            create: Create::New,
-            lane: DiskLane::Bulk,
+        let open = OpenFileOptions {
+            create: CreateMode::New,
+            queue: DiskQueue::Bulk,
         };
         let file = disk.open(&path, open).await?;
         let salt = self.core.random.next_u64() as u32;
@@ -276,23 +276,23 @@ impl Writer {
             drop(disk.remove(&path).await);
             return Err(error);
         }
-        let active = Active {
+        let active = ActiveSegment {
             file,
             salt,
-            offset: SEGMENT_HEAD_BYTES,
+            offset: SEGMENT_HEADER_BYTES,
             batch: 1,
             records: 0,
-            used: self.appends,
+            last_used: self.appends,
         };
         self.active.insert(id, active);
         let state = FileState {
             salt,
-            bytes: SEGMENT_HEAD_BYTES,
-            settled: true,
+            bytes: SEGMENT_HEADER_BYTES,
+            length_verified: true,
             revision: 0,
-            holds: Holds::Active(Arc::default()),
-            waits: false,
-            newest_before: None,
+            entry_location: EntryLocation::InMemory(Arc::default()),
+            indexing_deferred: false,
+            last_known_max_sealed: None,
         };
         self.core.state.lock().files.insert(id, state);
         Ok(id)
@@ -300,42 +300,42 @@ impl Writer {
 
     /// Writes a batch, syncs it, reads it back and compares it, and only then makes its records
     /// visible.
-    async fn put(&mut self, id: FileId, records: Vec<Record>) -> Result<(), ArchiveError> {
+    async fn write_batch(&mut self, id: SegmentId, records: Vec<ArchiveRecord>) -> Result<(), ArchiveError> {
         let Some(active) = self.active.get_mut(&id) else {
             return Err(ArchiveError::Closed);
         };
-        let stamp = Stamp {
+        let encoder = BatchEncoder {
             cell: id.cell,
             salt: active.salt,
             batch: active.batch,
         };
         let offset = active.offset;
-        let encode = move || (encode(stamp, &records), records);
+        let encode = move || (encode(encoder, &records), records);
         let (bytes, records) = self.core.compute.run(encode).await;
         let commit = Commit {
             offset,
             bytes: bytes.clone(),
-            trailer: stamp.marker(),
+            trailer: encoder.marker(),
         };
         active.file.commit(commit).await?;
         let read = active.file.read_at(offset, bytes.len()).await?;
-        let compare = move || compare(stamp, offset, read, &records);
+        let compare = move || compare(encoder, offset, read, &records);
         let Some(kept) = self.core.compute.run(compare).await else {
             let what = "the data read back differs from the data written";
-            let damage = self.core.damaged(id, offset, what);
+            let damage = self.core.report_damage(id, offset, what);
             return Err(io::Error::other(damage.to_string()).into());
         };
         active.offset += (bytes.len() + MARKER_BYTES) as u64;
         active.batch += 1;
         active.records += kept.len() as u32;
-        active.used = self.appends;
+        active.last_used = self.appends;
         let mut state = self.core.state.lock();
         if let Some(file) = state.files.get_mut(&id) {
             file.bytes = active.offset;
-            if let Holds::Active(entries) = &mut file.holds {
+            if let EntryLocation::InMemory(entries) = &mut file.entry_location {
                 let entries = Arc::make_mut(entries);
                 kept.iter()
-                    .for_each(|(kept, place)| entries.insert(kept, *place));
+                    .for_each(|(kept, location)| entries.insert(kept, *location));
             }
         }
         Ok(())
@@ -343,69 +343,69 @@ impl Writer {
 
     /// Finishes a file after a failed write. Its acknowledged records remain, and the failed batch
     /// is truncated.
-    async fn abandon(&mut self, id: FileId) {
+    async fn abandon(&mut self, id: SegmentId) {
         let Some(active) = self.active.get(&id) else {
             return;
         };
         // If truncation fails, the next startup scans the leftover bytes and accepts only intact
         // blocks.
         drop(active.file.truncate(active.offset).await);
-        self.complete(id).await;
+        self.finish_file(id).await;
     }
 
     /// Stops writing to a file and moves its entries to the index. If the disk has no space for
     /// that, the entries stay in memory.
-    async fn complete(&mut self, id: FileId) {
+    async fn finish_file(&mut self, id: SegmentId) {
         let Some(active) = self.active.remove(&id) else {
             return;
         };
         if active.records == 0 {
             self.core.state.lock().files.remove(&id);
-            self.core.forget_handle(id);
+            self.core.close_handle(id);
             drop(self.core.disk.remove(&self.core.path(id)).await);
             return;
         }
         // This sync only persists the last sync marker. The records are already durable.
         drop(active.file.sync().await);
-        let has_room = self.core.has_room().await;
+        let has_space = self.core.has_space_for_index().await;
         let (index, entries, bytes) = {
             let mut state = self.core.state.lock();
-            let index = state.index.clone().filter(|_| state.is_whole());
-            let lets_wait = state.lets_wait(active.records);
+            let index = state.index.clone().filter(|_| state.is_index_ready());
+            let can_defer = state.can_defer(active.records);
             let Some(file) = state.files.get_mut(&id) else {
                 return;
             };
-            let Holds::Active(entries) = &file.holds else {
+            let EntryLocation::InMemory(entries) = &file.entry_location else {
                 return;
             };
             let entries = entries.clone();
-            if !has_room && lets_wait {
-                file.wait(entries);
+            if !has_space && can_defer {
+                file.defer_indexing(entries);
                 drop(state);
-                self.core.build();
+                self.core.start_index_builder();
                 return;
             }
-            (index.filter(|_| has_room), entries, file.bytes)
+            (index.filter(|_| has_space), entries, file.bytes)
         };
-        let mut mark = None;
+        let mut summary = None;
         if let Some(index) = index {
-            match self.core.write_run(&index, id, entries, bytes).await {
-                Ok(written) => mark = Some((index.generation, written)),
-                Err(fault) => self.core.fault(index.generation, &fault),
+            match self.core.write_file_entries(&index, id, entries, bytes).await {
+                Ok(written) => summary = Some((index.generation, written)),
+                Err(fault) => self.core.reset_index(index.generation, &fault),
             }
         }
         let mut state = self.core.state.lock();
         let current = state.index.as_ref().map(|index| index.generation);
         if let Some(file) = state.files.get_mut(&id) {
-            match mark {
-                Some((generation, mark)) if Some(generation) == current => {
-                    file.holds = Holds::Indexed(mark);
+            match summary {
+                Some((generation, summary)) if Some(generation) == current => {
+                    file.entry_location = EntryLocation::Indexed(summary);
                 }
                 _ => file.unindex(id),
             }
         }
         drop(state);
-        self.core.build();
+        self.core.start_index_builder();
     }
 
     /// Discards the records of `cell` in the inclusive `ranges` and marks the affected files for
@@ -413,26 +413,26 @@ impl Writer {
     async fn discard(
         &mut self,
         cell: u32,
-        ranges: &[(Sealing, Sealing)],
+        ranges: &[(SealPosition, SealPosition)],
     ) -> Result<(), ArchiveError> {
-        let actives: Vec<FileId> = self
+        let actives: Vec<SegmentId> = self
             .active
             .keys()
             .copied()
             .filter(|file| file.cell == cell)
             .collect();
         for file in actives {
-            self.complete(file).await;
+            self.finish_file(file).await;
         }
         let discards: Vec<Discard> = {
             let state = self.core.state.lock();
             let files = state.files.iter().filter(|(file, _)| file.cell == cell);
-            let cuts: BTreeMap<FileId, u64> = files.map(|(id, file)| (*id, file.bytes)).collect();
+            let cuts: BTreeMap<SegmentId, u64> = files.map(|(id, file)| (*id, file.bytes)).collect();
             let added = ranges.iter().map(|&(from, to)| Discard {
                 cell,
                 from,
                 to,
-                cuts: cuts.clone(),
+                file_lengths: cuts.clone(),
             });
             let all = state.discards.iter().filter(|discard| discard.cell == cell);
             all.cloned().chain(added).collect()
@@ -440,53 +440,53 @@ impl Writer {
         self.core.store_discards(cell, discards).await?;
         let mut state = self.core.state.lock();
         for (id, file) in &mut state.files {
-            let meets = |mark: &super::pages::Mark| {
+            let overlaps = |summary: &super::pages::FileSummary| {
                 ranges
                     .iter()
-                    .any(|(from, to)| mark.sealed.meets(&(from.sealed..=to.sealed)))
+                    .any(|(from, to)| summary.sealed.overlaps(&(from.sealed..=to.sealed)))
             };
-            let concerned = match &file.holds {
-                Holds::Indexed(mark) => meets(mark),
-                Holds::Active(_) | Holds::Unindexed => true,
+            let affected = match &file.entry_location {
+                EntryLocation::Indexed(summary) => overlaps(summary),
+                EntryLocation::InMemory(_) | EntryLocation::Unindexed => true,
             };
-            if id.cell == cell && concerned {
+            if id.cell == cell && affected {
                 file.unindex(*id);
             }
         }
         drop(state);
-        self.core.build();
+        self.core.start_index_builder();
         Ok(())
     }
 
-    async fn prune(&mut self, keeps: &[Keep]) -> Result<Pruned, ArchiveError> {
-        let Doomed {
+    async fn prune(&mut self, policies: &[CellRetention]) -> Result<PruneReport, ArchiveError> {
+        let PruneSelection {
             files: doomed,
-            floors,
-        } = self.core.doomed(keeps);
-        let mut noted_late = Vec::new();
-        for (cell, floor) in floors {
-            let noted = self.core.store_floor(cell, floor).await;
-            match noted.map_err(ArchiveError::from) {
+            eviction_watermarks,
+        } = self.core.select_for_pruning(policies);
+        let mut deferred_watermarks = Vec::new();
+        for (cell, watermark) in eviction_watermarks {
+            let stored = self.core.store_eviction_watermark(cell, watermark).await;
+            match stored.map_err(ArchiveError::from) {
                 // Store the watermark after the deletions have freed space. After a crash in
                 // between, the evicted records are fetched again and then evicted again.
-                Err(ArchiveError::NoSpace { .. }) => noted_late.push((cell, floor)),
-                noted => noted?,
+                Err(ArchiveError::NoSpace { .. }) => deferred_watermarks.push((cell, watermark)),
+                stored => stored?,
             }
         }
-        let mut dropped = Dropped::default();
+        let mut dropped = PruneProgress::default();
         for &file in &doomed {
             self.active.remove(&file);
-            self.core.drop_file(file, &mut dropped).await?;
+            self.core.delete_file(file, &mut dropped).await?;
         }
-        for (cell, floor) in noted_late {
-            self.core.store_floor(cell, floor).await?;
+        for (cell, watermark) in deferred_watermarks {
+            self.core.store_eviction_watermark(cell, watermark).await?;
         }
         // Remove deleted files from the discards, because a new file may reuse the name of a
         // deleted one.
         let cells: BTreeSet<u32> = {
             let state = self.core.state.lock();
             let named =
-                |discard: &&Discard| doomed.iter().any(|file| discard.cuts.contains_key(file));
+                |discard: &&Discard| doomed.iter().any(|file| discard.file_lengths.contains_key(file));
             state
                 .discards
                 .iter()
@@ -504,13 +504,13 @@ impl Writer {
 }
 
 /// Validates a batch against the size limits before anything is written.
-fn check(records: &[Record]) -> Result<(), ArchiveError> {
+fn validate(records: &[ArchiveRecord]) -> Result<(), ArchiveError> {
     let bytes: usize = records.iter().map(|record| record.blob.len()).sum();
     let Some(first) = records.first() else {
         return Ok(());
     };
-    let refused = |record: &Record, what| {
-        Err(ArchiveError::Refused {
+    let refused = |record: &ArchiveRecord, what| {
+        Err(ArchiveError::LimitExceeded {
             cell: record.cell,
             conversation: record.conversation,
             what,
@@ -525,8 +525,8 @@ fn check(records: &[Record]) -> Result<(), ArchiveError> {
         if record.blob.len() > BLOB_BYTES_MAX {
             return refused(record, "the content exceeds the size limit for one record");
         }
-        let too_many = record.agents.len() > AGENTS_MAX || record.labels.len() > LABELS_MAX;
-        if record.customer.len() > CUSTOMER_BYTES_MAX || too_many {
+        let next_to_seal_early = record.agents.len() > AGENTS_MAX || record.labels.len() > LABELS_MAX;
+        if record.customer.len() > CUSTOMER_BYTES_MAX || next_to_seal_early {
             return refused(
                 record,
                 "the customer key is too long, or there are too many agents or labels",
@@ -535,19 +535,19 @@ fn check(records: &[Record]) -> Result<(), ArchiveError> {
         if names.into_iter().any(|name| name.len() > NAME_BYTES_MAX) {
             return refused(record, "an agent or label name is too long");
         }
-        if day_of(record.closed_wall_ms).is_none_or(|day| day == u16::MAX) {
+        if day_from_unix_ms(record.closed_wall_ms).is_none_or(|day| day == u16::MAX) {
             return refused(record, "the close time is out of range");
         }
     }
     Ok(())
 }
 
-fn encode(stamp: Stamp, records: &[Record]) -> Bytes {
+fn encode(encoder: BatchEncoder, records: &[ArchiveRecord]) -> Bytes {
     let mut out = Vec::new();
     let mut rest = records;
     while !rest.is_empty() {
-        let (block, more) = rest.split_at(block::fill(rest));
-        stamp.put_block(&mut out, block);
+        let (block, more) = rest.split_at(block::records_for_next_block(rest));
+        encoder.put_block(&mut out, block);
         rest = more;
     }
     out.into()
@@ -556,30 +556,30 @@ fn encode(stamp: Stamp, records: &[Record]) -> Bytes {
 /// Decodes the bytes that were read back and returns the records with their locations. Returns
 /// `None` if they differ from `records`.
 fn compare(
-    stamp: Stamp,
+    encoder: BatchEncoder,
     offset: u64,
     read: Bytes,
-    records: &[Record],
-) -> Option<Vec<(Kept, Place)>> {
-    let window = Window {
-        salt: stamp.salt,
-        cell: stamp.cell,
+    records: &[ArchiveRecord],
+) -> Option<Vec<(HashedRecord, RecordLocation)>> {
+    let window = ScanWindow {
+        salt: encoder.salt,
+        cell: encoder.cell,
         base: offset,
         bytes: read,
-        last: true,
-        suspect: None,
+        is_last: true,
+        invalid_since: None,
     };
     let mut found = Vec::with_capacity(records.len());
     let scanned = window.scan(|offset, block| {
         for (number, kept) in block.into_iter().enumerate() {
-            let place = Place {
+            let location = RecordLocation {
                 offset: offset as u32,
                 number: number as u8,
             };
-            found.push((kept, place));
+            found.push((kept, location));
         }
     });
-    let whole = scanned.suspect.is_none() && scanned.damages.is_empty();
+    let intact = scanned.invalid_since.is_none() && scanned.damages.is_empty();
     let same = found.iter().map(|(kept, _)| &kept.record).eq(records);
-    (whole && same).then_some(found)
+    (intact && same).then_some(found)
 }

@@ -11,12 +11,12 @@ use bytes::Bytes;
 use runtime::mailbox::Sender;
 use tokio::sync::{Semaphore, oneshot};
 
-use super::core::{Core, Group};
-use super::frame::{Body, parse};
-use super::segment::Segment;
-use super::state::{Place, State};
-use super::types::{Chain, EntryId, Health, Kept, PAYLOAD_BYTES_MAX, Record, WalError};
-use super::writer::{Answer, Done, Mail, Operation, Work};
+use super::core::{WalCore, SharedGroup};
+use super::frame::{FrameBody, parse};
+use super::segment::LogSegment;
+use super::state::{EntryLocation, GroupLogState};
+use super::types::{ChainHash, EntryId, WalHealth, EntryStorage, PAYLOAD_BYTES_MAX, LogRecord, WalError};
+use super::writer::{Completion, CompletionCallback, WalRequest, PendingOperation, LogChange};
 use crate::GroupId;
 
 /// Maximum size of one segment read. It is large enough to fetch a group's nearby entries in few
@@ -24,7 +24,7 @@ use crate::GroupId;
 const READ_SPAN_BYTES_MAX: u64 = 1 << 20;
 /// The number of bytes that an operation counts against the write queue limit, in addition to its
 /// payload.
-const SMALL_BYTES: usize = 64;
+const OPERATION_OVERHEAD_BYTES: usize = 64;
 
 /// The log and vote of one Raft group. Cheap to clone.
 ///
@@ -32,20 +32,20 @@ const SMALL_BYTES: usize = 64;
 /// needs a specific order must await each call before making the next.
 #[derive(Clone)]
 pub struct GroupLog {
-    pub(super) group: Arc<Group>,
-    pub(super) core: Arc<Core>,
-    pub(super) mail: Sender<Mail>,
-    pub(super) room: Arc<Semaphore>,
+    pub(super) group: Arc<SharedGroup>,
+    pub(super) core: Arc<WalCore>,
+    pub(super) requests: Sender<WalRequest>,
+    pub(super) queue_permits: Arc<Semaphore>,
 }
 
 /// The next step of a read: finish, return cached entries or read from a segment.
-enum Step {
+enum ReadStep {
     End,
-    Cached(Vec<Record>),
+    Cached(Vec<LogRecord>),
     Disk {
-        segment: Arc<Segment>,
+        segment: Arc<LogSegment>,
         first: u64,
-        places: Vec<Place>,
+        locations: Vec<EntryLocation>,
     },
 }
 
@@ -59,7 +59,7 @@ impl GroupLog {
     /// space that all groups share is used up.
     pub fn is_full(&self) -> bool {
         self.core.is_rolling.load(Ordering::Relaxed)
-            && matches!(*self.core.health.borrow(), Health::NoSpace { .. })
+            && matches!(*self.core.health.borrow(), WalHealth::NoSpace { .. })
     }
 
     /// Returns the ID of the last entry, or of the last purged entry if no entry follows it.
@@ -80,8 +80,8 @@ impl GroupLog {
     /// Returns the ID of the entry at `index` like `entry_id`, but only if the entry is durable.
     pub fn durable_id(&self, index: u64) -> Option<EntryId> {
         let state = self.group.state.lock();
-        let held = state.view.entry_id(index);
-        held.filter(|_| state.cache.is_durable(index))
+        let retained = state.view.entry_id(index);
+        retained.filter(|_| state.cache.is_durable(index))
     }
 
     /// Returns the most recently saved vote.
@@ -96,7 +96,7 @@ impl GroupLog {
 
     /// Returns the chain hash at `index`. Returns `None` if the entry does not exist, has not been
     /// written yet, or was purged and is not the last purged entry.
-    pub fn chain(&self, index: u64) -> Option<Chain> {
+    pub fn chain(&self, index: u64) -> Option<ChainHash> {
         let state = self.group.state.lock();
         state
             .view
@@ -105,27 +105,27 @@ impl GroupLog {
     }
 
     /// Returns where the entry at `index` is stored, whether or not it is durable yet.
-    pub fn kept(&self, index: u64) -> Kept {
-        let place = {
+    pub fn entry_storage(&self, index: u64) -> EntryStorage {
+        let location = {
             let state = self.group.state.lock();
             if state
                 .view
                 .purged
                 .is_some_and(|purged| index <= purged.index)
             {
-                return Kept::Purged;
+                return EntryStorage::Purged;
             }
-            let held = state.view.entry_id(index);
-            held.and_then(|_| state.written.place(index))
+            let retained = state.view.entry_id(index);
+            retained.and_then(|_| state.written.location(index))
         };
-        let segment = place.and_then(|place| Some((place, self.core.segment(place.segment)?)));
+        let segment = location.and_then(|location| Some((location, self.core.segment(location.segment)?)));
         match segment {
-            None => Kept::Missing,
-            Some((place, segment)) => Kept::At {
+            None => EntryStorage::Missing,
+            Some((location, segment)) => EntryStorage::Stored {
                 file: segment.path.clone(),
-                offset: u64::from(place.offset),
-                bytes: u64::from(place.bytes),
-                chain: place.chain,
+                offset: u64::from(location.offset),
+                bytes: u64::from(location.bytes),
+                chain: location.chain,
             },
         }
     }
@@ -137,34 +137,34 @@ impl GroupLog {
     /// durable or have permanently failed. It is not called if this method returns an error.
     pub async fn append(
         &self,
-        records: Vec<Record>,
+        records: Vec<LogRecord>,
         done: impl FnOnce(Result<(), WalError>) + Send + 'static,
     ) -> Result<(), WalError> {
         let bytes = records
             .iter()
-            .map(|record| record.payload.len() + SMALL_BYTES)
+            .map(|record| record.payload.len() + OPERATION_OVERHEAD_BYTES)
             .sum();
         if let Some(record) = records
             .iter()
             .find(|record| record.payload.len() > PAYLOAD_BYTES_MAX)
         {
-            return Err(self.misplaced(record.index, "the payload exceeds the size limit"));
+            return Err(self.invalid_append_error(record.index, "the payload exceeds the size limit"));
         }
-        self.submit(bytes, Box::new(done), |state, ticket| {
+        self.submit(bytes, Box::new(done), |state, sequence| {
             let mut next = state.view.next_index();
             for record in &records {
                 if next.is_some_and(|next| next != record.index) {
                     return Err(
-                        self.misplaced(record.index, "the index does not follow the previous entry")
+                        self.invalid_append_error(record.index, "the index does not follow the previous entry")
                     );
                 }
                 next = Some(record.index + 1);
             }
             for record in &records {
                 state.view.append(record.id());
-                state.cache.push(record.clone(), ticket);
+                state.cache.push(record.clone(), sequence);
             }
-            Ok(Work::Append(records))
+            Ok(LogChange::Append(records))
         })
         .await
     }
@@ -172,7 +172,7 @@ impl GroupLog {
     /// Removes all entries after index `keep`, or all unpurged entries if it is `None`. The change
     /// is durable when this returns.
     pub async fn truncate_after(&self, keep: Option<u64>) -> Result<(), WalError> {
-        self.settled(SMALL_BYTES, |state| {
+        self.submit_and_wait(OPERATION_OVERHEAD_BYTES, |state| {
             let keep = match keep.and_then(|index| state.view.entry_id(index)) {
                 None if keep
                     .is_some_and(|keep| state.view.last.is_some_and(|last| last.index <= keep)) =>
@@ -184,7 +184,7 @@ impl GroupLog {
             state.truncations += 1;
             state.view.truncate(keep);
             state.cache.truncate(keep);
-            Work::Truncate(keep)
+            LogChange::Truncate(keep)
         })
         .await
     }
@@ -193,17 +193,17 @@ impl GroupLog {
     ///
     /// If `upto` is beyond the end of the log, as it is after installing a snapshot from the
     /// leader, `chain` must be that snapshot's chain hash.
-    pub async fn purge(&self, upto: EntryId, chain: Option<Chain>) -> Result<(), WalError> {
+    pub async fn purge(&self, upto: EntryId, chain: Option<ChainHash>) -> Result<(), WalError> {
         if self
             .purged()
             .is_some_and(|purged| purged.index >= upto.index)
         {
-            return self.core.check();
+            return self.core.check_not_failed();
         }
-        self.settled(SMALL_BYTES, |state| {
+        self.submit_and_wait(OPERATION_OVERHEAD_BYTES, |state| {
             state.view.purge(upto);
             state.cache.purge(upto);
-            Work::Purge { upto, chain }
+            LogChange::Purge { upto, chain }
         })
         .await
     }
@@ -213,29 +213,29 @@ impl GroupLog {
     ///
     /// This is for groups whose log is no longer being purged, and readers see no change. Does
     /// nothing if the entries exceed `bytes_max` bytes or the log changes during the call.
-    pub async fn carry(&self, bytes_max: usize) -> Result<(), WalError> {
-        let (held, bytes) = {
+    pub async fn relocate(&self, bytes_max: usize) -> Result<(), WalError> {
+        let (retained, bytes) = {
             let state = self.group.state.lock();
-            (state.view.held(), state.written.bytes())
+            (state.view.retained(), state.written.bytes())
         };
-        if held.is_empty() || bytes > bytes_max as u64 {
+        if retained.is_empty() || bytes > bytes_max as u64 {
             return Ok(());
         }
-        let records = self.read(held.clone(), usize::MAX).await?;
-        let is_whole = records.len() as u64 == held.end - held.start;
-        let bytes = bytes as usize + records.len() * SMALL_BYTES;
-        self.settled(bytes, |state| {
-            let is_same = is_whole && state.view.held() == held;
-            Work::Carry(if is_same { records } else { Vec::new() })
+        let records = self.read(retained.clone(), usize::MAX).await?;
+        let is_complete = records.len() as u64 == retained.end - retained.start;
+        let bytes = bytes as usize + records.len() * OPERATION_OVERHEAD_BYTES;
+        self.submit_and_wait(bytes, |state| {
+            let is_same = is_complete && state.view.retained() == retained;
+            LogChange::Relocate(if is_same { records } else { Vec::new() })
         })
         .await
     }
 
     /// Saves the group's vote, which is opaque to the log. The vote is durable when this returns.
     pub async fn save_vote(&self, vote: Bytes) -> Result<(), WalError> {
-        self.settled(SMALL_BYTES, |state| {
+        self.submit_and_wait(OPERATION_OVERHEAD_BYTES, |state| {
             state.view.vote = Some(vote.clone());
-            Work::Vote(vote)
+            LogChange::Vote(vote)
         })
         .await
     }
@@ -245,8 +245,8 @@ impl GroupLog {
     pub fn save_committed(&self, committed: Bytes) {
         self.group.state.lock().view.committed = Some(committed.clone());
         drop(
-            self.mail
-                .try_send(Mail::Committed(self.group.clone(), committed)),
+            self.requests
+                .try_send(WalRequest::Committed(self.group.clone(), committed)),
         );
     }
 
@@ -254,10 +254,10 @@ impl GroupLog {
     ///
     /// Returns at most `max_bytes` of payload, but always at least one entry if any exists. Returns
     /// an empty vector if none does.
-    pub async fn read(&self, range: Range<u64>, max_bytes: usize) -> Result<Vec<Record>, WalError> {
-        self.core.check()?;
+    pub async fn read(&self, range: Range<u64>, max_bytes: usize) -> Result<Vec<LogRecord>, WalError> {
+        self.core.check_not_failed()?;
         let truncations = self.group.state.lock().truncations;
-        let (mut records, mut bytes, mut at) = (Vec::<Record>::new(), 0, range.start);
+        let (mut records, mut bytes, mut at) = (Vec::<LogRecord>::new(), 0, range.start);
         loop {
             let step = {
                 let state = self.group.state.lock();
@@ -270,13 +270,13 @@ impl GroupLog {
                 self.next_step(&state, at..range.end, max_bytes.saturating_sub(bytes))
             };
             let more = match step {
-                Step::End => return Ok(records),
-                Step::Cached(found) => found,
-                Step::Disk {
+                ReadStep::End => return Ok(records),
+                ReadStep::Cached(found) => found,
+                ReadStep::Disk {
                     segment,
                     first,
-                    places,
-                } => self.read_segment(&segment, first, &places).await?,
+                    locations,
+                } => self.read_segment(&segment, first, &locations).await?,
             };
             for record in more {
                 // A concurrent purge may have moved the start of the log. Stop instead of returning
@@ -294,27 +294,27 @@ impl GroupLog {
         }
     }
 
-    fn next_step(&self, state: &State, range: Range<u64>, max_bytes: usize) -> Step {
-        let held = state.view.held();
-        let (start, end) = (range.start.max(held.start), range.end.min(held.end));
+    fn next_step(&self, state: &GroupLogState, range: Range<u64>, max_bytes: usize) -> ReadStep {
+        let retained = state.view.retained();
+        let (start, end) = (range.start.max(retained.start), range.end.min(retained.end));
         if start >= end {
-            return Step::End;
+            return ReadStep::End;
         }
-        let cached = state.cache.first().unwrap_or(held.end);
+        let cached = state.cache.first().unwrap_or(retained.end);
         if start >= cached {
-            return Step::Cached(take_cached(state, start..end, max_bytes));
+            return ReadStep::Cached(take_cached(state, start..end, max_bytes));
         }
-        let places = span(state, start..end.min(cached), max_bytes);
-        match places
+        let locations = read_span(state, start..end.min(cached), max_bytes);
+        match locations
             .first()
-            .and_then(|place| self.core.segment(place.segment))
+            .and_then(|location| self.core.segment(location.segment))
         {
-            Some(segment) => Step::Disk {
+            Some(segment) => ReadStep::Disk {
                 segment,
                 first: start,
-                places,
+                places: locations,
             },
-            None => Step::End,
+            None => ReadStep::End,
         }
     }
 
@@ -322,11 +322,11 @@ impl GroupLog {
     /// index of the first entry.
     async fn read_segment(
         &self,
-        segment: &Segment,
+        segment: &LogSegment,
         first: u64,
-        places: &[Place],
-    ) -> Result<Vec<Record>, WalError> {
-        let (Some(start), Some(end)) = (places.first(), places.last()) else {
+        locations: &[EntryLocation],
+    ) -> Result<Vec<LogRecord>, WalError> {
+        let (Some(start), Some(end)) = (locations.first(), locations.last()) else {
             return Ok(Vec::new());
         };
         let start = u64::from(start.offset);
@@ -335,23 +335,23 @@ impl GroupLog {
         let bytes = bytes.map_err(|error| WalError::Read {
             reason: error.to_string().into(),
         })?;
-        let mut records = Vec::with_capacity(places.len());
-        for (index, place) in (first..).zip(places) {
-            let offset = u64::from(place.offset) - start;
+        let mut records = Vec::with_capacity(locations.len());
+        for (index, location) in (first..).zip(locations) {
+            let offset = u64::from(location.offset) - start;
             let frame = parse(segment.salt, &bytes, offset as usize).ok();
             let entry = frame
                 .filter(|frame| frame.group == self.id())
                 .map(|frame| frame.body);
             match entry {
-                Some(Body::Entry { at, payload })
-                    if at.id.index == index && at.chain == place.chain =>
+                Some(FrameBody::Entry { at, payload })
+                    if at.id.index == index && at.chain == location.chain =>
                 {
                     let EntryId {
                         term,
                         leader_node,
                         index,
                     } = at.id;
-                    records.push(Record {
+                    records.push(LogRecord {
                         term,
                         leader_node,
                         index,
@@ -365,7 +365,7 @@ impl GroupLog {
                         group: self.id(),
                         index,
                         file: segment.path.clone(),
-                        offset: u64::from(place.offset),
+                        offset: u64::from(location.offset),
                     });
                 }
             }
@@ -374,16 +374,16 @@ impl GroupLog {
     }
 
     /// Submits an operation and waits until it is durable.
-    async fn settled(
+    async fn submit_and_wait(
         &self,
         bytes: usize,
-        make: impl FnOnce(&mut State) -> Work,
+        make: impl FnOnce(&mut GroupLogState) -> LogChange,
     ) -> Result<(), WalError> {
         let (reply, answer) = oneshot::channel();
         // The caller may stop waiting. The operation is carried out regardless.
         let done = Box::new(move |outcome| drop(reply.send(outcome)));
         self.submit(bytes, done, |state, _| Ok(make(state))).await?;
-        answer.await.unwrap_or_else(|_| Err(self.core.end()))
+        answer.await.unwrap_or_else(|_| Err(self.core.shutdown_error()))
     }
 
     /// Waits for space in the write queue, then updates the view and enqueues the operation under
@@ -391,38 +391,38 @@ impl GroupLog {
     async fn submit(
         &self,
         bytes: usize,
-        done: Done,
-        make: impl FnOnce(&mut State, u64) -> Result<Work, WalError>,
+        done: CompletionCallback,
+        make: impl FnOnce(&mut GroupLogState, u64) -> Result<LogChange, WalError>,
     ) -> Result<(), WalError> {
-        self.core.check()?;
+        self.core.check_not_failed()?;
         let bytes = bytes.min(self.core.options.queue_bytes) as u32;
-        let room = self
-            .room
+        let queue_permits = self
+            .queue_permits
             .clone()
             .acquire_many_owned(bytes)
             .await
-            .map_err(|_| self.core.end())?;
-        let permit = self.mail.reserve().await.map_err(|_| self.core.end())?;
-        self.core.check()?;
+            .map_err(|_| self.core.shutdown_error())?;
+        let permit = self.requests.reserve().await.map_err(|_| self.core.shutdown_error())?;
+        self.core.check_not_failed()?;
         let mut state = self.group.state.lock();
-        let ticket = state.ticket + 1;
-        let work = make(&mut state, ticket)?;
-        state.ticket = ticket;
+        let sequence = state.sequence + 1;
+        let change = make(&mut state, sequence)?;
+        state.sequence = sequence;
         let group = self.group.clone();
-        let answer = Answer::owed(done);
-        let room = Some(room);
-        permit.send(Mail::Operation(Operation {
+        let completion = Completion::new(done);
+        let queue_permits = Some(queue_permits);
+        permit.send(WalRequest::Operation(PendingOperation {
             group,
-            ticket,
-            work,
-            answer,
-            room,
+            sequence,
+            change,
+            completion,
+            queue_permit: queue_permits,
         }));
         Ok(())
     }
 
-    fn misplaced(&self, index: u64, what: &'static str) -> WalError {
-        WalError::Misplaced {
+    fn invalid_append_error(&self, index: u64, what: &'static str) -> WalError {
+        WalError::InvalidAppend {
             group: self.id(),
             index,
             what,
@@ -430,11 +430,11 @@ impl GroupLog {
     }
 }
 
-fn take_cached(state: &State, range: Range<u64>, max_bytes: usize) -> Vec<Record> {
+fn take_cached(state: &GroupLogState, range: Range<u64>, max_bytes: usize) -> Vec<LogRecord> {
     let mut bytes = 0;
     let wanted = state
         .cache
-        .from(range.start)
+        .iter_from(range.start)
         .take((range.end - range.start) as usize);
     // Take one entry beyond the limit. The caller keeps it only if it is the first entry of the
     // result.
@@ -448,21 +448,21 @@ fn take_cached(state: &State, range: Range<u64>, max_bytes: usize) -> Vec<Record
 
 /// Returns the locations of the leading entries of `range` that one read of one segment can cover,
 /// at least one if any is stored.
-fn span(state: &State, range: Range<u64>, max_bytes: usize) -> Vec<Place> {
-    let mut places: Vec<Place> = Vec::new();
+fn read_span(state: &GroupLogState, range: Range<u64>, max_bytes: usize) -> Vec<EntryLocation> {
+    let mut locations: Vec<EntryLocation> = Vec::new();
     let limit =
         READ_SPAN_BYTES_MAX.min((max_bytes as u64).saturating_add(READ_SPAN_BYTES_MAX / 16));
     for index in range {
-        let Some(place) = state.written.place(index) else {
+        let Some(location) = state.written.location(index) else {
             break;
         };
-        if let Some(first) = places.first() {
-            let end = u64::from(place.offset) + u64::from(place.bytes);
-            if place.segment != first.segment || end - u64::from(first.offset) > limit {
+        if let Some(first) = locations.first() {
+            let end = u64::from(location.offset) + u64::from(location.bytes);
+            if location.segment != first.segment || end - u64::from(first.offset) > limit {
                 break;
             }
         }
-        places.push(place);
+        locations.push(location);
     }
-    places
+    locations
 }

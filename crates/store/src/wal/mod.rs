@@ -9,7 +9,7 @@ mod core;
 mod frame;
 mod group;
 mod journal;
-mod prepare;
+mod preallocate;
 mod recover;
 mod scan;
 mod segment;
@@ -25,35 +25,35 @@ use runtime::mailbox::{Sender, bounded};
 use runtime::{Env, supervise};
 use tokio::sync::{Semaphore, oneshot, watch};
 
-use self::core::Core;
-use self::prepare::Preparer;
+use self::core::WalCore;
+use self::preallocate::Preallocator;
 use self::recover::{Recovered, recover};
-use self::writer::{Mail, Writer};
+use self::writer::{WalRequest, WalWriter};
 use crate::GroupId;
-use crate::metrics::Metrics;
+use crate::metrics::WalMetrics;
 
 pub use group::GroupLog;
 pub use journal::{
     Journal, JournalContent, JournalFault, JournalGroup, JournalOptions, JournalProblem,
     JournalPruned, JournalRange, JournalStatus, journal_dir, read_journal,
 };
-pub use scan::{Found, LogScan, Place as FoundAt};
+pub use scan::{ScannedRecord, LogScan, RecordPosition as FoundAt};
 pub use types::{
-    Chain, EntryId, Health, Kept, Laggard, Notice, OpenError, PAYLOAD_BYTES_MAX, Record, WalError,
+    ChainHash, EntryId, WalHealth, EntryStorage, LaggingGroup, WalNotice, WalOpenError, PAYLOAD_BYTES_MAX, LogRecord, WalError,
     WalOptions,
 };
 
 /// Capacity of the writer task's queue: enough for tens of groups with tens of appends each.
 /// Callers wait when it is full.
-const WAITING_OPERATIONS_MAX: usize = 4_096;
+const REQUEST_QUEUE_CAPACITY: usize = 4_096;
 
 /// A handle to a node's write-ahead log. Cheap to clone. The writer task ends when every clone and
 /// every `GroupLog` is dropped.
 #[derive(Clone)]
 pub struct Wal {
-    core: Arc<Core>,
-    mail: Sender<Mail>,
-    room: Arc<Semaphore>,
+    core: Arc<WalCore>,
+    requests: Sender<WalRequest>,
+    queue_permits: Arc<Semaphore>,
 }
 
 impl Wal {
@@ -63,44 +63,44 @@ impl Wal {
         env: &Env,
         dir: &Path,
         options: WalOptions,
-    ) -> Result<(Self, Vec<Notice>), OpenError> {
-        let core = Arc::new(Core {
+    ) -> Result<(Self, Vec<WalNotice>), WalOpenError> {
+        let core = Arc::new(WalCore {
             options,
-            health: watch::Sender::new(Health::Good),
+            health: watch::Sender::new(WalHealth::Healthy),
             is_rolling: false.into(),
-            metrics: Metrics::default(),
-            journal: options.journal.map(|bounds| Journal::of(env, dir, bounds)),
+            metrics: WalMetrics::default(),
+            journal: options.journal.map(|limits| Journal::new(env, dir, limits)),
             segments: Default::default(),
             groups: Default::default(),
         });
-        let preparer = Preparer::new(env, dir.to_owned(), core.clone());
+        let preallocator = Preallocator::new(env, dir.to_owned(), core.clone());
         let Recovered {
             active,
             offset,
             batch,
             next,
             notices,
-        } = recover(&preparer, dir).await?;
+        } = recover(&preallocator, dir).await?;
         if let Some(journal) = &core.journal {
             let segments = core.segments.lock().clone();
-            journal.begin(&segments).await;
+            journal.initialize(&segments).await;
         }
         let next = match next {
             Some(ready) => env.raft.spawn("wal-ready", async { Ok(ready) }),
-            None => preparer.start(&env.raft, active.number + 1),
+            None => preallocator.start(&env.raft, active.number + 1),
         };
-        let (mail, receiver) = bounded("wal", WAITING_OPERATIONS_MAX);
-        let writer = Writer {
+        let (requests, receiver) = bounded("wal", REQUEST_QUEUE_CAPACITY);
+        let writer = WalWriter {
             core: core.clone(),
-            mail: receiver,
-            preparer,
-            lane: env.raft.clone(),
+            requests: receiver,
+            preallocator,
+            executor: env.raft.clone(),
             active,
             offset,
             batch,
             next: Some(next),
             committed: BTreeMap::new(),
-            carried: Vec::new(),
+            relocated: Vec::new(),
             collector: None,
             closing: None,
         };
@@ -109,8 +109,8 @@ impl Wal {
             panicked.fail("the writer task panicked")
         })
         .detach();
-        let room = Arc::new(Semaphore::new(options.queue_bytes));
-        Ok((Self { core, mail, room }, notices))
+        let queue_permits = Arc::new(Semaphore::new(options.queue_bytes));
+        Ok((Self { core, requests, queue_permits }, notices))
     }
 
     /// Returns the log of one group, which is empty if the group has never written to it.
@@ -119,8 +119,8 @@ impl Wal {
         GroupLog {
             group,
             core: self.core.clone(),
-            mail: self.mail.clone(),
-            room: self.room.clone(),
+            requests: self.requests.clone(),
+            queue_permits: self.queue_permits.clone(),
         }
     }
 
@@ -135,12 +135,12 @@ impl Wal {
     }
 
     /// Returns a receiver for the log's current health and every later change.
-    pub fn health(&self) -> watch::Receiver<Health> {
+    pub fn health(&self) -> watch::Receiver<WalHealth> {
         self.core.health.subscribe()
     }
 
     /// Returns the log's metrics.
-    pub fn metrics(&self) -> &Metrics {
+    pub fn metrics(&self) -> &WalMetrics {
         &self.core.metrics
     }
 
@@ -156,8 +156,8 @@ impl Wal {
 
     /// Returns the groups that need more than `segments_max` segments, starting with the one that
     /// needs the most. The log keeps growing until these groups are snapshotted and purged.
-    pub fn laggards(&self, segments_max: u64) -> Vec<Laggard> {
-        self.core.laggards(segments_max)
+    pub fn lagging_groups(&self, segments_max: u64) -> Vec<LaggingGroup> {
+        self.core.lagging_groups(segments_max)
     }
 
     /// Rewrites the entries of every group that needs more than `segments_max` segments, so that
@@ -168,13 +168,13 @@ impl Wal {
     ///
     /// # Errors
     /// Fails if the entries cannot be read or the log no longer accepts writes.
-    pub async fn carry_laggards(
+    pub async fn relocate_lagging_groups(
         &self,
         segments_max: u64,
         bytes_max: usize,
     ) -> Result<(), WalError> {
-        for laggard in self.laggards(segments_max) {
-            self.group(laggard.group).carry(bytes_max).await?;
+        for lagging in self.lagging_groups(segments_max) {
+            self.group(lagging.group).relocate(bytes_max).await?;
         }
         Ok(())
     }
@@ -183,7 +183,7 @@ impl Wal {
     /// [`WalError::Closed`].
     pub async fn close(&self) {
         let (reply, closed) = oneshot::channel();
-        if self.mail.send(Mail::Close(reply)).await.is_ok() {
+        if self.requests.send(WalRequest::Close(reply)).await.is_ok() {
             // An error means that the task has already ended.
             let _ = closed.await;
         }

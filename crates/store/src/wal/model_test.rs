@@ -34,13 +34,13 @@ enum Step {
     },
     Purge {
         group: u32,
-        share: u64,
+        percent: u64,
     },
     SnapshotBeyond {
         group: u32,
         ahead: u64,
     },
-    Carry {
+    Relocate {
         group: u32,
     },
     Vote {
@@ -49,7 +49,7 @@ enum Step {
     Committed {
         group: u32,
     },
-    Settle,
+    RunPendingTasks,
     Close,
     PowerLoss {
         after: u64,
@@ -64,12 +64,12 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         12 => (group.clone(), 1..5_u64, 0..900_usize, any::<bool>())
             .prop_map(|(group, entries, bytes, new_term)| Step::Append { group, entries, bytes, new_term }),
         2 => (group.clone(), 0..6_u64).prop_map(|(group, back)| Step::Truncate { group, back }),
-        2 => (group.clone(), 0..101_u64).prop_map(|(group, share)| Step::Purge { group, share }),
+        2 => (group.clone(), 0..101_u64).prop_map(|(group, percent)| Step::Purge { group, share: percent }),
         1 => (group.clone(), 1..9_u64).prop_map(|(group, ahead)| Step::SnapshotBeyond { group, ahead }),
-        2 => group.clone().prop_map(|group| Step::Carry { group }),
+        2 => group.clone().prop_map(|group| Step::Relocate { group }),
         2 => group.clone().prop_map(|group| Step::Vote { group }),
         1 => group.prop_map(|group| Step::Committed { group }),
-        2 => Just(Step::Settle),
+        2 => Just(Step::RunPendingTasks),
         1 => Just(Step::Close),
         2 => (0..30_u64, 0..3_u8, any::<u64>())
             .prop_map(|(after, unsynced, seed)| Step::PowerLoss { after, unsynced, seed }),
@@ -80,7 +80,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 /// The expected state of one group.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Model {
-    entries: BTreeMap<u64, Record>,
+    entries: BTreeMap<u64, LogRecord>,
     purged: Option<EntryId>,
     vote: Option<Bytes>,
 }
@@ -90,7 +90,7 @@ impl Model {
         self.entries
             .values()
             .next_back()
-            .map(Record::id)
+            .map(LogRecord::id)
             .or(self.purged)
     }
 }
@@ -104,14 +104,14 @@ struct History {
 }
 
 impl History {
-    fn of(model: Model) -> Self {
+    fn new(model: Model) -> Self {
         Self {
             states: vec![model],
             durable: Arc::default(),
         }
     }
 
-    fn now(&self) -> &Model {
+    fn current(&self) -> &Model {
         self.states.last().unwrap()
     }
 
@@ -127,7 +127,7 @@ impl History {
     }
 }
 
-struct World {
+struct Harness {
     disk: MemoryDisk,
     wal: Wal,
     groups: Vec<History>,
@@ -136,7 +136,7 @@ struct World {
     salt: u64,
 }
 
-impl World {
+impl Harness {
     async fn new(cache_bytes: usize, journal: Option<JournalOptions>) -> Self {
         let disk = MemoryDisk::default();
         let options = WalOptions {
@@ -146,7 +146,7 @@ impl World {
             journal,
         };
         let wal = Self::open(&disk, options, 0).await.unwrap();
-        let groups = (0..GROUPS).map(|_| History::of(Model::default())).collect();
+        let groups = (0..GROUPS).map(|_| History::new(Model::default())).collect();
         Self {
             disk,
             wal,
@@ -157,7 +157,7 @@ impl World {
         }
     }
 
-    async fn open(disk: &MemoryDisk, options: WalOptions, seed: u64) -> Result<Wal, OpenError> {
+    async fn open(disk: &MemoryDisk, options: WalOptions, seed: u64) -> Result<Wal, WalOpenError> {
         let env = Env {
             disk: Arc::new(disk.clone()),
             ..memory::env(seed)
@@ -165,7 +165,7 @@ impl World {
         Ok(Wal::open(&env, dir(), options).await?.0)
     }
 
-    async fn take(&mut self, step: Step) {
+    async fn apply(&mut self, step: Step) {
         match step {
             Step::Append {
                 group,
@@ -176,18 +176,18 @@ impl World {
                 self.append(group, entries, bytes, new_term).await;
             }
             Step::Truncate { group, back } => self.truncate(group, back).await,
-            Step::Purge { group, share } => self.purge(group, share).await,
+            Step::Purge { group, percent } => self.purge(group, percent).await,
             Step::SnapshotBeyond { group, ahead } => self.snapshot_beyond(group, ahead).await,
             // Relocation is invisible to readers. It may fail after a power loss.
-            Step::Carry { group } => {
-                drop(self.wal.group(GroupId(group)).carry(usize::MAX).await);
+            Step::Relocate { group } => {
+                drop(self.wal.group(GroupId(group)).relocate(usize::MAX).await);
             }
             Step::Vote { group } => self.vote(group).await,
             Step::Committed { group } => self
                 .wal
                 .group(GroupId(group))
                 .save_committed(Bytes::from("c")),
-            Step::Settle => settle().await,
+            Step::RunPendingTasks => run_pending_tasks().await,
             Step::Close => self.close().await,
             Step::PowerLoss {
                 after,
@@ -200,13 +200,13 @@ impl World {
     async fn append(&mut self, group: u32, entries: u64, bytes: usize, new_term: bool) {
         self.term += u64::from(new_term);
         let history = &mut self.groups[group as usize];
-        let mut model = history.now().clone();
+        let mut model = history.current().clone();
         let first = model.last().map_or(1, |last| last.index + 1);
-        let records: Vec<Record> = (first..first + entries)
+        let records: Vec<LogRecord> = (first..first + entries)
             .map(|index| {
                 self.salt += 1;
                 let payload = Bytes::from(vec![self.salt as u8; bytes]);
-                Record {
+                LogRecord {
                     term: self.term,
                     leader_node: self.term % 3,
                     index,
@@ -224,7 +224,7 @@ impl World {
 
     async fn truncate(&mut self, group: u32, back: u64) {
         let history = &mut self.groups[group as usize];
-        let mut model = history.now().clone();
+        let mut model = history.current().clone();
         let Some(last) = model.last() else { return };
         let keep = last.index.checked_sub(back);
         model
@@ -234,11 +234,11 @@ impl World {
         done(self.wal.group(GroupId(group)).truncate_after(keep).await);
     }
 
-    async fn purge(&mut self, group: u32, share: u64) {
+    async fn purge(&mut self, group: u32, percent: u64) {
         let history = &mut self.groups[group as usize];
-        let mut model = history.now().clone();
-        let nth = (model.entries.len() as u64 * share / 101) as usize;
-        let Some(upto) = model.entries.values().nth(nth).map(Record::id) else {
+        let mut model = history.current().clone();
+        let nth = (model.entries.len() as u64 * percent / 101) as usize;
+        let Some(upto) = model.entries.values().nth(nth).map(LogRecord::id) else {
             return;
         };
         model.entries.retain(|index, _| *index > upto.index);
@@ -249,8 +249,8 @@ impl World {
 
     async fn snapshot_beyond(&mut self, group: u32, ahead: u64) {
         let history = &mut self.groups[group as usize];
-        let vote = history.now().vote.clone();
-        let index = history.now().last().map_or(0, |last| last.index) + ahead;
+        let vote = history.current().vote.clone();
+        let index = history.current().last().map_or(0, |last| last.index) + ahead;
         let upto = EntryId {
             term: self.term,
             leader_node: 9,
@@ -264,7 +264,7 @@ impl World {
         done(
             self.wal
                 .group(GroupId(group))
-                .purge(upto, Some(Chain([index as u8; 16])))
+                .purge(upto, Some(ChainHash([index as u8; 16])))
                 .await,
         );
     }
@@ -275,7 +275,7 @@ impl World {
         let history = &mut self.groups[group as usize];
         let done = history.push(Model {
             vote: Some(vote.clone()),
-            ..history.now().clone()
+            ..history.current().clone()
         });
         done(self.wal.group(GroupId(group)).save_vote(vote).await);
     }
@@ -294,10 +294,10 @@ impl World {
             let group = (round % u64::from(GROUPS)) as u32;
             self.append(group, 1 + round % 2, 700, false).await;
             if seed.rotate_left(round as u32).is_multiple_of(3) {
-                settle().await;
+                run_pending_tasks().await;
             }
         }
-        settle().await;
+        run_pending_tasks().await;
         let unsynced = match unsynced {
             0 => Unsynced::Lost,
             1 => Unsynced::Kept,
@@ -322,23 +322,23 @@ impl World {
                 "group {group}: found {found:?}\nexpected one of {:?}",
                 &history.states[durable..]
             );
-            self.groups[group as usize] = History::of(found);
+            self.groups[group as usize] = History::new(found);
         }
     }
 
     /// Asserts that the journal is intact and within its limits, and that the log continues where
     /// the journal ends.
     async fn check_journal(&self) {
-        let Some(bounds) = self.options.journal else {
+        let Some(limits) = self.options.journal else {
             return;
         };
         let content = read_journal(Arc::new(self.disk.clone()), dir())
             .await
             .unwrap();
         assert_eq!(content.problems, []);
-        assert!(content.bytes <= bounds.max_bytes, "{content:?}");
-        assert!(content.segments == 0 || bounds.days > 0, "{content:?}");
-        if bounds == UNBOUNDED {
+        assert!(content.bytes <= limits.max_bytes, "{content:?}");
+        assert!(content.segments == 0 || limits.days > 0, "{content:?}");
+        if limits == UNBOUNDED {
             assert!(content.groups.iter().all(|group| group.gap.is_none()));
             let mut numbers: Vec<u32> = numbers(&self.disk);
             let count = numbers.len();
@@ -352,7 +352,7 @@ impl World {
         for group in 0..GROUPS {
             assert_eq!(
                 found(&self.wal.group(GroupId(group))).await,
-                *self.groups[group as usize].now()
+                *self.groups[group as usize].current()
             );
         }
     }
@@ -378,7 +378,7 @@ fn numbers(disk: &MemoryDisk) -> Vec<u32> {
     numbers
 }
 
-async fn settle() {
+async fn run_pending_tasks() {
     for _ in 0..200 {
         tokio::task::yield_now().await;
     }
@@ -419,24 +419,24 @@ fn run(test: impl Future<Output = ()>) {
 
 /// A kind of damage to apply to a journal file.
 #[derive(Clone, Debug)]
-enum Wound {
-    Gone(prop::sample::Index),
-    Cut(prop::sample::Index, prop::sample::Index),
+enum FileDamage {
+    Deleted(prop::sample::Index),
+    Truncated(prop::sample::Index, prop::sample::Index),
     Flipped(prop::sample::Index, prop::sample::Index, u8),
 }
 
-fn wounds() -> impl Strategy<Value = Wound> {
+fn damages() -> impl Strategy<Value = FileDamage> {
     let index = any::<prop::sample::Index>;
     prop_oneof![
-        index().prop_map(Wound::Gone),
-        (index(), index()).prop_map(|(file, at)| Wound::Cut(file, at)),
-        (index(), index(), 0..8_u8).prop_map(|(file, at, bit)| Wound::Flipped(file, at, bit)),
+        index().prop_map(FileDamage::Deleted),
+        (index(), index()).prop_map(|(file, at)| FileDamage::Truncated(file, at)),
+        (index(), index(), 0..8_u8).prop_map(|(file, at, bit)| FileDamage::Flipped(file, at, bit)),
     ]
 }
 
-impl Wound {
-    async fn inflict(&self, disk: &MemoryDisk) {
-        let (Self::Gone(file) | Self::Cut(file, _) | Self::Flipped(file, ..)) = self;
+impl FileDamage {
+    async fn apply(&self, disk: &MemoryDisk) {
+        let (Self::Deleted(file) | Self::Truncated(file, _) | Self::Flipped(file, ..)) = self;
         let journal = journal_dir(dir());
         let mut paths = disk.paths();
         paths.retain(|path| path.starts_with(&journal));
@@ -446,17 +446,17 @@ impl Wound {
         let path = file.get(&paths);
         let length = disk.content(path).unwrap().len();
         match self {
-            Self::Gone(_) => runtime::Disk::remove(disk, path).await.unwrap(),
-            Self::Cut(_, at) => {
-                let open = runtime::Open {
-                    create: runtime::Create::Never,
-                    lane: runtime::DiskLane::Bulk,
+            Self::Deleted(_) => runtime::Disk::remove(disk, path).await.unwrap(),
+            Self::Truncated(_, at) => {
+                let open = runtime::OpenFileOptions {
+                    create: runtime::CreateMode::Never,
+                    queue: runtime::DiskQueue::Bulk,
                 };
                 let file = runtime::Disk::open(disk, path, open).await.unwrap();
                 file.truncate(at.index(length + 1) as u64).await.unwrap();
             }
             Self::Flipped(_, at, bit) if length > 0 => {
-                disk.damage(path, at.index(length) as u64, &[1 << bit]);
+                disk.corrupt(path, at.index(length) as u64, &[1 << bit]);
             }
             Self::Flipped(..) => {}
         }
@@ -478,36 +478,36 @@ proptest! {
         ],
     ) {
         run(async {
-            let mut world = World::new(cache_bytes, journal).await;
+            let mut harness = Harness::new(cache_bytes, journal).await;
             for step in steps {
-                world.take(step).await;
-                world.check_running().await;
+                harness.apply(step).await;
+                harness.check_running().await;
             }
-            world.power_loss(0, 0, 0).await;
+            harness.power_loss(0, 0, 0).await;
         });
     }
 
     #[test]
     fn journal_damage_does_not_affect_log_recovery(
         steps in steps(),
-        wounds in proptest::collection::vec(wounds(), 1..6),
+        wounds in proptest::collection::vec(damages(), 1..6),
     ) {
         run(async {
-            let mut world = World::new(0, Some(UNBOUNDED)).await;
+            let mut harness = Harness::new(0, Some(UNBOUNDED)).await;
             for step in steps {
-                world.take(step).await;
+                harness.apply(step).await;
             }
-            world.close().await;
-            world.wal.close().await;
-            for wound in wounds {
-                wound.inflict(&world.disk).await;
+            harness.close().await;
+            harness.wal.close().await;
+            for damage in wounds {
+                damage.apply(&harness.disk).await;
             }
-            let wal = World::open(&world.disk, world.options, 0).await.unwrap();
+            let wal = Harness::open(&harness.disk, harness.options, 0).await.unwrap();
             for group in 0..GROUPS {
                 let found = found(&wal.group(GroupId(group))).await;
-                assert_eq!(found, *world.groups[group as usize].now());
+                assert_eq!(found, *harness.groups[group as usize].current());
             }
-            read_journal(Arc::new(world.disk.clone()), dir()).await.unwrap();
+            read_journal(Arc::new(harness.disk.clone()), dir()).await.unwrap();
         });
     }
 
@@ -518,13 +518,13 @@ proptest! {
         bit in 0..8_u8,
     ) {
         run(async {
-            let mut world = World::new(0, None).await;
+            let mut harness = Harness::new(0, None).await;
             for step in steps {
-                world.take(step).await;
+                harness.apply(step).await;
             }
-            world.close().await;
-            world.wal.close().await;
-            let sizes = world.disk.paths().into_iter().map(|path| (world.disk.content(&path).unwrap().len(), path));
+            harness.close().await;
+            harness.wal.close().await;
+            let sizes = harness.disk.paths().into_iter().map(|path| (harness.disk.content(&path).unwrap().len(), path));
             let files: Vec<(usize, std::path::PathBuf)> = sizes.collect();
             let mut offset = at.index(files.iter().map(|(bytes, _)| bytes).sum());
             let hit = files.iter().find(|(bytes, _)| {
@@ -532,14 +532,14 @@ proptest! {
                 offset -= if here { 0 } else { *bytes };
                 here
             });
-            world.disk.damage(&hit.unwrap().1, offset as u64, &[1 << bit]);
-            match World::open(&world.disk, world.options, 0).await {
-                Err(OpenError::Damaged { .. }) => {}
+            harness.disk.corrupt(&hit.unwrap().1, offset as u64, &[1 << bit]);
+            match Harness::open(&harness.disk, harness.options, 0).await {
+                Err(WalOpenError::Damaged { .. }) => {}
                 Err(other) => panic!("{other}"),
                 Ok(wal) => {
                     for group in 0..GROUPS {
                         let found = found(&wal.group(GroupId(group))).await;
-                        assert_eq!(found, *world.groups[group as usize].now());
+                        assert_eq!(found, *harness.groups[group as usize].current());
                     }
                 }
             }

@@ -11,19 +11,19 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mutants::{Mutant, planted};
-use runtime::{Create, Disk, DiskLane, Open};
+use mutants::{Mutant, mutant_enabled};
+use runtime::{CreateMode, Disk, DiskQueue, OpenFileOptions};
 
-use super::core::{Core, Group};
+use super::core::{WalCore, SharedGroup};
 use super::frame::{
-    BATCH_HEAD_BYTES, Base, Body, Frame, MARKER_BYTES, NoFrame, Stamp, guess_entry, parse,
+    BATCH_HEADER_BYTES, ChainedEntryId, FrameBody, LogFrame, MARKER_BYTES, FrameError, BatchEncoder, guess_entry, parse,
 };
-use super::prepare::Preparer;
-use super::segment::{self, SEGMENT_HEAD_BYTES, Segment};
-use super::state::Place;
-use super::types::{Notice, OpenError};
+use super::preallocate::Preallocator;
+use super::segment::{self, SEGMENT_HEADER_BYTES, LogSegment};
+use super::state::EntryLocation;
+use super::types::{WalNotice, WalOpenError};
 use crate::GroupId;
-use crate::frame::{FileHead, made_bytes};
+use crate::frame::{FileHeader, preallocated_bytes};
 
 /// Size of the first segment of a new log. It is small because it is the only one that startup has
 /// to wait to zero-fill.
@@ -31,23 +31,23 @@ const FIRST_SEGMENT_BYTES: u64 = 4 << 20;
 
 /// The result of recovery: the position at which writing resumes.
 pub struct Recovered {
-    pub active: Arc<Segment>,
+    pub active: Arc<LogSegment>,
     pub offset: u64,
     /// The sequence number of the next batch.
     pub batch: u64,
     /// The preallocated segment after the active one, if it exists.
-    pub next: Option<Arc<Segment>>,
-    pub notices: Vec<Notice>,
+    pub next: Option<Arc<LogSegment>>,
+    pub notices: Vec<WalNotice>,
 }
 
 /// A segment with its content loaded into memory.
-pub(super) struct Loaded {
-    pub(super) segment: Arc<Segment>,
+pub(super) struct LoadedSegment {
+    pub(super) segment: Arc<LogSegment>,
     pub(super) content: Bytes,
 }
 
-impl Loaded {
-    pub(super) async fn from(segment: &Arc<Segment>) -> io::Result<Self> {
+impl LoadedSegment {
+    pub(super) async fn load(segment: &Arc<LogSegment>) -> io::Result<Self> {
         let content = segment.reader.read_at(0, segment.bytes as usize).await?;
         Ok(Self {
             segment: segment.clone(),
@@ -57,7 +57,7 @@ impl Loaded {
 }
 
 /// Describes how a scanned segment ends.
-pub(super) enum Scanned {
+pub(super) enum SegmentEnd {
     /// All batches are valid, and only zeros follow offset `end`.
     Clean { end: usize },
     /// The batch that starts at offset `batch_at` is damaged at offset `at`.
@@ -69,33 +69,33 @@ pub(super) enum Scanned {
 }
 
 /// Replays the log in `dir` into the shared state. Only one segment is in memory at a time.
-pub async fn recover(preparer: &Preparer, dir: &Path) -> Result<Recovered, OpenError> {
+pub async fn recover(preallocator: &Preallocator, dir: &Path) -> Result<Recovered, WalOpenError> {
     let mut replay = Replay {
-        core: preparer.core.clone(),
-        walk: Walk::default(),
+        core: preallocator.core.clone(),
+        batch_reader: BatchReader::default(),
         notices: Vec::new(),
     };
-    let mut segments = open_all(&*preparer.disk, dir, &mut replay.notices).await?;
+    let mut segments = open_segments(&*preallocator.disk, dir, &mut replay.notices).await?;
     if segments.is_empty() {
-        let bytes = preparer.core.options.segment_bytes.min(FIRST_SEGMENT_BYTES);
-        segments.push(Arc::new(preparer.once(1, bytes).await?));
+        let bytes = preallocator.core.options.segment_bytes.min(FIRST_SEGMENT_BYTES);
+        segments.push(Arc::new(preallocator.try_preallocate(1, bytes).await?));
     }
-    let mut end = End {
+    let mut end = LogEnd {
         number: 0,
-        offset: SEGMENT_HEAD_BYTES,
+        offset: SEGMENT_HEADER_BYTES,
     };
     for number in 0..segments.len() {
-        let loaded = Loaded::from(&segments[number]).await?;
+        let loaded = LoadedSegment::load(&segments[number]).await?;
         match replay.scan(&loaded)? {
-            Scanned::Clean {
-                end: SEGMENT_HEAD_BYTES,
+            SegmentEnd::Clean {
+                end: SEGMENT_HEADER_BYTES,
             } => {}
-            Scanned::Clean { end: offset } => end = End { number, offset },
-            Scanned::Damaged { batch_at, at, what } => {
+            SegmentEnd::Clean { end: offset } => end = LogEnd { number, offset },
+            SegmentEnd::Damaged { batch_at, at, what } => {
                 replay
-                    .cut_or_refuse(&loaded, &segments[number + 1..], batch_at, at, what)
+                    .handle_damaged_batch(&loaded, &segments[number + 1..], batch_at, at, what)
                     .await?;
-                end = End {
+                end = LogEnd {
                     number,
                     offset: batch_at,
                 };
@@ -104,20 +104,20 @@ pub async fn recover(preparer: &Preparer, dir: &Path) -> Result<Recovered, OpenE
         }
     }
     replay.check_complete(&segments[0])?;
-    tidy(
-        &Loaded::from(&segments[end.number]).await?,
+    repair_tail(
+        &LoadedSegment::load(&segments[end.number]).await?,
         end.offset,
-        replay.expected(),
+        replay.expected_batch(),
     )
     .await?;
     let next = segments.get(end.number + 1).cloned();
     segments.truncate(end.number + 1);
     let active = segments[end.number].clone();
-    *preparer.core.segments.lock() = segments
+    *preallocator.core.segments.lock() = segments
         .into_iter()
         .map(|segment| (segment.number, segment))
         .collect();
-    let batch = replay.expected();
+    let batch = replay.expected_batch();
     Ok(Recovered {
         active,
         offset: end.offset as u64,
@@ -128,45 +128,45 @@ pub async fn recover(preparer: &Preparer, dir: &Path) -> Result<Recovered, OpenE
 }
 
 /// The position at which the valid part of the log ends.
-struct End {
+struct LogEnd {
     number: usize,
     offset: usize,
 }
 
 struct Replay {
-    core: Arc<Core>,
-    walk: Walk,
-    notices: Vec<Notice>,
+    core: Arc<WalCore>,
+    batch_reader: BatchReader,
+    notices: Vec<WalNotice>,
 }
 
 /// Reads the batches of consecutive segments and checks that their sequence numbers are contiguous.
 #[derive(Default)]
-pub(super) struct Walk {
+pub(super) struct BatchReader {
     /// The sequence number expected for the next batch, or `None` before the first batch.
     batch: Option<u64>,
 }
 
 /// A callback that receives each frame of an intact batch, with its offset in the segment.
-pub(super) type Each<'e> = &'e mut (dyn FnMut(usize, Frame) -> Result<(), OpenError> + Send);
+pub(super) type FrameVisitor<'e> = &'e mut (dyn FnMut(usize, LogFrame) -> Result<(), WalOpenError> + Send);
 
-impl Walk {
-    pub(super) fn expected(&self) -> u64 {
+impl BatchReader {
+    pub(super) fn expected_batch(&self) -> u64 {
         self.batch.unwrap_or(1)
     }
 
     /// Passes the frames of every intact batch to `each` and returns how the segment ends.
-    pub(super) fn segment(
+    pub(super) fn read_segment(
         &mut self,
-        loaded: &Loaded,
-        each: Each<'_>,
-    ) -> Result<Scanned, OpenError> {
+        loaded: &LoadedSegment,
+        each: FrameVisitor<'_>,
+    ) -> Result<SegmentEnd, WalOpenError> {
         let content = &loaded.content;
-        let mut at = SEGMENT_HEAD_BYTES;
+        let mut at = SEGMENT_HEADER_BYTES;
         loop {
-            let head = self.frame(loaded, at)?;
-            let extent = head.as_ref().and_then(|head| match head.body {
-                Body::BatchHead { bytes } if self.batch.is_none_or(|batch| batch == head.batch) => {
-                    Some((head.batch, at.checked_add(bytes as usize)?))
+            let header = self.parse_frame(loaded, at)?;
+            let extent = header.as_ref().and_then(|header| match header.body {
+                FrameBody::BatchHeader { bytes } if self.batch.is_none_or(|batch| batch == header.batch) => {
+                    Some((header.batch, at.checked_add(bytes as usize)?))
                 }
                 _ => None,
             });
@@ -177,8 +177,8 @@ impl Walk {
                     .iter()
                     .all(|byte| *byte == 0);
                 return Ok(match zeros {
-                    true => Scanned::Clean { end: at },
-                    false => Scanned::Damaged {
+                    true => SegmentEnd::Clean { end: at },
+                    false => SegmentEnd::Damaged {
                         batch_at: at,
                         at,
                         what: "a batch header is unreadable".into(),
@@ -192,7 +192,7 @@ impl Walk {
                     .try_for_each(|(at, frame)| each(at, frame))?,
                 Err(damaged) => {
                     let what = "record checksum mismatch".into();
-                    return Ok(Scanned::Damaged {
+                    return Ok(SegmentEnd::Damaged {
                         batch_at: at,
                         at: damaged,
                         what,
@@ -204,11 +204,11 @@ impl Walk {
         }
     }
 
-    fn frame(&self, loaded: &Loaded, at: usize) -> Result<Option<Frame>, OpenError> {
+    fn parse_frame(&self, loaded: &LoadedSegment, at: usize) -> Result<Option<LogFrame>, WalOpenError> {
         match parse(loaded.segment.salt, &loaded.content, at) {
             Ok(frame) => Ok(Some(frame)),
-            Err(NoFrame::Invalid) => Ok(None),
-            Err(NoFrame::Newer(found)) => Err(newer(&loaded.segment.path, found)),
+            Err(FrameError::Invalid) => Ok(None),
+            Err(FrameError::Newer(found)) => Err(newer_format_error(&loaded.segment.path, found)),
         }
     }
 
@@ -216,14 +216,14 @@ impl Walk {
     /// error.
     fn read_batch(
         &self,
-        loaded: &Loaded,
+        loaded: &LoadedSegment,
         start: usize,
         end: usize,
-    ) -> Result<Result<Vec<(usize, Frame)>, usize>, OpenError> {
-        let (mut frames, mut at) = (Vec::new(), start + BATCH_HEAD_BYTES);
+    ) -> Result<Result<Vec<(usize, LogFrame)>, usize>, WalOpenError> {
+        let (mut frames, mut at) = (Vec::new(), start + BATCH_HEADER_BYTES);
         while at < end {
             match self
-                .frame(loaded, at)?
+                .parse_frame(loaded, at)?
                 .filter(|frame| Some(frame.batch) == self.batch)
             {
                 Some(frame) => {
@@ -239,23 +239,23 @@ impl Walk {
 }
 
 impl Replay {
-    fn expected(&self) -> u64 {
-        self.walk.expected()
+    fn expected_batch(&self) -> u64 {
+        self.batch_reader.expected_batch()
     }
 
-    fn scan(&mut self, loaded: &Loaded) -> Result<Scanned, OpenError> {
+    fn scan(&mut self, loaded: &LoadedSegment) -> Result<SegmentEnd, WalOpenError> {
         let core = &self.core;
-        self.walk.segment(loaded, &mut |at, frame| {
+        self.batch_reader.read_segment(loaded, &mut |at, frame| {
             let group = core.group(frame.group);
             Self::apply(loaded, &group, at, frame)
         })
     }
 
-    fn apply(loaded: &Loaded, group: &Group, offset: usize, frame: Frame) -> Result<(), OpenError> {
+    fn apply(loaded: &LoadedSegment, group: &SharedGroup, offset: usize, frame: LogFrame) -> Result<(), WalOpenError> {
         let state = &mut *group.state.lock();
         match frame.body {
-            Body::BatchHead { .. } | Body::Marker => {}
-            Body::Entry { at, payload } => {
+            FrameBody::BatchHeader { .. } | FrameBody::Marker => {}
+            FrameBody::Entry { at, payload } => {
                 let follows = state
                     .view
                     .next_index()
@@ -276,53 +276,53 @@ impl Replay {
                 state.view.append(at.id);
                 state
                     .written
-                    .append(at.id, place(loaded, offset, payload.len(), at));
+                    .append(at.id, entry_location(loaded, offset, payload.len(), at));
             }
-            Body::Truncate { keep } => {
+            FrameBody::Truncate { keep } => {
                 state.view.truncate(keep.map(|keep| keep.id));
                 state.written.truncate(keep);
             }
-            Body::Purge { upto } => {
+            FrameBody::Purge { upto } => {
                 state.view.purge(upto.id);
                 state.written.purge(upto);
             }
-            Body::Vote(vote) => {
+            FrameBody::Vote(vote) => {
                 state.view.vote = Some(vote.clone());
                 state.written.set_vote(vote);
             }
-            Body::Committed(committed) => {
+            FrameBody::Committed(committed) => {
                 state.view.committed = Some(committed.clone());
                 state.written.set_committed(committed);
             }
             // The first summary of a group initializes its state. Summaries in later segments only
             // repeat known state.
-            Body::State(restated) if !state.written.is_known() => state.restate(restated),
-            Body::State(_) => {}
+            FrameBody::State(summary) if !state.written.is_known() => state.restore_from_summary(summary),
+            FrameBody::State(_) => {}
         }
         Ok(())
     }
 
     /// Records a notice if the damaged batch is a torn tail, or returns an error if the batch had
     /// been synced.
-    async fn cut_or_refuse(
+    async fn handle_damaged_batch(
         &mut self,
-        loaded: &Loaded,
-        later: &[Arc<Segment>],
+        loaded: &LoadedSegment,
+        later: &[Arc<LogSegment>],
         batch_at: usize,
         at: usize,
         what: String,
-    ) -> Result<(), OpenError> {
-        let batch = self.expected();
-        let mut was_synced = evidence(loaded, batch_at, batch);
+    ) -> Result<(), WalOpenError> {
+        let batch = self.expected_batch();
+        let mut was_synced = has_sync_evidence(loaded, batch_at, batch);
         for segment in later {
             was_synced =
-                was_synced || evidence(&Loaded::from(segment).await?, SEGMENT_HEAD_BYTES, batch);
+                was_synced || has_sync_evidence(&LoadedSegment::load(segment).await?, SEGMENT_HEADER_BYTES, batch);
         }
-        if was_synced && !planted(Mutant::CutCoveredTail) {
+        if was_synced && !mutant_enabled(Mutant::CutCoveredTail) {
             return Err(self.damaged(loaded, at, what));
         }
         let file = loaded.segment.path.clone();
-        self.notices.push(Notice::TornTailCut {
+        self.notices.push(WalNotice::TornTailTruncated {
             file,
             offset: batch_at as u64,
             batch,
@@ -330,8 +330,8 @@ impl Replay {
         Ok(())
     }
 
-    fn check_complete(&self, oldest: &Segment) -> Result<(), OpenError> {
-        if self.walk.batch.is_none() && oldest.number > 1 {
+    fn check_complete(&self, oldest: &LogSegment) -> Result<(), WalOpenError> {
+        if self.batch_reader.batch.is_none() && oldest.number > 1 {
             return Err(damaged(
                 oldest,
                 0,
@@ -340,7 +340,7 @@ impl Replay {
             ));
         }
         for group in self.core.all_groups() {
-            if let Some(index) = group.state.lock().written.missing() {
+            if let Some(index) = group.state.lock().written.first_missing_index() {
                 let what =
                     "unpurged entries before this segment are missing".to_owned();
                 return Err(damaged(oldest, 0, Some((group.id, index)), what));
@@ -351,7 +351,7 @@ impl Replay {
 
     /// Builds the damage error, including the group and index if plausible values can be read from
     /// the damaged bytes.
-    fn damaged(&self, loaded: &Loaded, at: usize, what: String) -> OpenError {
+    fn damaged(&self, loaded: &LoadedSegment, at: usize, what: String) -> WalOpenError {
         let guess = guess_entry(&loaded.content, at).filter(|(group, index)| {
             let groups = self.core.groups.lock();
             let next = groups
@@ -368,40 +368,40 @@ impl Replay {
 ///
 /// Data that a killed process left unsynced is synced before the marker is written. That way a
 /// power loss in between leaves a torn tail instead of apparent data loss.
-async fn tidy(loaded: &Loaded, end: usize, next_batch: u64) -> io::Result<()> {
+async fn repair_tail(loaded: &LoadedSegment, end: usize, next_batch: u64) -> io::Result<()> {
     let file = &loaded.segment.file;
-    let behind = loaded.content.get(end..).unwrap_or_default();
-    if let Some(last) = behind.iter().rposition(|byte| *byte != 0) {
+    let trailing = loaded.content.get(end..).unwrap_or_default();
+    if let Some(last) = trailing.iter().rposition(|byte| *byte != 0) {
         file.write_at(end as u64, Bytes::from(vec![0; last + 1]))
             .await?;
     }
     file.sync().await?;
-    if end > SEGMENT_HEAD_BYTES {
-        let stamp = Stamp {
+    if end > SEGMENT_HEADER_BYTES {
+        let encoder = BatchEncoder {
             salt: loaded.segment.salt,
             batch: next_batch - 1,
         };
-        file.write_at((end - MARKER_BYTES) as u64, stamp.marker())
+        file.write_at((end - MARKER_BYTES) as u64, encoder.marker())
             .await?;
     }
     file.sync().await
 }
 
 /// Returns true if any frame at or after offset `from` shows that `batch` was synced.
-pub(super) fn evidence(loaded: &Loaded, from: usize, batch: u64) -> bool {
+pub(super) fn has_sync_evidence(loaded: &LoadedSegment, from: usize, batch: u64) -> bool {
     (from..loaded.content.len()).step_by(8).any(|at| {
         parse(loaded.segment.salt, &loaded.content, at).is_ok_and(|frame| match frame.body {
-            Body::Marker => frame.batch >= batch,
+            FrameBody::Marker => frame.batch >= batch,
             _ => frame.batch > batch,
         })
     })
 }
 
-async fn open_all(
+async fn open_segments(
     disk: &dyn Disk,
     dir: &Path,
-    notices: &mut Vec<Notice>,
-) -> Result<Vec<Arc<Segment>>, OpenError> {
+    notices: &mut Vec<WalNotice>,
+) -> Result<Vec<Arc<LogSegment>>, WalOpenError> {
     disk.create_dir_all(dir).await?;
     let names = disk.list(dir).await?;
     for name in names.iter().filter(|name| segment::is_unfinished(name)) {
@@ -412,19 +412,19 @@ async fn open_all(
     disk.sync_dir(dir).await?;
     let mut numbers: Vec<u32> = names
         .iter()
-        .filter_map(|name| segment::number_of(name))
+        .filter_map(|name| segment::parse_segment_number(name))
         .collect();
     numbers.sort_unstable();
-    let mut segments: Vec<Arc<Segment>> = Vec::new();
+    let mut segments: Vec<Arc<LogSegment>> = Vec::new();
     for &number in &numbers {
         if let Some(gap) = segments
             .last()
             .map(|last| last.number + 1)
             .filter(|next| *next != number)
         {
-            let file = segment::path_of(dir, gap);
+            let file = segment::segment_path(dir, gap);
             let what = "a segment is missing".to_owned();
-            return Err(OpenError::Damaged {
+            return Err(WalOpenError::Damaged {
                 file,
                 offset: 0,
                 group: None,
@@ -432,19 +432,19 @@ async fn open_all(
                 what,
             });
         }
-        let path = segment::path_of(dir, number);
-        match open_one(disk, &path, number).await? {
-            Some(segment) => segments.push(Arc::new(whole(segment)?)),
+        let path = segment::segment_path(dir, number);
+        match open_segment(disk, &path, number).await? {
+            Some(segment) => segments.push(Arc::new(check_not_truncated(segment)?)),
             None if numbers.last() == Some(&number)
                 && number > 1
                 && is_empty(disk, &path).await? =>
             {
                 disk.remove(&path).await?;
-                notices.push(Notice::EmptySegmentRemade { file: path });
+                notices.push(WalNotice::EmptySegmentRecreated { file: path });
             }
             None => {
                 let what = "the segment header is unreadable".to_owned();
-                return Err(OpenError::Damaged {
+                return Err(WalOpenError::Damaged {
                     file: path,
                     offset: 0,
                     group: None,
@@ -459,41 +459,41 @@ async fn open_all(
 
 /// Rejects a segment that is shorter than its preallocated size. Its end would look like a torn
 /// tail, but the missing part may have held acknowledged data.
-pub(super) fn whole(segment: Segment) -> Result<Segment, OpenError> {
-    if segment.bytes >= segment.made {
+pub(super) fn check_not_truncated(segment: LogSegment) -> Result<LogSegment, WalOpenError> {
+    if segment.bytes >= segment.preallocated_bytes {
         return Ok(segment);
     }
     let what = format!(
         "the segment is shorter than its preallocated size of {} bytes",
-        segment.made
+        segment.preallocated_bytes
     );
     Err(damaged(&segment, segment.bytes as usize, None, what))
 }
 
 /// Opens segment `number`. Returns `None` if its header is unreadable.
-pub(super) async fn open_one(
+pub(super) async fn open_segment(
     disk: &dyn Disk,
     path: &Path,
     number: u32,
-) -> Result<Option<Segment>, OpenError> {
+) -> Result<Option<LogSegment>, WalOpenError> {
     let file = disk
         .open(
             path,
-            Open {
-                create: Create::Never,
-                lane: DiskLane::Bulk,
+            OpenFileOptions {
+                create: CreateMode::Never,
+                queue: DiskQueue::Bulk,
             },
         )
         .await?;
-    let head = file.read_at(0, SEGMENT_HEAD_BYTES).await?;
-    match segment::read_head(&head, number) {
-        FileHead::Valid { salt } => {
-            let made = made_bytes(&head);
-            let opened = segment::open(disk, path.to_owned(), (number, salt), made).await?;
+    let header = file.read_at(0, SEGMENT_HEADER_BYTES).await?;
+    match segment::read_header(&header, number) {
+        FileHeader::Valid { salt } => {
+            let preallocated = preallocated_bytes(&header);
+            let opened = segment::open(disk, path.to_owned(), (number, salt), preallocated).await?;
             Ok(Some(opened))
         }
-        FileHead::Newer(found) => Err(newer(path, found)),
-        FileHead::Invalid => Ok(None),
+        FileHeader::Newer(found) => Err(newer_format_error(path, found)),
+        FileHeader::Invalid => Ok(None),
     }
 }
 
@@ -503,20 +503,20 @@ async fn is_empty(disk: &dyn Disk, path: &Path) -> io::Result<bool> {
     let file = disk
         .open(
             path,
-            Open {
-                create: Create::Never,
-                lane: DiskLane::Bulk,
+            OpenFileOptions {
+                create: CreateMode::Never,
+                queue: DiskQueue::Bulk,
             },
         )
         .await?;
     let content = file.read_at(0, file.len().await? as usize).await?;
-    let behind = content.get(SEGMENT_HEAD_BYTES..).unwrap_or_default();
-    Ok(!behind.is_empty() && behind.iter().all(|byte| *byte == 0))
+    let trailing = content.get(SEGMENT_HEADER_BYTES..).unwrap_or_default();
+    Ok(!trailing.is_empty() && trailing.iter().all(|byte| *byte == 0))
 }
 
-fn place(loaded: &Loaded, offset: usize, payload: usize, at: Base) -> Place {
-    let bytes = (super::frame::ENTRY_BYTES + payload) as u32;
-    Place {
+fn entry_location(loaded: &LoadedSegment, offset: usize, payload: usize, at: ChainedEntryId) -> EntryLocation {
+    let bytes = (super::frame::ENTRY_OVERHEAD_BYTES + payload) as u32;
+    EntryLocation {
         segment: loaded.segment.number,
         offset: offset as u32,
         bytes,
@@ -524,8 +524,8 @@ fn place(loaded: &Loaded, offset: usize, payload: usize, at: Base) -> Place {
     }
 }
 
-fn newer(path: &Path, found: u8) -> OpenError {
-    OpenError::NewerFormat {
+fn newer_format_error(path: &Path, found: u8) -> WalOpenError {
+    WalOpenError::NewerFormat {
         file: path.to_owned(),
         found,
         known: super::frame::FORMAT,
@@ -533,14 +533,14 @@ fn newer(path: &Path, found: u8) -> OpenError {
 }
 
 pub(super) fn damaged(
-    segment: &Segment,
+    segment: &LogSegment,
     at: usize,
     entry: Option<(GroupId, u64)>,
     what: String,
-) -> OpenError {
+) -> WalOpenError {
     let file = segment.path.clone();
     let (group, index) = entry.unzip();
-    OpenError::Damaged {
+    WalOpenError::Damaged {
         file,
         offset: at as u64,
         group,

@@ -10,16 +10,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use runtime::Disk;
 
-use super::frame::{Base, Body, Frame};
+use super::frame::{ChainedEntryId, FrameBody, LogFrame};
 use super::journal::{journal_dir, journal_files};
-use super::recover::{Loaded, Scanned, Walk, damaged, evidence, open_one, whole};
-use super::segment::{SEGMENT_HEAD_BYTES, number_of, path_of};
-use super::types::{Chain, EntryId, OpenError, Record};
+use super::recover::{LoadedSegment, SegmentEnd, BatchReader, damaged, has_sync_evidence, open_segment, check_not_truncated};
+use super::segment::{SEGMENT_HEADER_BYTES, parse_segment_number, segment_path};
+use super::types::{ChainHash, EntryId, WalOpenError, LogRecord};
 use crate::GroupId;
 
 /// The location of a record in a log segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Place {
+pub struct RecordPosition {
     /// The path of the segment file.
     pub file: PathBuf,
     /// The byte offset at which the record starts.
@@ -28,34 +28,34 @@ pub struct Place {
 
 /// A record found by a log scan.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Found {
+pub enum ScannedRecord {
     /// A log entry and the chain hash that was stored with it.
     Entry {
         /// The log entry.
-        record: Record,
+        record: LogRecord,
         /// The stored chain hash at this entry. The scan does not verify it.
-        chain: Chain,
+        chain: ChainHash,
     },
     /// A truncation, which removed all entries after `keep`.
     Truncated {
         /// The index and chain hash of the last remaining entry, or `None` if all entries were
         /// removed.
-        keep: Option<(u64, Chain)>,
+        keep: Option<(u64, ChainHash)>,
     },
     /// A purge, which removed all entries up to `upto` because a snapshot covers them.
     Purged {
         /// The last entry that was removed.
         upto: EntryId,
         /// The chain hash at `upto`.
-        chain: Chain,
+        chain: ChainHash,
     },
     /// An opaque commit position. Entries up to it were known to be committed.
     Committed(Bytes),
     /// The state of a group's log at the start of a segment. It matters only if no earlier record
     /// of the group was scanned.
-    Restated {
+    Summary {
         /// The ID and chain hash of the last entry, or of the last purged entry if none follows it.
-        last: Option<(EntryId, Chain)>,
+        last: Option<(EntryId, ChainHash)>,
         /// The index of the last purged entry.
         purged: Option<u64>,
         /// The opaque commit position.
@@ -69,23 +69,23 @@ pub struct LogScan {
     /// The segment numbers and paths, in log order.
     files: Vec<(u32, PathBuf)>,
     next: usize,
-    walk: Walk,
+    batch_reader: BatchReader,
 }
 
 /// A callback that receives each scanned record in order, with its group and a function that
 /// returns its location.
-pub type Visit<'v> = &'v mut (dyn FnMut(GroupId, Found, &dyn Fn() -> Place) + Send);
+pub type RecordVisitor<'v> = &'v mut (dyn FnMut(GroupId, ScannedRecord, &dyn Fn() -> RecordPosition) + Send);
 
 impl LogScan {
     /// Starts a scan of the log segments in `dir`.
     ///
     /// # Errors
     /// Fails if the directory cannot be listed or there is a gap in the segment numbers.
-    pub async fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<Self, OpenError> {
+    pub async fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<Self, WalOpenError> {
         let names = disk.list(dir).await?;
-        let numbers = names.iter().filter_map(|name| number_of(name));
-        let files = numbers.map(|number| (number, path_of(dir, number)));
-        Self::of(disk, files.collect())
+        let numbers = names.iter().filter_map(|name| parse_segment_number(name));
+        let files = numbers.map(|number| (number, segment_path(dir, number)));
+        Self::from_files(disk, files.collect())
     }
 
     /// Starts a scan that also covers the audit journal of the log in `dir`, going back as far as
@@ -93,11 +93,11 @@ impl LogScan {
     ///
     /// # Errors
     /// Fails for the same reasons as `open`.
-    pub async fn with_journal(disk: Arc<dyn Disk>, dir: &Path) -> Result<Self, OpenError> {
+    pub async fn with_journal(disk: Arc<dyn Disk>, dir: &Path) -> Result<Self, WalOpenError> {
         let mut scan = Self::open(disk, dir).await?;
         let journal = journal_dir(dir);
-        let kept = journal_files(&*scan.disk, &journal).await?;
-        for (number, name) in kept.into_iter().rev() {
+        let retained = journal_files(&*scan.disk, &journal).await?;
+        for (number, name) in retained.into_iter().rev() {
             match scan.files.first() {
                 Some((first, _)) if number + 1 == *first => {
                     scan.files.insert(0, (number, journal.join(name)));
@@ -108,11 +108,11 @@ impl LogScan {
         Ok(scan)
     }
 
-    fn of(disk: Arc<dyn Disk>, mut files: Vec<(u32, PathBuf)>) -> Result<Self, OpenError> {
+    fn from_files(disk: Arc<dyn Disk>, mut files: Vec<(u32, PathBuf)>) -> Result<Self, WalOpenError> {
         files.sort_unstable();
         let gap = files.windows(2).find(|pair| pair[1].0 != pair[0].0 + 1);
         if let Some(pair) = gap {
-            return Err(OpenError::Damaged {
+            return Err(WalOpenError::Damaged {
                 file: pair[1].1.clone(),
                 offset: 0,
                 group: None,
@@ -124,7 +124,7 @@ impl LogScan {
             disk,
             files,
             next: 0,
-            walk: Walk::default(),
+            batch_reader: BatchReader::default(),
         })
     }
 
@@ -137,7 +137,7 @@ impl LogScan {
     ///
     /// # Errors
     /// Fails if the segment cannot be read or has any damage other than a torn tail.
-    pub async fn next_segment(&mut self, visit: Visit<'_>) -> Result<bool, OpenError> {
+    pub async fn next_segment(&mut self, visit: RecordVisitor<'_>) -> Result<bool, WalOpenError> {
         let Some((number, file)) = self.files.get(self.next).cloned() else {
             return Ok(false);
         };
@@ -147,50 +147,50 @@ impl LogScan {
             // loses no data.
             return match self.next == self.files.len() && number > 1 {
                 true => Ok(false),
-                false => Err(unreadable(file)),
+                false => Err(unreadable_header_error(file)),
             };
         };
         let file = loaded.segment.path.clone();
-        let scanned = self.walk.segment(&loaded, &mut |at, frame| {
-            let place = || Place {
+        let scanned = self.batch_reader.read_segment(&loaded, &mut |at, frame| {
+            let position = || RecordPosition {
                 file: file.clone(),
                 offset: at as u64,
             };
             let group = frame.group;
-            if let Some(found) = found(frame) {
-                visit(group, found, &place);
+            if let Some(found) = scanned_record(frame) {
+                visit(group, found, &position);
             }
             Ok(())
         })?;
         match scanned {
-            Scanned::Clean { .. } => Ok(true),
-            Scanned::Damaged { batch_at, at, what } => {
-                self.refuse_loss(&loaded, batch_at, at, what).await?;
+            SegmentEnd::Clean { .. } => Ok(true),
+            SegmentEnd::Damaged { batch_at, at, what } => {
+                self.check_torn_tail(&loaded, batch_at, at, what).await?;
                 Ok(false)
             }
         }
     }
 
-    async fn load(&self, number: u32, path: &Path) -> Result<Option<Loaded>, OpenError> {
-        match open_one(&*self.disk, path, number).await? {
-            Some(segment) => Ok(Some(Loaded::from(&Arc::new(whole(segment)?)).await?)),
+    async fn load(&self, number: u32, path: &Path) -> Result<Option<LoadedSegment>, WalOpenError> {
+        match open_segment(&*self.disk, path, number).await? {
+            Some(segment) => Ok(Some(LoadedSegment::load(&Arc::new(check_not_truncated(segment)?)).await?)),
             None => Ok(None),
         }
     }
 
     /// Returns `Ok` if the damaged batch is a torn tail, or an error if the batch had been synced.
-    async fn refuse_loss(
+    async fn check_torn_tail(
         &self,
-        loaded: &Loaded,
+        loaded: &LoadedSegment,
         batch_at: usize,
         at: usize,
         what: String,
-    ) -> Result<(), OpenError> {
-        let batch = self.walk.expected();
-        let mut was_synced = evidence(loaded, batch_at, batch);
+    ) -> Result<(), WalOpenError> {
+        let batch = self.batch_reader.expected_batch();
+        let mut was_synced = has_sync_evidence(loaded, batch_at, batch);
         for (number, path) in &self.files[self.next..] {
             if let Some(later) = self.load(*number, path).await? {
-                was_synced = was_synced || evidence(&later, SEGMENT_HEAD_BYTES, batch);
+                was_synced = was_synced || has_sync_evidence(&later, SEGMENT_HEADER_BYTES, batch);
             }
         }
         match was_synced {
@@ -200,8 +200,8 @@ impl LogScan {
     }
 }
 
-fn unreadable(file: PathBuf) -> OpenError {
-    OpenError::Damaged {
+fn unreadable_header_error(file: PathBuf) -> WalOpenError {
+    WalOpenError::Damaged {
         file,
         offset: 0,
         group: None,
@@ -210,12 +210,12 @@ fn unreadable(file: PathBuf) -> OpenError {
     }
 }
 
-fn found(frame: Frame) -> Option<Found> {
-    let both = |base: Base| (base.id, base.chain);
+fn scanned_record(frame: LogFrame) -> Option<ScannedRecord> {
+    let both = |base: ChainedEntryId| (base.id, base.chain);
     Some(match frame.body {
-        Body::BatchHead { .. } | Body::Marker | Body::Vote(_) => return None,
-        Body::Entry { at, payload } => Found::Entry {
-            record: Record {
+        FrameBody::BatchHeader { .. } | FrameBody::Marker | FrameBody::Vote(_) => return None,
+        FrameBody::Entry { at, payload } => ScannedRecord::Entry {
+            record: LogRecord {
                 term: at.id.term,
                 leader_node: at.id.leader_node,
                 index: at.id.index,
@@ -223,15 +223,15 @@ fn found(frame: Frame) -> Option<Found> {
             },
             chain: at.chain,
         },
-        Body::Truncate { keep } => Found::Truncated {
+        FrameBody::Truncate { keep } => ScannedRecord::Truncated {
             keep: keep.map(|keep| (keep.id.index, keep.chain)),
         },
-        Body::Purge { upto } => Found::Purged {
+        FrameBody::Purge { upto } => ScannedRecord::Purged {
             upto: upto.id,
             chain: upto.chain,
         },
-        Body::Committed(mark) => Found::Committed(mark),
-        Body::State(state) => Found::Restated {
+        FrameBody::Committed(commit_position) => ScannedRecord::Committed(commit_position),
+        FrameBody::State(state) => ScannedRecord::Summary {
             last: state.last.map(both),
             purged: state.purged.map(|purged| purged.id.index),
             committed: state.committed,

@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use runtime::{Create, Disk, DiskFile, DiskLane, Open};
+use runtime::{CreateMode, Disk, DiskFile, DiskQueue, OpenFileOptions};
 
-use super::frame::LOG;
-use crate::frame::{FILE_HEAD_BYTES, FileHead};
+use super::frame::LOG_FORMAT;
+use crate::frame::{FILE_HEADER_BYTES, FileHeader};
 
 /// Size of the file header that precedes the first frame, in bytes.
-pub const SEGMENT_HEAD_BYTES: usize = FILE_HEAD_BYTES;
+pub const SEGMENT_HEADER_BYTES: usize = FILE_HEADER_BYTES;
 /// Number of zero bytes per write. It also bounds how long other bulk I/O has to wait.
 const FILL_BYTES: usize = 1 << 20;
 /// Number of zero bytes written between syncs, so that one large sync does not delay the log's
@@ -22,7 +22,7 @@ const FILL_BYTES: usize = 1 << 20;
 const FILL_SYNC_BYTES: u64 = 8 << 20;
 
 /// An open log segment file.
-pub struct Segment {
+pub struct LogSegment {
     /// The segment number. Numbers are consecutive.
     pub number: u32,
     /// The seed for the checksums of this segment's frames.
@@ -31,18 +31,18 @@ pub struct Segment {
     /// The length of the file in bytes when it was opened.
     pub bytes: u64,
     /// The preallocated size recorded in the file header, in bytes.
-    pub made: u64,
+    pub preallocated_bytes: u64,
     /// The file handle used for commits.
     pub file: Arc<dyn DiskFile>,
     /// The file handle used for reads, which stays off the commit path.
     pub reader: Arc<dyn DiskFile>,
 }
 
-impl Segment {
+impl LogSegment {
     /// Extends the file of an empty segment to `bytes` bytes. `LogSegment::bytes` is not updated,
     /// so later batches that exceed it are written to the next segment.
-    pub async fn lengthen(&self, bytes: u64) -> io::Result<()> {
-        let filled = put_zeros(&*self.reader, self.bytes, bytes).await;
+    pub async fn extend(&self, bytes: u64) -> io::Result<()> {
+        let filled = write_zeros(&*self.reader, self.bytes, bytes).await;
         if filled.is_err() {
             // Free the space. If this fails, the extra zeros at the end of the file are harmless.
             drop(self.reader.truncate(self.bytes).await);
@@ -52,12 +52,12 @@ impl Segment {
 }
 
 /// Returns the path of segment `number` in `dir`.
-pub fn path_of(dir: &Path, number: u32) -> PathBuf {
+pub fn segment_path(dir: &Path, number: u32) -> PathBuf {
     dir.join(format!("{number:010}.wal"))
 }
 
 /// Parses the segment number from a file name.
-pub fn number_of(name: &str) -> Option<u32> {
+pub fn parse_segment_number(name: &str) -> Option<u32> {
     name.strip_suffix(".wal")?.parse().ok()
 }
 
@@ -67,22 +67,22 @@ pub fn is_unfinished(name: &str) -> bool {
 }
 
 /// Creates a zero-filled segment of `bytes` bytes and opens it.
-pub async fn prepare(
+pub async fn preallocate(
     disk: &dyn Disk,
     dir: &Path,
     number: u32,
     salt: u32,
     bytes: u64,
-) -> io::Result<Segment> {
-    let path = path_of(dir, number);
-    let unfinished = path.with_extension("wal.new");
-    let filled = fill(disk, &unfinished, number, salt, bytes).await;
+) -> io::Result<LogSegment> {
+    let path = segment_path(dir, number);
+    let temp_path = path.with_extension("wal.new");
+    let filled = fill(disk, &temp_path, number, salt, bytes).await;
     if filled.is_err() {
         // Free the space. If this fails, the file is removed at the next startup.
-        drop(disk.remove(&unfinished).await);
+        drop(disk.remove(&temp_path).await);
     }
     filled?;
-    disk.rename(&unfinished, &path).await?;
+    disk.rename(&temp_path, &path).await?;
     disk.sync_dir(dir).await?;
     open(disk, path, (number, salt), bytes).await
 }
@@ -91,20 +91,20 @@ async fn fill(disk: &dyn Disk, path: &Path, number: u32, salt: u32, bytes: u64) 
     let file = disk
         .open(
             path,
-            Open {
-                create: Create::IfMissing,
-                lane: DiskLane::Bulk,
+            OpenFileOptions {
+                create: CreateMode::IfMissing,
+                queue: DiskQueue::Bulk,
             },
         )
         .await?;
     file.truncate(0).await?;
-    file.write_at(0, LOG.head_of_made(salt, u64::from(number), bytes))
+    file.write_at(0, LOG_FORMAT.preallocated_file_header(salt, u64::from(number), bytes))
         .await?;
-    put_zeros(&*file, SEGMENT_HEAD_BYTES as u64, bytes).await
+    write_zeros(&*file, SEGMENT_HEADER_BYTES as u64, bytes).await
 }
 
 /// Durably writes zeros from offset `at` to `end`.
-async fn put_zeros(file: &dyn DiskFile, mut at: u64, end: u64) -> io::Result<()> {
+async fn write_zeros(file: &dyn DiskFile, mut at: u64, end: u64) -> io::Result<()> {
     let zeros = Bytes::from(vec![0; FILL_BYTES]);
     while at < end {
         let part = (end - at).min(FILL_BYTES as u64);
@@ -124,39 +124,39 @@ pub async fn open(
     disk: &dyn Disk,
     path: PathBuf,
     (number, salt): (u32, u32),
-    made: u64,
-) -> io::Result<Segment> {
+    preallocated_bytes: u64,
+) -> io::Result<LogSegment> {
     let file = disk
         .open(
             &path,
-            Open {
-                create: Create::Never,
-                lane: DiskLane::Commit,
+            OpenFileOptions {
+                create: CreateMode::Never,
+                queue: DiskQueue::Commit,
             },
         )
         .await?;
     let reader = disk
         .open(
             &path,
-            Open {
-                create: Create::Never,
-                lane: DiskLane::Bulk,
+            OpenFileOptions {
+                create: CreateMode::Never,
+                queue: DiskQueue::Bulk,
             },
         )
         .await?;
     let bytes = reader.len().await?;
-    Ok(Segment {
+    Ok(LogSegment {
         number,
         salt,
         path,
         bytes,
-        made,
+        preallocated_bytes,
         file,
         reader,
     })
 }
 
 /// Parses and validates the header of segment `number`.
-pub fn read_head(content: &Bytes, number: u32) -> FileHead {
-    LOG.read_file_head(content, u64::from(number))
+pub fn read_header(content: &Bytes, number: u32) -> FileHeader {
+    LOG_FORMAT.read_file_header(content, u64::from(number))
 }

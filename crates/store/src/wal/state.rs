@@ -10,25 +10,25 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::frame::{Base, Restated};
-use super::types::{Chain, EntryId, Record};
+use super::frame::{ChainedEntryId, GroupSummary};
+use super::types::{ChainHash, EntryId, LogRecord};
 
 /// The in-memory log state of one group.
 #[derive(Default)]
-pub struct State {
-    pub view: View,
-    pub written: Written,
-    pub cache: Cache,
+pub struct GroupLogState {
+    pub view: LogView,
+    pub written: WrittenLog,
+    pub cache: EntryCache,
     /// The number of truncations so far, which lets a reader detect one that happens during its
     /// read.
     pub truncations: u64,
     /// The sequence number of the most recently submitted operation.
-    pub ticket: u64,
+    pub sequence: u64,
 }
 
 /// The log as callers see it, including operations that are not durable yet.
 #[derive(Default)]
-pub struct View {
+pub struct LogView {
     pub last: Option<EntryId>,
     pub purged: Option<EntryId>,
     pub vote: Option<Bytes>,
@@ -37,7 +37,7 @@ pub struct View {
     runs: VecDeque<EntryId>,
 }
 
-impl View {
+impl LogView {
     /// Returns the index that the next appended entry must have, or `None` if the log has no last
     /// entry and any index is allowed.
     pub fn next_index(&self) -> Option<u64> {
@@ -45,7 +45,7 @@ impl View {
     }
 
     /// Returns the range of indexes that are currently in the log.
-    pub fn held(&self) -> Range<u64> {
+    pub fn retained(&self) -> Range<u64> {
         match (self.runs.front(), self.last) {
             (Some(first), Some(last)) => first.index..last.index + 1,
             _ => 0..0,
@@ -53,7 +53,7 @@ impl View {
     }
 
     pub fn entry_id(&self, index: u64) -> Option<EntryId> {
-        if !self.held().contains(&index) {
+        if !self.retained().contains(&index) {
             return self.purged.filter(|purged| purged.index == index);
         }
         let run = self
@@ -107,61 +107,61 @@ impl View {
 
 /// The location of an entry in a segment, and its chain hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct EntryLocation {
     pub segment: u32,
     pub offset: u32,
     /// The size of the entry's frame without padding, in bytes.
     pub bytes: u32,
-    pub chain: Chain,
+    pub chain: ChainHash,
 }
 
 /// The log as written to segments, including the location of every entry.
 #[derive(Default)]
-pub struct Written {
+pub struct WrittenLog {
     /// The log index of the first element of `locations`.
     first: u64,
-    places: VecDeque<Place>,
-    purged: Option<Base>,
-    last: Option<Base>,
+    locations: VecDeque<EntryLocation>,
+    purged: Option<ChainedEntryId>,
+    last: Option<ChainedEntryId>,
     vote: Option<Bytes>,
     committed: Option<Bytes>,
     /// During replay, the entries that were in removed segments. A later purge or truncation must
     /// account for them.
-    hole: Range<u64>,
+    unaccounted: Range<u64>,
 }
 
-impl Written {
-    pub fn tail_chain(&self) -> Chain {
-        self.last.map_or(Chain::default(), |last| last.chain)
+impl WrittenLog {
+    pub fn tail_chain(&self) -> ChainHash {
+        self.last.map_or(ChainHash::default(), |last| last.chain)
     }
 
-    pub fn append(&mut self, id: EntryId, place: Place) {
-        if self.places.is_empty() {
+    pub fn append(&mut self, id: EntryId, location: EntryLocation) {
+        if self.locations.is_empty() {
             self.first = id.index;
         }
-        self.places.push_back(place);
-        self.last = Some(Base {
+        self.locations.push_back(location);
+        self.last = Some(ChainedEntryId {
             id,
-            chain: place.chain,
+            chain: location.chain,
         });
     }
 
-    pub fn truncate(&mut self, keep: Option<Base>) {
+    pub fn truncate(&mut self, keep: Option<ChainedEntryId>) {
         let end = keep.map_or(0, |keep| keep.id.index + 1);
-        self.places
+        self.locations
             .truncate(end.saturating_sub(self.first) as usize);
-        self.hole.end = self.hole.end.min(end);
+        self.unaccounted.end = self.unaccounted.end.min(end);
         self.last = keep;
     }
 
-    pub fn purge(&mut self, upto: Base) {
+    pub fn purge(&mut self, upto: ChainedEntryId) {
         let next = upto.id.index + 1;
-        let gone = next
+        let purged_count = next
             .saturating_sub(self.first)
-            .min(self.places.len() as u64);
-        self.places.drain(..gone as usize);
+            .min(self.locations.len() as u64);
+        self.locations.drain(..purged_count as usize);
         self.first = self.first.max(next);
-        self.hole.start = self.hole.start.max(next);
+        self.unaccounted.start = self.unaccounted.start.max(next);
         if self.last.is_none_or(|last| last.id.index <= upto.id.index) {
             self.last = Some(upto);
         }
@@ -170,30 +170,30 @@ impl Written {
 
     /// Returns the total frame size of all retained entries, in bytes.
     pub fn bytes(&self) -> u64 {
-        self.places.iter().map(|place| u64::from(place.bytes)).sum()
+        self.locations.iter().map(|location| u64::from(location.bytes)).sum()
     }
 
     /// If `records` are exactly the retained entries, returns the purged entry that precedes them
     /// and the chain hash of each.
-    pub fn whole(&self, records: &[Record]) -> Option<(Option<Base>, Vec<Chain>)> {
+    pub fn chains_if_complete(&self, records: &[LogRecord]) -> Option<(Option<ChainedEntryId>, Vec<ChainHash>)> {
         let (first, last) = (records.first()?, records.last()?);
-        let is_whole = self.first == first.index
-            && self.places.len() == records.len()
-            && self.last.is_some_and(|held| held.id == last.id());
-        is_whole.then(|| {
-            let chains = self.places.iter().map(|place| place.chain).collect();
+        let is_complete = self.first == first.index
+            && self.locations.len() == records.len()
+            && self.last.is_some_and(|retained| retained.id == last.id());
+        is_complete.then(|| {
+            let chains = self.locations.iter().map(|location| location.chain).collect();
             (self.purged, chains)
         })
     }
 
     /// Updates the locations of the entries from index `first` onward after they were rewritten.
     /// Entries that have since been removed or replaced are skipped.
-    pub fn moved(&mut self, first: u64, places: &[Place]) {
-        for (index, place) in (first..).zip(places) {
+    pub fn update_locations(&mut self, first: u64, locations: &[EntryLocation]) {
+        for (index, location) in (first..).zip(locations) {
             let at = index.checked_sub(self.first).map(|at| at as usize);
-            let held = at.and_then(|at| self.places.get_mut(at));
-            if let Some(held) = held.filter(|held| held.chain == place.chain) {
-                *held = *place;
+            let retained = at.and_then(|at| self.locations.get_mut(at));
+            if let Some(retained) = retained.filter(|retained| retained.chain == location.chain) {
+                *retained = *location;
             }
         }
     }
@@ -206,29 +206,29 @@ impl Written {
         self.committed = Some(committed);
     }
 
-    pub fn place(&self, index: u64) -> Option<Place> {
-        self.places
+    pub fn location(&self, index: u64) -> Option<EntryLocation> {
+        self.locations
             .get(index.checked_sub(self.first)? as usize)
             .copied()
     }
 
-    pub fn chain(&self, index: u64) -> Option<Chain> {
+    pub fn chain(&self, index: u64) -> Option<ChainHash> {
         let purged = self.purged.filter(|purged| purged.id.index == index);
         purged
             .map(|purged| purged.chain)
-            .or_else(|| self.place(index).map(|place| place.chain))
+            .or_else(|| self.location(index).map(|location| location.chain))
     }
 
     /// Returns the oldest segment that contains a retained entry, and the index of the last such
     /// entry in it.
     pub fn oldest_segment(&self) -> Option<(u32, u64)> {
-        let oldest = self.places.front()?.segment;
-        let entries = self.places.partition_point(|place| place.segment <= oldest) as u64;
+        let oldest = self.locations.front()?.segment;
+        let entries = self.locations.partition_point(|location| location.segment <= oldest) as u64;
         Some((oldest, self.first + (entries - 1)))
     }
 
-    pub fn restated(&self) -> Restated {
-        Restated {
+    pub fn summary(&self) -> GroupSummary {
+        GroupSummary {
             first: self.first,
             purged: self.purged,
             last: self.last,
@@ -244,17 +244,17 @@ impl Written {
 
     /// Returns the index of the first entry that was not purged but is in no segment, if there is
     /// one.
-    pub fn missing(&self) -> Option<u64> {
-        (!self.hole.is_empty()).then_some(self.hole.start)
+    pub fn first_missing_index(&self) -> Option<u64> {
+        (!self.unaccounted.is_empty()).then_some(self.unaccounted.start)
     }
 }
 
-impl State {
+impl GroupLogState {
     /// Initializes the state from the group summary at the start of the oldest segment.
-    pub fn restate(&mut self, state: Restated) {
+    pub fn restore_from_summary(&mut self, state: GroupSummary) {
         if let Some(last) = state.last {
             self.view.truncate(Some(last.id));
-            self.written.hole = state.first..last.id.index + 1;
+            self.written.unaccounted = state.first..last.id.index + 1;
             self.written.first = last.id.index + 1;
         }
         self.view.purged = state.purged.map(|purged| purged.id);
@@ -269,13 +269,13 @@ impl State {
 
 /// A cache of the most recent entries. It always holds a contiguous suffix of the log.
 #[derive(Default)]
-pub struct Cache {
-    entries: VecDeque<(Record, u64)>,
+pub struct EntryCache {
+    entries: VecDeque<(LogRecord, u64)>,
     bytes: usize,
     synced: u64,
 }
 
-impl Cache {
+impl EntryCache {
     /// Returns the index of the first cached entry.
     pub fn first(&self) -> Option<u64> {
         self.entries.front().map(|(record, _)| record.index)
@@ -283,7 +283,7 @@ impl Cache {
 
     /// Iterates over the cached entries starting at `index`, which must not precede the first
     /// cached entry.
-    pub fn from(&self, index: u64) -> impl Iterator<Item = &Record> {
+    pub fn iter_from(&self, index: u64) -> impl Iterator<Item = &LogRecord> {
         let skipped = self.first().map_or(0, |first| index.saturating_sub(first));
         self.entries
             .iter()
@@ -294,14 +294,14 @@ impl Cache {
     /// Returns true if the entry at `index`, which must be in the log, is durable. An uncached
     /// entry is durable, because only durable entries are evicted.
     pub fn is_durable(&self, index: u64) -> bool {
-        let place = self.first().and_then(|first| index.checked_sub(first));
-        let cached = place.and_then(|place| self.entries.get(place as usize));
-        cached.is_none_or(|(_, ticket)| *ticket <= self.synced)
+        let location = self.first().and_then(|first| index.checked_sub(first));
+        let cached = location.and_then(|location| self.entries.get(location as usize));
+        cached.is_none_or(|(_, sequence)| *sequence <= self.synced)
     }
 
-    pub fn push(&mut self, record: Record, ticket: u64) {
+    pub fn push(&mut self, record: LogRecord, sequence: u64) {
         self.bytes += record.payload.len();
-        self.entries.push_back((record, ticket));
+        self.entries.push_back((record, sequence));
     }
 
     pub fn truncate(&mut self, keep: Option<EntryId>) {
@@ -324,11 +324,11 @@ impl Cache {
 
     /// Marks all operations up to `sequence` as durable and evicts durable entries until the cache
     /// fits in `bytes_max` bytes.
-    pub fn settle(&mut self, ticket: u64, bytes_max: usize) {
-        self.synced = self.synced.max(ticket);
+    pub fn mark_durable(&mut self, sequence: u64, bytes_max: usize) {
+        self.synced = self.synced.max(sequence);
         let synced = self.synced;
         while self.bytes > bytes_max {
-            match self.entries.pop_front_if(|(_, ticket)| *ticket <= synced) {
+            match self.entries.pop_front_if(|(_, sequence)| *sequence <= synced) {
                 Some((record, _)) => self.bytes -= record.payload.len(),
                 None => return,
             }

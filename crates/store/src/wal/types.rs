@@ -31,7 +31,7 @@ impl fmt::Display for EntryId {
 
 /// An entry in one group's Raft log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Record {
+pub struct LogRecord {
     /// The term of the leader that proposed the entry.
     pub term: u64,
     /// The node ID of the leader that proposed the entry.
@@ -45,7 +45,7 @@ pub struct Record {
 /// Maximum size of an entry's payload: 1 MiB of content, plus the same again for its envelope.
 pub const PAYLOAD_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-impl Record {
+impl LogRecord {
     /// Returns the ID of this entry.
     pub fn id(&self) -> EntryId {
         EntryId {
@@ -60,9 +60,9 @@ impl Record {
 /// payload)`, where `H` is BLAKE3 truncated to 16 bytes. Replicas with identical logs have
 /// identical chain hashes.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Chain(pub [u8; 16]);
+pub struct ChainHash(pub [u8; 16]);
 
-impl Chain {
+impl ChainHash {
     /// Returns the chain hash after appending one more entry.
     #[must_use]
     pub fn next(&self, term: u64, index: u64, payload: &[u8]) -> Self {
@@ -75,19 +75,19 @@ impl Chain {
             .update(payload)
             .finalize()
             .as_bytes();
-        let mut cut = [0; 16];
-        cut.copy_from_slice(&hash[..16]);
-        Self(cut)
+        let mut truncated = [0; 16];
+        truncated.copy_from_slice(&hash[..16]);
+        Self(truncated)
     }
 }
 
-impl fmt::Debug for Chain {
+impl fmt::Debug for ChainHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
     }
 }
 
-impl fmt::Display for Chain {
+impl fmt::Display for ChainHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(self, f)
     }
@@ -136,10 +136,10 @@ impl WalOptions {
 
 /// A problem that was repaired while opening the log. The node logs these for the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Notice {
+pub enum WalNotice {
     /// The last batch was truncated because a crash left it incomplete. It had never been
     /// acknowledged.
-    TornTailCut {
+    TornTailTruncated {
         /// The path of the segment file.
         file: PathBuf,
         /// The byte offset at which the log was truncated.
@@ -148,16 +148,16 @@ pub enum Notice {
         batch: u64,
     },
     /// A preallocated, unused segment was unreadable and has been recreated.
-    EmptySegmentRemade {
+    EmptySegmentRecreated {
         /// The path of the segment file.
         file: PathBuf,
     },
 }
 
-impl fmt::Display for Notice {
+impl fmt::Display for WalNotice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::TornTailCut {
+            Self::TornTailTruncated {
                 file,
                 offset,
                 batch,
@@ -167,7 +167,7 @@ impl fmt::Display for Notice {
                  {} was cut off; no acknowledged data was lost",
                 file.display()
             ),
-            Self::EmptySegmentRemade { file } => {
+            Self::EmptySegmentRecreated { file } => {
                 write!(
                     f,
                     "the empty segment {} was unreadable and has been recreated",
@@ -180,7 +180,7 @@ impl fmt::Display for Notice {
 
 /// An error from opening the write-ahead log.
 #[derive(Debug, thiserror::Error)]
-pub enum OpenError {
+pub enum WalOpenError {
     /// A disk operation failed.
     #[error("failed to open the write-ahead log: {0}")]
     Io(#[from] io::Error),
@@ -190,8 +190,8 @@ pub enum OpenError {
          This node must not vote again with this data. {}. {}",
         file.display(),
         place(*.group, *.index),
-        Self::INSTEAD,
-        Self::BY_ITSELF
+        Self::MANUAL_REPLACEMENT_HELP,
+        Self::AUTO_REPLACEMENT_HELP
     )]
     Damaged {
         /// The path of the segment file.
@@ -221,20 +221,20 @@ pub enum OpenError {
     },
 }
 
-impl OpenError {
+impl WalOpenError {
     /// Operator instructions for manually replacing a node whose data is no longer safe to vote
     /// with.
-    pub const INSTEAD: &str = "Keep the data directory, but do not start a node on it; the cluster continues with its \
+    pub const MANUAL_REPLACEMENT_HELP: &str = "Keep the data directory, but do not start a node on it; the cluster continues with its \
      other voters. To replace the node, join a new one with a different name and an empty \
      directory: `antiphon join HOST:PORT --config NEWFILE --site SITE --node NEWNAME --data \
      NEWDIR`, where HOST:PORT is the peer address of a healthy node. Then run `antiphon node \
      replace NAME --with NEWNAME` to transfer this node's voter roles to the new node ID";
     /// Operator instructions for making a node with damaged data replace itself automatically.
-    pub const BY_ITSELF: &str = "Alternatively, start this node once with `antiphon serve --set node.replace_damaged=true`, \
+    pub const AUTO_REPLACEMENT_HELP: &str = "Alternatively, start this node once with `antiphon serve --set node.replace_damaged=true`, \
      which performs these steps automatically and moves the damaged data aside";
 }
 
-fn place(group: Option<GroupId>, index: Option<u64>) -> String {
+fn describe_entry(group: Option<GroupId>, index: Option<u64>) -> String {
     let group = group.map(|group| format!(", {group}")).unwrap_or_default();
     let index = index
         .map(|index| format!(", index {index}"))
@@ -276,7 +276,7 @@ pub enum WalError {
     /// An appended entry does not follow the last entry or exceeds the size limit. This is a bug in
     /// the caller.
     #[error("{group} cannot append index {index}: {what}")]
-    Misplaced {
+    InvalidAppend {
         /// The ID of the Raft group.
         group: GroupId,
         /// The index of the first invalid entry.
@@ -288,9 +288,9 @@ pub enum WalError {
 
 /// The health of the write-ahead log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Health {
+pub enum WalHealth {
     /// The log accepts appends.
-    Good,
+    Healthy,
     /// The disk is too full to preallocate the next segment.
     ///
     /// Appends continue until the active segment is full and then block, at which point callers
@@ -308,7 +308,7 @@ pub enum Health {
 
 /// A group whose unpurged entries prevent old segments from being removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Laggard {
+pub struct LaggingGroup {
     /// The ID of the Raft group.
     pub group: GroupId,
     /// The number of segments from the oldest one that the group needs to the active one,
@@ -321,13 +321,13 @@ pub struct Laggard {
 
 /// Describes whether and where the log stores an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Kept {
+pub enum EntryStorage {
     /// The entry does not exist or has not been written yet.
     Missing,
     /// The entry was purged, so a snapshot covers it.
     Purged,
     /// The entry has a location in a segment. It may not be durable yet.
-    At {
+    Stored {
         /// The path of the segment file.
         file: std::path::PathBuf,
         /// The byte offset at which the record starts.
@@ -335,6 +335,6 @@ pub enum Kept {
         /// The size of the record, in bytes.
         bytes: u64,
         /// The chain hash at this entry, which is stored in the record.
-        chain: Chain,
+        chain: ChainHash,
     },
 }

@@ -31,13 +31,13 @@ pub(super) fn dir() -> &'static Path {
 }
 
 pub(super) fn segment(number: u32) -> PathBuf {
-    segment::path_of(dir(), number)
+    segment::segment_path(dir(), number)
 }
 
 pub(super) async fn try_open(
     disk: &MemoryDisk,
     options: WalOptions,
-) -> Result<(Wal, Vec<Notice>), OpenError> {
+) -> Result<(Wal, Vec<WalNotice>), WalOpenError> {
     let env = Env {
         disk: Arc::new(disk.clone()),
         ..memory::env(1)
@@ -51,8 +51,8 @@ pub(super) async fn open(disk: &MemoryDisk) -> Wal {
     wal
 }
 
-pub(super) fn entry(index: u64, payload: &str) -> Record {
-    Record {
+pub(super) fn entry(index: u64, payload: &str) -> LogRecord {
+    LogRecord {
         term: 1,
         leader_node: 7,
         index,
@@ -65,16 +65,16 @@ pub(super) fn id(index: u64) -> EntryId {
 }
 
 /// Appends `records` and waits until they are durable.
-pub(super) async fn store(log: &GroupLog, records: Vec<Record>) -> Result<(), WalError> {
+pub(super) async fn append_durably(log: &GroupLog, records: Vec<LogRecord>) -> Result<(), WalError> {
     let (reply, answer) = oneshot::channel();
     log.append(records, |outcome| drop(reply.send(outcome)))
         .await?;
     answer.await.unwrap()
 }
 
-pub(super) async fn store_many(log: &GroupLog, indexes: Range<u64>) {
+pub(super) async fn append_many(log: &GroupLog, indexes: Range<u64>) {
     for index in indexes {
-        store(log, vec![entry(index, &"x".repeat(500))])
+        append_durably(log, vec![entry(index, &"x".repeat(500))])
             .await
             .unwrap();
     }
@@ -89,7 +89,7 @@ pub(super) async fn indexes(log: &GroupLog) -> Vec<u64> {
 async fn durable_entries_votes_and_purges_survive_a_crash() {
     let disk = MemoryDisk::default();
     let log = open(&disk).await.group(GROUP);
-    store(&log, vec![entry(1, "a"), entry(2, "b"), entry(3, "c")])
+    append_durably(&log, vec![entry(1, "a"), entry(2, "b"), entry(3, "c")])
         .await
         .unwrap();
     log.save_vote(Bytes::from("vote")).await.unwrap();
@@ -125,18 +125,18 @@ async fn queued_entry_is_always_readable_from_the_cache() {
     let disk = MemoryDisk::default();
     let (wal, _) = try_open(&disk, NO_CACHE).await.unwrap();
     let log = wal.group(GROUP);
-    settle().await;
+    run_pending_tasks().await;
     disk.faults(|faults| faults.sync_delay = Duration::from_millis(10));
     let (reader, (reply, answer)) = (log.clone(), oneshot::channel());
     // This callback runs on the writer task, after the first batch is durable and before the second
     // is written.
-    let read_at_once = move |_| {
+    let read_immediately = move |_| {
         let read = std::pin::pin!(reader.read(2..4, 100));
         let polled = read.poll(&mut std::task::Context::from_waker(std::task::Waker::noop()));
         drop(reply.send(polled));
     };
-    log.append(vec![entry(1, "a")], read_at_once).await.unwrap();
-    settle().await;
+    log.append(vec![entry(1, "a")], read_immediately).await.unwrap();
+    run_pending_tasks().await;
     log.append(vec![entry(2, "b"), entry(3, "c")], |_| ())
         .await
         .unwrap();
@@ -153,7 +153,7 @@ async fn read_respects_byte_limit_but_returns_at_least_one_entry() {
     for options in [OPTIONS, NO_CACHE] {
         let (wal, _) = try_open(&disk, options).await.unwrap();
         let log = wal.group(GroupId(options.cache_bytes as u32));
-        store(
+        append_durably(
             &log,
             (1..=9).map(|index| entry(index, "0123456789")).collect(),
         )
@@ -172,13 +172,13 @@ async fn read_respects_byte_limit_but_returns_at_least_one_entry() {
 async fn append_with_a_gap_is_rejected_and_changes_nothing() {
     let disk = MemoryDisk::default();
     let log = open(&disk).await.group(GROUP);
-    store(&log, vec![entry(1, "a")]).await.unwrap();
-    let refused = store(&log, vec![entry(3, "c")]).await;
+    append_durably(&log, vec![entry(1, "a")]).await.unwrap();
+    let refused = append_durably(&log, vec![entry(3, "c")]).await;
     assert!(
-        matches!(refused, Err(WalError::Misplaced { index: 3, .. })),
+        matches!(refused, Err(WalError::InvalidAppend { index: 3, .. })),
         "{refused:?}"
     );
-    store(&log, vec![entry(2, "b")]).await.unwrap();
+    append_durably(&log, vec![entry(2, "b")]).await.unwrap();
     assert_eq!(indexes(&log).await, [1, 2]);
 }
 
@@ -213,7 +213,7 @@ async fn log_rolls_and_reads_across_segments() {
     for options in [OPTIONS, NO_CACHE] {
         let (wal, _) = try_open(&disk, options).await.unwrap();
         let log = wal.group(GroupId(options.cache_bytes as u32));
-        store_many(&log, 1..41).await;
+        append_many(&log, 1..41).await;
         assert!(wal.segments() > 5);
         assert_eq!(indexes(&log).await, (1..41).collect::<Vec<_>>());
         wal.close().await;
@@ -231,8 +231,8 @@ async fn entry_larger_than_a_segment_is_stored() {
     let disk = MemoryDisk::default();
     let log = open(&disk).await.group(GROUP);
     let large = entry(1, &"y".repeat(100_000));
-    store(&log, vec![large.clone()]).await.unwrap();
-    store(&log, vec![entry(2, "b")]).await.unwrap();
+    append_durably(&log, vec![large.clone()]).await.unwrap();
+    append_durably(&log, vec![entry(2, "b")]).await.unwrap();
     let disk = disk.crash(&Unsynced::Lost);
     let log = open(&disk).await.group(GROUP);
     assert_eq!(
@@ -247,11 +247,11 @@ async fn purged_segments_are_removed_and_votes_are_kept() {
     let wal = open(&disk).await;
     let (busy, quiet) = (wal.group(GROUP), wal.group(GroupId(2)));
     quiet.save_vote(Bytes::from("quiet vote")).await.unwrap();
-    store_many(&busy, 1..41).await;
+    append_many(&busy, 1..41).await;
     busy.purge(id(40), None).await.unwrap();
     wal.close().await;
     drop((wal, busy, quiet));
-    settle().await;
+    run_pending_tasks().await;
     assert!(disk.content(&segment(1)).is_none());
     let disk = disk.crash(&Unsynced::Lost);
     let wal = open(&disk).await;
@@ -261,13 +261,13 @@ async fn purged_segments_are_removed_and_votes_are_kept() {
     );
     assert_eq!(wal.group(GROUP).last(), Some(id(40)));
     assert_eq!(wal.group(GROUP).purged(), Some(id(40)));
-    store(&wal.group(GROUP), vec![entry(41, "next")])
+    append_durably(&wal.group(GROUP), vec![entry(41, "next")])
         .await
         .unwrap();
 }
 
 /// Yields repeatedly so that every runnable task can make progress.
-pub(super) async fn settle() {
+pub(super) async fn run_pending_tasks() {
     for _ in 0..100 {
         tokio::task::yield_now().await;
     }
@@ -277,27 +277,27 @@ pub(super) async fn settle() {
 async fn group_pinning_the_oldest_segment_is_reported_as_lagging() {
     let disk = MemoryDisk::default();
     let wal = open(&disk).await;
-    store(
+    append_durably(
         &wal.group(GroupId(2)),
         vec![entry(1, "old"), entry(2, "old")],
     )
     .await
     .unwrap();
-    store_many(&wal.group(GROUP), 1..41).await;
+    append_many(&wal.group(GROUP), 1..41).await;
     wal.group(GROUP).purge(id(39), None).await.unwrap();
     let segments = wal.segments();
     assert_eq!(
-        wal.laggards(3),
-        [Laggard {
+        wal.lagging_groups(3),
+        [LaggingGroup {
             group: GroupId(2),
             segments,
             purge_to: 2
         }]
     );
     wal.group(GroupId(2)).purge(id(2), None).await.unwrap();
-    settle().await;
+    run_pending_tasks().await;
     assert!(wal.segments() <= 2);
-    assert_eq!(wal.laggards(3), []);
+    assert_eq!(wal.lagging_groups(3), []);
 }
 
 #[tokio::test]
@@ -305,41 +305,41 @@ async fn idle_group_is_relocated_so_old_segments_can_be_removed() {
     let disk = MemoryDisk::default();
     let wal = open(&disk).await;
     let left = wal.group(GroupId(2));
-    store(&left, vec![entry(1, "a"), entry(2, "b"), entry(3, "c")])
+    append_durably(&left, vec![entry(1, "a"), entry(2, "b"), entry(3, "c")])
         .await
         .unwrap();
     left.purge(id(1), None).await.unwrap();
     let (held, chain) = (left.read(0..9, usize::MAX).await.unwrap(), left.chain(3));
-    store_many(&wal.group(GROUP), 1..41).await;
+    append_many(&wal.group(GROUP), 1..41).await;
     wal.group(GROUP).purge(id(40), None).await.unwrap();
     assert!(wal.segments() > 3);
-    wal.carry_laggards(3, 1).await.unwrap();
+    wal.relocate_lagging_groups(3, 1).await.unwrap();
     assert!(wal.segments() > 3, "the group should be too large to relocate");
-    wal.carry_laggards(3, 1 << 10).await.unwrap();
-    settle().await;
+    wal.relocate_lagging_groups(3, 1 << 10).await.unwrap();
+    run_pending_tasks().await;
     assert!(wal.segments() <= 2);
     assert_eq!(left.read(0..9, usize::MAX).await.unwrap(), held);
     let wal = open(&disk.crash(&Unsynced::Lost)).await;
     let left = wal.group(GroupId(2));
     assert_eq!(left.read(0..9, usize::MAX).await.unwrap(), held);
     assert_eq!((left.purged(), left.chain(3)), (Some(id(1)), chain));
-    store(&left, vec![entry(4, "d")]).await.unwrap();
+    append_durably(&left, vec![entry(4, "d")]).await.unwrap();
 }
 
 #[tokio::test]
 async fn purge_beyond_the_log_adopts_the_snapshot_chain_hash() {
     let disk = MemoryDisk::default();
     let log = open(&disk).await.group(GROUP);
-    store(&log, vec![entry(1, "a")]).await.unwrap();
-    log.purge(id(100), Some(Chain([9; 16]))).await.unwrap();
+    append_durably(&log, vec![entry(1, "a")]).await.unwrap();
+    log.purge(id(100), Some(ChainHash([9; 16]))).await.unwrap();
     assert_eq!(
         (log.last(), log.chain(100)),
-        (Some(id(100)), Some(Chain([9; 16])))
+        (Some(id(100)), Some(ChainHash([9; 16])))
     );
-    store(&log, vec![entry(101, "b")]).await.unwrap();
+    append_durably(&log, vec![entry(101, "b")]).await.unwrap();
     let disk = disk.crash(&Unsynced::Lost);
     let log = open(&disk).await.group(GROUP);
-    assert_eq!(log.chain(101), Some(Chain([9; 16]).next(1, 101, b"b")));
+    assert_eq!(log.chain(101), Some(ChainHash([9; 16]).next(1, 101, b"b")));
 }
 
 #[tokio::test]
@@ -347,17 +347,17 @@ async fn equal_logs_have_equal_chain_hashes_despite_truncations() {
     let disk = MemoryDisk::default();
     let wal = open(&disk).await;
     let (one, two) = (wal.group(GroupId(1)), wal.group(GroupId(2)));
-    store(&one, vec![entry(1, "a"), entry(2, "b")])
+    append_durably(&one, vec![entry(1, "a"), entry(2, "b")])
         .await
         .unwrap();
-    store(
+    append_durably(
         &two,
         vec![entry(1, "a"), entry(2, "lost"), entry(3, "lost")],
     )
     .await
     .unwrap();
     two.truncate_after(Some(1)).await.unwrap();
-    store(&two, vec![entry(2, "b")]).await.unwrap();
+    append_durably(&two, vec![entry(2, "b")]).await.unwrap();
     assert!(one.chain(2).is_some());
     assert_eq!(one.chain(2), two.chain(2));
 }
@@ -367,16 +367,16 @@ async fn failed_sync_permanently_fails_the_log() {
     let disk = MemoryDisk::default();
     let wal = open(&disk).await;
     let log = wal.group(GROUP);
-    store(&log, vec![entry(1, "a")]).await.unwrap();
-    settle().await;
+    append_durably(&log, vec![entry(1, "a")]).await.unwrap();
+    run_pending_tasks().await;
     disk.faults(|faults| faults.sync = Some(SyncFault::Once));
     assert!(matches!(
-        store(&log, vec![entry(2, "b")]).await,
+        append_durably(&log, vec![entry(2, "b")]).await,
         Err(WalError::Failed { .. })
     ));
     // The disk would accept writes again, but the log stays failed.
     assert!(matches!(
-        store(&log, vec![entry(3, "c")]).await,
+        append_durably(&log, vec![entry(3, "c")]).await,
         Err(WalError::Failed { .. })
     ));
     assert!(matches!(
@@ -395,7 +395,7 @@ async fn failed_sync_permanently_fails_the_log() {
         log.read(1..2, 100).await,
         Err(WalError::Failed { .. })
     ));
-    assert!(matches!(&*wal.health().borrow(), Health::Failed { .. }));
+    assert!(matches!(&*wal.health().borrow(), WalHealth::Failed { .. }));
     let disk = disk.crash(&Unsynced::Lost);
     assert_eq!(indexes(&open(&disk).await.group(GROUP)).await, [1]);
 }
@@ -405,10 +405,10 @@ async fn appends_roll_across_segments_while_disk_reads_fail() {
     let disk = MemoryDisk::default();
     let wal = open(&disk).await;
     let log = wal.group(GROUP);
-    disk.faults(|faults| faults.reads_fail_each = 1);
-    store_many(&log, 1..40).await;
-    assert_eq!(*wal.health().borrow(), Health::Good);
-    disk.faults(|faults| faults.reads_fail_each = 0);
+    disk.faults(|faults| faults.fail_every_nth_read = 1);
+    append_many(&log, 1..40).await;
+    assert_eq!(*wal.health().borrow(), WalHealth::Healthy);
+    disk.faults(|faults| faults.fail_every_nth_read = 0);
     assert_eq!(indexes(&log).await, (1..40).collect::<Vec<_>>());
 }
 
@@ -417,19 +417,19 @@ async fn full_disk_blocks_appends_until_space_is_freed() {
     let disk = MemoryDisk::default();
     let wal = open(&disk).await;
     let log = wal.group(GROUP);
-    settle().await;
+    run_pending_tasks().await;
     disk.faults(|faults| faults.capacity_bytes = Some(3 * 4_096));
-    let filling = store_many(&log, 1..40);
+    let filling = append_many(&log, 1..40);
     let health = &mut wal.health();
-    let full = health.wait_for(|health| matches!(health, Health::NoSpace { .. }));
-    tokio::select! { biased; () = filling => panic!("the disk was never full"), seen = full => drop(seen) }
+    let full = health.wait_for(|health| matches!(health, WalHealth::NoSpace { .. }));
+    tokio::select! { biased; () = filling => panic!("the disk was never full"), observed = full => drop(observed) }
     let waiting = log.last().unwrap().index;
     disk.faults(|faults| faults.capacity_bytes = None);
     health
-        .wait_for(|health| *health == Health::Good)
+        .wait_for(|health| *health == WalHealth::Healthy)
         .await
         .unwrap();
-    store(&log, vec![entry(waiting + 1, "after")])
+    append_durably(&log, vec![entry(waiting + 1, "after")])
         .await
         .unwrap();
     let disk = disk.crash(&Unsynced::Lost);
@@ -444,8 +444,8 @@ async fn batch_larger_than_a_segment_waits_for_disk_space() {
     let disk = MemoryDisk::default();
     let wal = open(&disk).await;
     let log = wal.group(GROUP);
-    store(&log, vec![entry(1, "a")]).await.unwrap();
-    settle().await;
+    append_durably(&log, vec![entry(1, "a")]).await.unwrap();
+    run_pending_tasks().await;
     // Leave space only for the segment after the next one.
     disk.faults(|faults| faults.capacity_bytes = Some(3 * 4_096));
     let large = entry(2, &"y".repeat(100_000));
@@ -454,12 +454,12 @@ async fn batch_larger_than_a_segment_waits_for_disk_space() {
         .await
         .unwrap();
     let mut health = wal.health();
-    let seen = health.wait_for(|health| *health != Health::Good).await;
-    let seen = seen.unwrap().clone();
-    assert!(matches!(seen, Health::NoSpace { .. }), "{seen:?}");
+    let observed = health.wait_for(|health| *health != WalHealth::Healthy).await;
+    let observed = observed.unwrap().clone();
+    assert!(matches!(observed, WalHealth::NoSpace { .. }), "{observed:?}");
     disk.faults(|faults| faults.capacity_bytes = None);
     assert_eq!(answer.await.unwrap(), Ok(()));
-    assert_eq!(*wal.health().borrow(), Health::Good);
+    assert_eq!(*wal.health().borrow(), WalHealth::Healthy);
     let log = open(&disk.crash(&Unsynced::Lost)).await.group(GROUP);
     assert_eq!(log.read(2..3, 1 << 20).await.unwrap(), [large]);
 }
@@ -483,8 +483,8 @@ async fn commit_position_is_made_durable_by_another_groups_purge() {
     let disk = MemoryDisk::default();
     let wal = open(&disk).await;
     let (one, other) = (wal.group(GROUP), wal.group(GroupId(2)));
-    store(&one, vec![entry(1, "a")]).await.unwrap();
-    store(&other, vec![entry(1, "a")]).await.unwrap();
+    append_durably(&one, vec![entry(1, "a")]).await.unwrap();
+    append_durably(&other, vec![entry(1, "a")]).await.unwrap();
     one.save_committed(Bytes::from("1"));
     other.purge(id(1), None).await.unwrap();
     let disk = disk.crash(&Unsynced::Lost);
@@ -501,7 +501,7 @@ async fn close_flushes_pending_writes_and_rejects_new_ones() {
     log.save_committed(Bytes::from("1"));
     wal.close().await;
     assert_eq!(
-        store(&log, vec![entry(2, "b")]).await,
+        append_durably(&log, vec![entry(2, "b")]).await,
         Err(WalError::Closed)
     );
     let disk = disk.crash(&Unsynced::Lost);
@@ -525,7 +525,7 @@ async fn log_survives_restarts_on_a_real_disk() {
         assert_eq!(notices, []);
         let log = wal.group(GROUP);
         assert_eq!(indexes(&log).await, (0..round * 20).collect::<Vec<_>>());
-        store_many(&log, round * 20..round * 20 + 20).await;
+        append_many(&log, round * 20..round * 20 + 20).await;
         wal.close().await;
     }
 }
@@ -535,14 +535,14 @@ async fn entry_storage_reports_location_and_chain_hash() {
     let disk = MemoryDisk::default();
     let wal = open(&disk).await;
     let log = wal.group(GROUP);
-    assert_eq!(log.kept(1), Kept::Missing);
-    store_many(&log, 1..4).await;
-    let Kept::At {
+    assert_eq!(log.entry_storage(1), EntryStorage::Missing);
+    append_many(&log, 1..4).await;
+    let EntryStorage::Stored {
         file,
         offset,
         bytes,
         chain,
-    } = log.kept(2)
+    } = log.entry_storage(2)
     else {
         panic!("entry 2 should be stored")
     };
@@ -550,7 +550,7 @@ async fn entry_storage_reports_location_and_chain_hash() {
     let record = disk.synced(&file, offset, bytes).expect("the entry should be durable");
     assert!(record.windows(16).any(|part| part == chain.0));
     log.purge(id(2), None).await.unwrap();
-    assert_eq!(log.kept(2), Kept::Purged);
-    assert!(matches!(log.kept(3), Kept::At { .. }));
-    assert_eq!(log.kept(4), Kept::Missing);
+    assert_eq!(log.entry_storage(2), EntryStorage::Purged);
+    assert!(matches!(log.entry_storage(3), EntryStorage::Stored { .. }));
+    assert_eq!(log.entry_storage(4), EntryStorage::Missing);
 }

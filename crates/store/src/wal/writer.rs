@@ -12,20 +12,20 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use mutants::{Mutant, planted};
+use mutants::{Mutant, mutant_enabled};
 use runtime::mailbox::Receiver;
-use runtime::{Commit, Lane, Task};
+use runtime::{Commit, Executor, Task};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 
-use super::core::{Core, Group};
+use super::core::{WalCore, SharedGroup};
 use super::frame::{
-    BATCH_HEAD_BYTES, Base, Body, ENTRY_BYTES, HEAD_BYTES, MARKER_BYTES, Stamp, padded,
+    BATCH_HEADER_BYTES, ChainedEntryId, FrameBody, ENTRY_OVERHEAD_BYTES, FRAME_HEADER_BYTES, MARKER_BYTES, BatchEncoder, padded,
 };
-use super::prepare::Preparer;
-use super::segment::{SEGMENT_HEAD_BYTES, Segment};
-use super::state::Place;
-use super::types::{Chain, EntryId, Record, WalError};
+use super::preallocate::Preallocator;
+use super::segment::{SEGMENT_HEADER_BYTES, LogSegment};
+use super::state::EntryLocation;
+use super::types::{ChainHash, EntryId, LogRecord, WalError};
 use crate::GroupId;
 
 /// Size in bytes at which a batch stops accepting operations. Hashing and checksumming this much
@@ -37,25 +37,25 @@ const BATCH_BYTES_MAX: usize = 4 << 20;
 const COMMITTED_IDLE: Duration = Duration::from_millis(200);
 
 /// A callback that is invoked once with the result of an operation.
-pub type Done = Box<dyn FnOnce(Result<(), WalError>) + Send>;
+pub type CompletionCallback = Box<dyn FnOnce(Result<(), WalError>) + Send>;
 
 /// A pending completion callback. If it is dropped without being completed, for example at runtime
 /// shutdown, it reports that the log is closed.
-pub struct Answer(Option<Done>);
+pub struct Completion(Option<CompletionCallback>);
 
-impl Answer {
-    pub fn owed(done: Done) -> Self {
+impl Completion {
+    pub fn new(done: CompletionCallback) -> Self {
         Self(Some(done))
     }
 
-    fn give(mut self, outcome: Result<(), WalError>) {
+    fn complete(mut self, outcome: Result<(), WalError>) {
         if let Some(done) = self.0.take() {
             done(outcome);
         }
     }
 }
 
-impl Drop for Answer {
+impl Drop for Completion {
     fn drop(&mut self) {
         if let Some(done) = self.0.take() {
             done(Err(WalError::Closed));
@@ -64,96 +64,96 @@ impl Drop for Answer {
 }
 
 /// A change to one group's log.
-pub enum Work {
-    Append(Vec<Record>),
+pub enum LogChange {
+    Append(Vec<LogRecord>),
     Truncate(Option<EntryId>),
     Purge {
         upto: EntryId,
-        chain: Option<Chain>,
+        chain: Option<ChainHash>,
     },
     Vote(Bytes),
     /// Rewrites all of the group's entries so that older segments can be removed.
-    Carry(Vec<Record>),
+    Relocate(Vec<LogRecord>),
 }
 
 /// A submitted change that is waiting to become durable.
-pub struct Operation {
-    pub group: Arc<Group>,
-    pub ticket: u64,
-    pub work: Work,
-    pub answer: Answer,
+pub struct PendingOperation {
+    pub group: Arc<SharedGroup>,
+    pub sequence: u64,
+    pub change: LogChange,
+    pub completion: Completion,
     /// The operation's share of the write queue, released when the operation completes.
-    pub room: Option<OwnedSemaphorePermit>,
+    pub queue_permit: Option<OwnedSemaphorePermit>,
 }
 
 /// A request to the writer task.
-pub enum Mail {
-    Operation(Operation),
+pub enum WalRequest {
+    Operation(PendingOperation),
     /// Saves a commit position as part of the next batch.
-    Committed(Arc<Group>, Bytes),
+    Committed(Arc<SharedGroup>, Bytes),
     /// Writes all pending operations and stops the task.
     Close(oneshot::Sender<()>),
 }
 
-impl Work {
+impl LogChange {
     /// Returns an upper bound on the encoded size in bytes.
     fn bytes_max(&self) -> usize {
         match self {
             Self::Append(records) => entries_bytes(records),
-            Self::Carry(records) => padded(ENTRY_BYTES + 1) + entries_bytes(records),
-            Self::Truncate(_) | Self::Purge { .. } => padded(ENTRY_BYTES + 1),
-            Self::Vote(vote) => padded(HEAD_BYTES + vote.len()),
+            Self::Relocate(records) => padded(ENTRY_OVERHEAD_BYTES + 1) + entries_bytes(records),
+            Self::Truncate(_) | Self::Purge { .. } => padded(ENTRY_OVERHEAD_BYTES + 1),
+            Self::Vote(vote) => padded(FRAME_HEADER_BYTES + vote.len()),
         }
     }
 
     fn removes(&self) -> bool {
         matches!(
             self,
-            Self::Truncate(_) | Self::Purge { .. } | Self::Carry(_)
+            Self::Truncate(_) | Self::Purge { .. } | Self::Relocate(_)
         )
     }
 }
 
-fn entries_bytes(records: &[Record]) -> usize {
+fn entries_bytes(records: &[LogRecord]) -> usize {
     let entries = records.iter();
     entries
-        .map(|record| padded(ENTRY_BYTES + record.payload.len()))
+        .map(|record| padded(ENTRY_OVERHEAD_BYTES + record.payload.len()))
         .sum()
 }
 
-pub struct Writer {
-    pub core: Arc<Core>,
-    pub mail: Receiver<Mail>,
-    pub preparer: Preparer,
-    pub lane: Lane,
+pub struct WalWriter {
+    pub core: Arc<WalCore>,
+    pub requests: Receiver<WalRequest>,
+    pub preallocator: Preallocator,
+    pub executor: Executor,
     /// The segment being written. The next batch starts at `offset`.
-    pub active: Arc<Segment>,
+    pub active: Arc<LogSegment>,
     pub offset: u64,
     /// The sequence number of the next batch.
     pub batch: u64,
     /// The task that preallocates the segment after the active one.
-    pub next: Option<Task<io::Result<Arc<Segment>>>>,
-    pub committed: BTreeMap<GroupId, (Arc<Group>, Bytes)>,
+    pub next: Option<Task<io::Result<Arc<LogSegment>>>>,
+    pub committed: BTreeMap<GroupId, (Arc<SharedGroup>, Bytes)>,
     /// The entries rewritten in the current batch: their group, first index and new locations.
-    pub carried: Vec<(Arc<Group>, u64, Vec<Place>)>,
+    pub relocated: Vec<(Arc<SharedGroup>, u64, Vec<EntryLocation>)>,
     pub collector: Option<Task<()>>,
     pub closing: Option<oneshot::Sender<()>>,
 }
 
-impl Writer {
+impl WalWriter {
     /// Writes batches until the log is closed or fails, or every handle is dropped.
     pub async fn run(mut self) {
-        while let Some(operations) = self.gather().await {
+        while let Some(operations) = self.collect_batch().await {
             if let Err(failure) = self.write(operations).await {
                 self.fail(failure);
                 break;
             }
         }
-        self.mail.close();
-        while let Some(mail) = self.mail.recv().await {
-            self.refuse(mail);
+        self.requests.close();
+        while let Some(mail) = self.requests.recv().await {
+            self.reject(mail);
         }
-        self.end_tasks().await;
+        self.stop_background_tasks().await;
         if let Some(closing) = self.closing.take() {
             // The caller may have stopped waiting.
             let _ = closing.send(());
@@ -162,7 +162,7 @@ impl Writer {
 
     /// Stops the background tasks. Afterward nothing accesses the directory, so the log can be
     /// reopened.
-    async fn end_tasks(&mut self) {
+    async fn stop_background_tasks(&mut self) {
         if let Some(next) = self.next.take() {
             next.abort();
             // It does not matter whether the task was aborted or finished: an incomplete segment is
@@ -176,29 +176,29 @@ impl Writer {
 
     /// Collects the operations for the next batch. The result is empty if only commit positions are
     /// pending, and `None` at shutdown.
-    async fn gather(&mut self) -> Option<Vec<Operation>> {
+    async fn collect_batch(&mut self) -> Option<Vec<PendingOperation>> {
         let mut operations = Vec::new();
         let mut bytes = 0;
         loop {
             let mail = match operations.is_empty() {
                 true => match self.wait().await {
-                    Waited::Mail(mail) => Some(mail),
-                    Waited::Idle => return Some(operations),
-                    Waited::End => return (!self.committed.is_empty()).then_some(operations),
+                    WaitOutcome::Request(mail) => Some(mail),
+                    WaitOutcome::Idle => return Some(operations),
+                    WaitOutcome::Closed => return (!self.committed.is_empty()).then_some(operations),
                 },
-                false => self.mail.try_recv(),
+                false => self.requests.try_recv(),
             };
             match mail {
                 None => return Some(operations),
-                Some(Mail::Committed(group, committed)) => {
+                Some(WalRequest::Committed(group, committed)) => {
                     self.committed.insert(group.id, (group, committed));
                 }
-                Some(Mail::Close(closing)) => {
+                Some(WalRequest::Close(closing)) => {
                     self.closing = Some(closing);
-                    self.mail.close();
+                    self.requests.close();
                 }
-                Some(Mail::Operation(operation)) => {
-                    bytes += operation.work.bytes_max();
+                Some(WalRequest::Operation(operation)) => {
+                    bytes += operation.change.bytes_max();
                     operations.push(operation);
                     if bytes >= BATCH_BYTES_MAX {
                         return Some(operations);
@@ -208,58 +208,58 @@ impl Writer {
         }
     }
 
-    async fn wait(&mut self) -> Waited {
+    async fn wait(&mut self) -> WaitOutcome {
         let received = match self.committed.is_empty() {
-            true => self.mail.recv().await,
-            false => match tokio::time::timeout(COMMITTED_IDLE, self.mail.recv()).await {
+            true => self.requests.recv().await,
+            false => match tokio::time::timeout(COMMITTED_IDLE, self.requests.recv()).await {
                 Ok(received) => received,
-                Err(_) => return Waited::Idle,
+                Err(_) => return WaitOutcome::Idle,
             },
         };
-        received.map_or(Waited::End, Waited::Mail)
+        received.map_or(WaitOutcome::Closed, WaitOutcome::Request)
     }
 
-    async fn write(&mut self, mut operations: Vec<Operation>) -> Result<(), Failure> {
-        let removes = operations.iter().any(|operation| operation.work.removes());
+    async fn write(&mut self, mut operations: Vec<PendingOperation>) -> Result<(), WriteFailure> {
+        let removes = operations.iter().any(|operation| operation.change.removes());
         let bytes_max = self.bytes_max(&operations);
         self.core.is_rolling.store(true, Ordering::Relaxed);
-        let made = self.make_room(bytes_max).await;
+        let made = self.ensure_space(bytes_max).await;
         self.core.is_rolling.store(false, Ordering::Relaxed);
         if let Err(error) = made {
-            return Err(Failure { error, operations });
+            return Err(WriteFailure { error, operations });
         }
         let batch = self.encode(&operations, bytes_max);
-        let stamp = self.stamp();
+        let encoder = self.encoder();
         let bytes = batch.len() as u64;
         let commit = Commit {
             offset: self.offset,
             bytes: batch.into(),
-            trailer: stamp.marker(),
+            trailer: encoder.marker(),
         };
-        if planted(Mutant::AckBeforeSync) {
-            self.settle(std::mem::take(&mut operations));
+        if mutant_enabled(Mutant::AckBeforeSync) {
+            self.acknowledge(std::mem::take(&mut operations));
         }
-        let begun = Instant::now();
-        if !planted(Mutant::AckWithoutWrite)
+        let started = Instant::now();
+        if !mutant_enabled(Mutant::AckWithoutWrite)
             && let Err(error) = self.active.file.commit(commit).await
         {
-            return Err(Failure { error, operations });
+            return Err(WriteFailure { error, operations });
         }
-        self.core.metrics.fsync.count(begun.elapsed());
+        self.core.metrics.fsync.observe(started.elapsed());
         self.offset += bytes + MARKER_BYTES as u64;
         self.batch += 1;
-        for (group, first, places) in std::mem::take(&mut self.carried) {
-            group.state.lock().written.moved(first, &places);
+        for (group, first, locations) in std::mem::take(&mut self.relocated) {
+            group.state.lock().written.update_locations(first, &locations);
         }
-        self.settle(operations);
+        self.acknowledge(operations);
         if removes {
-            self.collect();
+            self.collect_garbage();
         }
         Ok(())
     }
 
     /// Marks `operations` as durable and acknowledges them.
-    fn settle(&self, operations: Vec<Operation>) {
+    fn acknowledge(&self, operations: Vec<PendingOperation>) {
         let cache_bytes = self.core.options.cache_bytes;
         for operation in operations {
             // Release the lock before the callback runs, because the callback may take it
@@ -269,66 +269,66 @@ impl Writer {
                 .state
                 .lock()
                 .cache
-                .settle(operation.ticket, cache_bytes);
-            drop(operation.room);
-            operation.answer.give(Ok(()));
+                .mark_durable(operation.sequence, cache_bytes);
+            drop(operation.queue_permit);
+            operation.completion.complete(Ok(()));
         }
     }
 
-    fn bytes_max(&self, operations: &[Operation]) -> usize {
+    fn bytes_max(&self, operations: &[PendingOperation]) -> usize {
         let committed = self
             .committed
             .values()
-            .map(|(_, bytes)| padded(HEAD_BYTES + bytes.len()));
-        let works = operations
+            .map(|(_, bytes)| padded(FRAME_HEADER_BYTES + bytes.len()));
+        let changes = operations
             .iter()
-            .map(|operation| operation.work.bytes_max());
-        BATCH_HEAD_BYTES + works.chain(committed).sum::<usize>()
+            .map(|operation| operation.change.bytes_max());
+        BATCH_HEADER_BYTES + changes.chain(committed).sum::<usize>()
     }
 
     /// Ensures that a batch fits in the active segment, rolling to the next segment if necessary.
     ///
     /// For a batch larger than a segment, the segment is extended before anything is written.
     /// Extending can wait out a full disk, whereas a failed write would permanently fail the log.
-    async fn make_room(&mut self, bytes_max: usize) -> io::Result<()> {
+    async fn ensure_space(&mut self, bytes_max: usize) -> io::Result<()> {
         let bytes = (bytes_max + MARKER_BYTES) as u64;
-        if self.offset > SEGMENT_HEAD_BYTES as u64 {
+        if self.offset > SEGMENT_HEADER_BYTES as u64 {
             if self.offset + bytes <= self.active.bytes {
                 return Ok(());
             }
             self.roll().await?;
         }
-        let end = self.offset + bytes + self.restated_bytes();
+        let end = self.offset + bytes + self.summaries_bytes();
         if end <= self.active.bytes {
             return Ok(());
         }
         // Let the preallocation finish first. Only one allocation may run at a time, or the
         // reported `NoSpace` health could be wrong.
-        let next = self.prepared().await?;
-        self.next = Some(self.lane.spawn("wal-ready", async { Ok(next) }));
-        self.preparer.lengthen(&self.active, end).await
+        let next = self.next_segment().await?;
+        self.next = Some(self.executor.spawn("wal-ready", async { Ok(next) }));
+        self.preallocator.extend(&self.active, end).await
     }
 
-    fn encode(&mut self, operations: &[Operation], bytes_max: usize) -> Vec<u8> {
+    fn encode(&mut self, operations: &[PendingOperation], bytes_max: usize) -> Vec<u8> {
         let mut batch = Vec::with_capacity(bytes_max);
-        batch.resize(BATCH_HEAD_BYTES, 0);
-        let stamp = self.stamp();
-        if self.offset == SEGMENT_HEAD_BYTES as u64 {
-            self.restate(stamp, &mut batch);
+        batch.resize(BATCH_HEADER_BYTES, 0);
+        let encoder = self.encoder();
+        if self.offset == SEGMENT_HEADER_BYTES as u64 {
+            self.put_summaries(encoder, &mut batch);
         }
         for (group, committed) in std::mem::take(&mut self.committed).into_values() {
-            stamp.put(&mut batch, group.id, &Body::Committed(committed.clone()));
+            encoder.put(&mut batch, group.id, &FrameBody::Committed(committed.clone()));
             group.state.lock().written.set_committed(committed);
         }
         for operation in operations {
-            self.put(stamp, &mut batch, operation);
+            self.put(encoder, &mut batch, operation);
         }
-        stamp.put_batch_head(&mut batch);
+        encoder.put_batch_header(&mut batch);
         batch
     }
 
-    fn stamp(&self) -> Stamp {
-        Stamp {
+    fn encoder(&self) -> BatchEncoder {
+        BatchEncoder {
             salt: self.active.salt,
             batch: self.batch,
         }
@@ -336,92 +336,92 @@ impl Writer {
 
     /// Writes a summary of every group at the start of a segment, so that older segments can be
     /// removed.
-    fn restate(&self, stamp: Stamp, batch: &mut Vec<u8>) {
+    fn put_summaries(&self, encoder: BatchEncoder, batch: &mut Vec<u8>) {
         for group in self.core.all_groups() {
             let state = group.state.lock();
             if state.written.is_known() {
-                stamp.put(batch, group.id, &Body::State(state.written.restated()));
+                encoder.put(batch, group.id, &FrameBody::State(state.written.summary()));
             }
         }
     }
 
     /// Returns the encoded size of the group summaries in a segment's first batch.
-    fn restated_bytes(&self) -> u64 {
-        let mut restated = Vec::new();
-        self.restate(self.stamp(), &mut restated);
-        restated.len() as u64
+    fn summaries_bytes(&self) -> u64 {
+        let mut summaries = Vec::new();
+        self.put_summaries(self.encoder(), &mut summaries);
+        summaries.len() as u64
     }
 
-    fn put(&mut self, stamp: Stamp, batch: &mut Vec<u8>, operation: &Operation) {
+    fn put(&mut self, encoder: BatchEncoder, batch: &mut Vec<u8>, operation: &PendingOperation) {
         let group = operation.group.id;
-        match &operation.work {
-            Work::Append(records) => self.put_entries(stamp, batch, &operation.group, records),
-            Work::Truncate(keep) => {
+        match &operation.change {
+            LogChange::Append(records) => self.put_entries(encoder, batch, &operation.group, records),
+            LogChange::Truncate(keep) => {
                 let mut state = operation.group.state.lock();
-                let keep = keep.map(|id| Base {
+                let keep = keep.map(|id| ChainedEntryId {
                     id,
                     chain: state.written.chain(id.index).unwrap_or_default(),
                 });
                 state.written.truncate(keep);
-                stamp.put(batch, group, &Body::Truncate { keep });
+                encoder.put(batch, group, &FrameBody::Truncate { keep });
             }
-            Work::Purge { upto, chain } => {
+            LogChange::Purge { upto, chain } => {
                 let mut state = operation.group.state.lock();
                 let chain = state
                     .written
                     .chain(upto.index)
                     .or(*chain)
                     .unwrap_or_default();
-                let upto = Base { id: *upto, chain };
+                let upto = ChainedEntryId { id: *upto, chain };
                 state.written.purge(upto);
-                stamp.put(batch, group, &Body::Purge { upto });
+                encoder.put(batch, group, &FrameBody::Purge { upto });
             }
-            Work::Carry(records) => self.put_again(stamp, batch, &operation.group, records),
-            Work::Vote(vote) => {
+            LogChange::Relocate(records) => self.put_relocated(encoder, batch, &operation.group, records),
+            LogChange::Vote(vote) => {
                 operation.group.state.lock().written.set_vote(vote.clone());
-                stamp.put(batch, group, &Body::Vote(vote.clone()));
+                encoder.put(batch, group, &FrameBody::Vote(vote.clone()));
             }
         }
     }
 
     /// Encodes entries into the batch and records their locations. Until the batch is durable,
     /// readers get these entries from the cache.
-    fn put_entries(&self, stamp: Stamp, batch: &mut Vec<u8>, group: &Group, records: &[Record]) {
+    fn put_entries(&self, encoder: BatchEncoder, batch: &mut Vec<u8>, group: &SharedGroup, records: &[LogRecord]) {
         let mut chain = group.state.lock().written.tail_chain();
-        let mut places = Vec::with_capacity(records.len());
+        let mut locations = Vec::with_capacity(records.len());
         for record in records {
-            let term = match planted(Mutant::ChainWithoutTerm) {
+            let term = match mutant_enabled(Mutant::ChainWithoutTerm) {
                 true => 0,
                 false => record.term,
             };
             chain = chain.next(term, record.index, &record.payload);
-            let place = self.put_entry((stamp, group.id), batch, record, chain);
-            places.push((record.id(), place));
+            let location = self.put_entry((encoder, group.id), batch, record, chain);
+            locations.push((record.id(), location));
         }
         let mut state = group.state.lock();
-        places
+        locations
             .into_iter()
-            .for_each(|(id, place)| state.written.append(id, place));
+            .for_each(|(id, location)| state.written.append(id, location));
     }
 
     /// Encodes one entry into the batch and returns the location that it will have in the segment.
     fn put_entry(
         &self,
-        (stamp, group): (Stamp, GroupId),
+        (encoder, group): (BatchEncoder, GroupId),
         batch: &mut Vec<u8>,
-        record: &Record,
-        chain: Chain,
-    ) -> Place {
+        record: &LogRecord,
+        chain: ChainHash,
+    ) -> EntryLocation {
         let offset = self.offset + batch.len() as u64;
-        let at = Base {
+        let at = ChainedEntryId {
             id: record.id(),
             chain,
         };
-        stamp.put_entry(batch, group, &at, &record.payload);
-        Place {
+        encoder.put_entry(batch, group, &at, &record.payload);
+        EntryLocation {
             segment: self.active.number,
             offset: offset as u32,
-            bytes: (ENTRY_BYTES + record.payload.len()) as u32,
+            bytes: (ENTRY_OVERHEAD_BYTES + record.payload.len()) as u32,
             chain,
         }
     }
@@ -431,50 +431,50 @@ impl Writer {
     ///
     /// Both are in one batch, so replay produces an unchanged log. Nothing is written if the log
     /// has changed since the entries were read.
-    fn put_again(
+    fn put_relocated(
         &mut self,
-        stamp: Stamp,
+        encoder: BatchEncoder,
         batch: &mut Vec<u8>,
-        group: &Arc<Group>,
-        records: &[Record],
+        group: &Arc<SharedGroup>,
+        records: &[LogRecord],
     ) {
-        let Some((before, chains)) = group.state.lock().written.whole(records) else {
+        let Some((before, chains)) = group.state.lock().written.chains_if_complete(records) else {
             return;
         };
-        stamp.put(batch, group.id, &Body::Truncate { keep: before });
+        encoder.put(batch, group.id, &FrameBody::Truncate { keep: before });
         let entries = records.iter().zip(chains);
-        let places = entries
-            .map(|(record, chain)| self.put_entry((stamp, group.id), batch, record, chain))
+        let locations = entries
+            .map(|(record, chain)| self.put_entry((encoder, group.id), batch, record, chain))
             .collect();
         if let Some(first) = records.first() {
-            self.carried.push((group.clone(), first.index, places));
+            self.relocated.push((group.clone(), first.index, locations));
         }
     }
 
     /// Waits for the next segment to be preallocated and returns it.
-    async fn prepared(&mut self) -> io::Result<Arc<Segment>> {
+    async fn next_segment(&mut self) -> io::Result<Arc<LogSegment>> {
         let next = self
             .next
             .take()
-            .unwrap_or_else(|| self.preparer.start(&self.lane, self.active.number + 1));
+            .unwrap_or_else(|| self.preallocator.start(&self.executor, self.active.number + 1));
         next.await.map_err(io::Error::other)?
     }
 
     async fn roll(&mut self) -> io::Result<()> {
-        let segment = self.prepared().await?;
+        let segment = self.next_segment().await?;
         self.core
             .segments
             .lock()
             .insert(segment.number, segment.clone());
-        self.offset = SEGMENT_HEAD_BYTES as u64;
-        self.next = Some(self.preparer.start(&self.lane, segment.number + 1));
+        self.offset = SEGMENT_HEADER_BYTES as u64;
+        self.next = Some(self.preallocator.start(&self.executor, segment.number + 1));
         self.active = segment;
         Ok(())
     }
 
     /// Starts a background task that removes the segments no group needs, oldest first. They are
     /// moved to the journal if there is one.
-    fn collect(&mut self) {
+    fn collect_garbage(&mut self) {
         if self
             .collector
             .as_ref()
@@ -484,30 +484,30 @@ impl Writer {
         }
         let needed = self
             .core
-            .oldest_needed()
+            .oldest_needed_segment()
             .unwrap_or(self.active.number)
             .min(self.active.number);
         let mut segments = self.core.segments.lock();
         let kept = segments.split_off(&needed);
-        let gone = std::mem::replace(&mut *segments, kept);
+        let unneeded = std::mem::replace(&mut *segments, kept);
         drop(segments);
-        if gone.is_empty() {
+        if unneeded.is_empty() {
             return;
         }
-        let (disk, dir) = (self.preparer.disk.clone(), self.preparer.dir.clone());
+        let (disk, dir) = (self.preallocator.disk.clone(), self.preallocator.dir.clone());
         let core = self.core.clone();
-        self.collector = Some(self.lane.spawn("wal-collect", async move {
-            for segment in gone.into_values() {
+        self.collector = Some(self.executor.spawn("wal-collect", async move {
+            for segment in unneeded.into_values() {
                 // Sync each removal separately, because a gap between segments would look like data
                 // loss.
-                let left = match &core.journal {
-                    Some(journal) => journal.take(&segment).await,
+                let result = match &core.journal {
+                    Some(journal) => journal.retire_segment(&segment).await,
                     None => {
                         let removed = disk.remove(&segment.path).await;
                         removed.and(disk.sync_dir(&dir).await)
                     }
                 };
-                if let Err(error) = left {
+                if let Err(error) = result {
                     tracing::warn!(%error, "failed to remove an unneeded log segment; it will be retried after the next restart");
                     return;
                 }
@@ -515,33 +515,33 @@ impl Writer {
         }));
     }
 
-    fn fail(&mut self, failure: Failure) {
-        let Failure { error, operations } = failure;
+    fn fail(&mut self, failure: WriteFailure) {
+        let WriteFailure { error, operations } = failure;
         self.core.fail(&error.to_string());
         tracing::error!(%error, waiting = operations.len(), "the write-ahead log has failed and no longer accepts writes");
         for operation in operations {
-            operation.answer.give(Err(self.core.end()));
+            operation.completion.complete(Err(self.core.shutdown_error()));
         }
     }
 
-    fn refuse(&mut self, mail: Mail) {
+    fn reject(&mut self, mail: WalRequest) {
         match mail {
-            Mail::Operation(operation) => operation.answer.give(Err(self.core.end())),
-            Mail::Committed(..) => {}
-            Mail::Close(closing) => self.closing = Some(closing),
+            WalRequest::Operation(operation) => operation.completion.complete(Err(self.core.shutdown_error())),
+            WalRequest::Committed(..) => {}
+            WalRequest::Close(closing) => self.closing = Some(closing),
         }
     }
 }
 
 /// A fatal I/O error and the operations that were waiting on the failed write.
-struct Failure {
+struct WriteFailure {
     error: io::Error,
-    operations: Vec<Operation>,
+    operations: Vec<PendingOperation>,
 }
 
-enum Waited {
-    Mail(Mail),
+enum WaitOutcome {
+    Request(WalRequest),
     /// No request arrived before the timeout, and commit positions are waiting to be written.
     Idle,
-    End,
+    Closed,
 }

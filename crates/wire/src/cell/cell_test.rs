@@ -2,11 +2,11 @@
 
 use domain::cell::command::{Command, Entry};
 use domain::cell::version::NEWEST_VERSION;
-use domain::ids::{CellTime, MachineVersion};
+use domain::ids::{CellTimeChecker, MachineVersion};
 use proptest::prelude::*;
 
 use super::{decode_entry, decode_traced, encode_entry, encode_traced};
-use crate::error::WireError;
+use crate::error::CodecError;
 use crate::samples::entries;
 
 proptest! {
@@ -46,7 +46,7 @@ proptest! {
 #[test]
 fn newer_entry_format_is_rejected() {
     let mut bytes = encode_entry(&Entry {
-        at: CellTime(5),
+        at: CellTimeChecker(5),
         wall_ms: 6,
         command: Command::tick(),
     });
@@ -55,34 +55,34 @@ fn newer_entry_format_is_rejected() {
     bytes[1] = 9;
     assert_eq!(
         decode_entry(&bytes),
-        Err(WireError::NewerFormat { found: 9, known: 1 })
+        Err(CodecError::NewerFormat { found: 9, known: 1 })
     );
 }
 
 #[test]
 fn newer_machine_version_is_rejected_before_command_is_decoded() {
     let newer = MachineVersion(NEWEST_VERSION.0 + 1);
-    let refused = Err(WireError::NewerMachine {
+    let refused = Err(CodecError::NewerMachineVersion {
         found: newer,
         known: NEWEST_VERSION,
     });
     let raise = encode_entry(&Entry {
-        at: CellTime(5),
+        at: CellTimeChecker(5),
         wall_ms: 6,
         command: Command::RaiseVersion(newer),
     });
     assert_eq!(decode_entry(&raise), refused);
     // An unknown command decodes as a missing one, so the version check must come first to give a
     // useful error.
-    let unheard_of = [8, 1, 32, newer.0 as u8];
-    assert_eq!(decode_entry(&unheard_of), refused);
+    let unknown_command = [8, 1, 32, newer.0 as u8];
+    assert_eq!(decode_entry(&unknown_command), refused);
 }
 
 #[test]
 fn raise_to_unsupported_version_is_rejected_regardless_of_entry_header() {
     let newer = MachineVersion(NEWEST_VERSION.0 + 1);
     let mut bytes = encode_entry(&Entry {
-        at: CellTime(5),
+        at: CellTimeChecker(5),
         wall_ms: 6,
         command: Command::RaiseVersion(NEWEST_VERSION),
     });
@@ -92,7 +92,7 @@ fn raise_to_unsupported_version_is_rejected_regardless_of_entry_header() {
     bytes.push(newer.0 as u8);
     assert_eq!(
         decode_entry(&bytes),
-        Err(WireError::NewerMachine {
+        Err(CodecError::NewerMachineVersion {
             found: newer,
             known: NEWEST_VERSION,
         })
@@ -101,10 +101,10 @@ fn raise_to_unsupported_version_is_rejected_regardless_of_entry_header() {
 
 #[test]
 fn entry_without_format_or_command_is_rejected() {
-    assert_eq!(decode_entry(&[]), Err(WireError::NoFormat));
+    assert_eq!(decode_entry(&[]), Err(CodecError::NoFormat));
     assert_eq!(
         decode_entry(&[8, 1]),
-        Err(WireError::Missing { field: "command" })
+        Err(CodecError::Missing { field: "command" })
     );
 }
 
@@ -112,7 +112,7 @@ fn entry_without_format_or_command_is_rejected() {
 fn tick_encoding_is_stable() {
     // Golden value: logs written by earlier releases contain these bytes.
     let bytes = encode_entry(&Entry {
-        at: CellTime(5),
+        at: CellTimeChecker(5),
         wall_ms: 6,
         command: Command::tick(),
     });

@@ -4,28 +4,28 @@
 //! same state machine version. `event.proto` gives the rules for changing the encoding.
 //! `hash_chain` hashes the bytes, and nothing decodes them.
 
-mod claims;
+mod cross_cell;
 
 use ::pb::store::v1::{self as pb, applied_event::Kind};
 use bytes::Bytes;
 use domain::cell::conversation::{Conversation, Phase};
-use domain::cell::event::{Alarm, Event, Object, OfferMade, Subject, Tally, Warning};
+use domain::cell::event::{Alarm, Event, IdempotencyScope, OfferMade, DeadlineSubject, CounterDelta, Warning};
 use domain::cell::refusal::Refusal;
 use domain::cell::reply::Reply;
 use domain::cell::transcript::Item;
-use domain::ids::{CellTime, ConversationId, OwnerEpoch, PlanVersion, QueueId};
-use domain::plan::VersionedPlan;
+use domain::ids::{CellTimeChecker, ConversationId, OwnerEpoch, RoutingConfigVersion, QueueId};
+use domain::routing_config::VersionedRoutingConfig;
 use prost::Message;
 
-use claims::of_claim;
+use cross_cell::cross_cell_event;
 
-use super::moves::take_region_to_wire;
-use super::to_wire::{archived_upto, give_region, held_buckets};
-use crate::ids::{attributes_to_wire, conversation_to_wire as id, mark_to_wire, offer_to_wire};
-use crate::plan::to_wire::{maybe_urgency, urgency};
-use crate::snapshot::cell_to_wire::{agent, done, line_place, offer_outcome, remembered, steered};
+use super::migration::take_region_to_wire;
+use super::to_wire::{archived_upto, give_region, owned_buckets};
+use crate::ids::{attributes_to_wire, conversation_to_wire as id, checkpoint_to_wire, offer_to_wire};
+use crate::routing_config::to_wire::{optional_priority, priority};
+use crate::snapshot::cell_to_wire::{agent, command_result, queue_sort_key, offer_outcome, idempotency_record, queue_override};
 use crate::snapshot::conversation_to_wire::{
-    conversation, ending, item, phase, rating, receipt, remark,
+    conversation, ending, item, phase, rating, routing_decision, remark,
 };
 
 /// The protobuf tag of `AppliedEvent.item_added`: field 2, length-delimited.
@@ -34,22 +34,22 @@ const ITEM_ADDED_KEY: u8 = 2 << 3 | 2;
 fn reply(reply: &Reply) -> pb::AppliedReply {
     match reply {
         Ok(found) => pb::AppliedReply {
-            done: Some(pb::Remembered {
-                done: Some(done(found)),
-                ..pb::Remembered::default()
+            done: Some(pb::IdempotencyRecord {
+                done: Some(command_result(found)),
+                ..pb::IdempotencyRecord::default()
             }),
             refused: 0,
         },
         Err(refusal) => pb::AppliedReply {
             done: None,
-            refused: number(refusal),
+            refused: refusal_code(refusal),
         },
     }
 }
 
 /// Returns the stable numeric code of a refusal. Its other fields derive from the state, which the
 /// events already cover.
-fn number(refusal: &Refusal) -> u32 {
+fn refusal_code(refusal: &Refusal) -> u32 {
     match refusal {
         Refusal::ConversationNotFound { .. } => 1,
         Refusal::ConversationClosed { .. } => 2,
@@ -67,7 +67,7 @@ fn number(refusal: &Refusal) -> u32 {
         Refusal::AgentUnreachable { .. } => 14,
         Refusal::AgentAtCapacity { .. } => 15,
         Refusal::AgentNotSkilled { .. } => 16,
-        Refusal::AgentOutside { .. } => 41,
+        Refusal::AgentOutsideResidency { .. } => 41,
         Refusal::StaleSession { .. } => 17,
         Refusal::StaleOwnerEpoch { .. } => 18,
         Refusal::OfferNotFound { .. } => 19,
@@ -77,8 +77,8 @@ fn number(refusal: &Refusal) -> u32 {
         Refusal::TooManyRequests { .. } => 23,
         Refusal::CursorFromTheFuture { .. } => 24,
         Refusal::MachineDefect { .. } => 25,
-        Refusal::PlanBehind { .. } => 26,
-        Refusal::BucketElsewhere { .. } => 27,
+        Refusal::RoutingConfigBehind { .. } => 26,
+        Refusal::WrongCell { .. } => 27,
         Refusal::CellFull { .. } => 28,
         Refusal::WrapUpNotOver { .. } => 29,
         Refusal::NotOwner { .. } => 30,
@@ -86,20 +86,20 @@ fn number(refusal: &Refusal) -> u32 {
         Refusal::LeaseTooEarly { .. } => 32,
         Refusal::FieldTooLong { .. } => 33,
         Refusal::ArchiveBehind { .. } => 34,
-        Refusal::LookAgain { .. } => 35,
-        Refusal::ArchiveDiffers { .. } => 36,
-        Refusal::QueuePausedAlready { .. } => 37,
+        Refusal::JustArchived { .. } => 35,
+        Refusal::ArchiveMismatch { .. } => 36,
+        Refusal::QueueAlreadyPaused { .. } => 37,
         Refusal::QueueNotPaused { .. } => 38,
-        Refusal::TooManyClaims { .. } => 39,
+        Refusal::TooManyRemoteRequests { .. } => 39,
         Refusal::QueueClosed { .. } => 40,
-        Refusal::GroupUnknown { .. } => 42,
+        Refusal::TeamOrSkillNotFound { .. } => 42,
         Refusal::ContractFull { .. } => 43,
     }
 }
 
 /// Appends the encoding of `event` to `bytes`.
-pub(super) fn lay_event(event: &Event, bytes: &mut Vec<u8>) {
-    let laid = match event {
+pub(super) fn encode_event(event: &Event, bytes: &mut Vec<u8>) {
+    let encoded = match event {
         // Fast path for the most common event. It avoids building an `AppliedEvent`, which is as
         // large as its largest variant.
         Event::ItemAdded { conversation, item } => {
@@ -108,21 +108,21 @@ pub(super) fn lay_event(event: &Event, bytes: &mut Vec<u8>) {
         }
         _ => applied_event(event).encode(bytes),
     };
-    laid.expect("a Vec grows as needed");
+    encoded.expect("a Vec grows as needed");
 }
 
 /// Appends the encoding of a reply to `bytes`.
-pub(super) fn lay_reply(done: &Reply, bytes: &mut Vec<u8>) {
+pub(super) fn encode_reply(done: &Reply, bytes: &mut Vec<u8>) {
     reply(done).encode(bytes).expect("a Vec grows as needed");
 }
 
 fn applied_event(event: &Event) -> pb::AppliedEvent {
-    let kind = of_conversation(event)
-        .or_else(|| of_offer(event))
-        .or_else(|| of_work(event))
-        .or_else(|| of_staff(event))
-        .or_else(|| of_claim(event))
-        .or_else(|| of_cell(event));
+    let kind = conversation_event(event)
+        .or_else(|| offer_event(event))
+        .or_else(|| work_event(event))
+        .or_else(|| supervisor_event(event))
+        .or_else(|| cross_cell_event(event))
+        .or_else(|| cell_event(event));
     pb::AppliedEvent { kind }
 }
 
@@ -133,12 +133,12 @@ fn item_added(conversation: ConversationId, added: &Item) -> pb::ItemAdded {
     }
 }
 
-fn of_conversation(event: &Event) -> Option<Kind> {
+fn conversation_event(event: &Event) -> Option<Kind> {
     Some(match event {
         Event::Opened {
             conversation: opened,
         } => Kind::Opened(conversation(opened)),
-        Event::Described { conversation } => Kind::Described(described(conversation)),
+        Event::DetailsUpdated { conversation } => Kind::Described(details_updated(conversation)),
         Event::ItemAdded {
             conversation,
             item: added,
@@ -170,7 +170,7 @@ fn of_conversation(event: &Event) -> Option<Kind> {
             conversation,
             queue,
             pinned,
-            urgency: class,
+            priority: class,
             boost_ms,
             first,
             at,
@@ -178,16 +178,16 @@ fn of_conversation(event: &Event) -> Option<Kind> {
             conversation: Some(id(*conversation)),
             queue: queue.to_string(),
             pinned: pinned.0,
-            urgency: i32::from(urgency(*class)).unsigned_abs(),
+            urgency: i32::from(priority(*class)).unsigned_abs(),
             boost_ms: *boost_ms,
             first: *first,
             at_ms: at.0,
         }),
-        Event::CustomerPresence { conversation, gone } => {
+        Event::CustomerPresence { conversation, disconnect } => {
             Kind::CustomerPresence(pb::PresenceChanged {
                 conversation: Some(id(*conversation)),
-                gone_at_ms: gone.map(|gone| gone.at.0),
-                our_fault: gone.is_some_and(|gone| gone.our_fault),
+                gone_at_ms: disconnect.map(|disconnect| disconnect.at.0),
+                our_fault: disconnect.is_some_and(|disconnect| disconnect.our_fault),
             })
         }
         _ => return None,
@@ -196,17 +196,17 @@ fn of_conversation(event: &Event) -> Option<Kind> {
 
 /// Encodes the customer's details and the resulting priority and boost. The rest of the
 /// conversation is omitted, because its transcript may be long.
-fn described(known: &Conversation) -> pb::Conversation {
+fn details_updated(known: &Conversation) -> pb::Conversation {
     pb::Conversation {
         id: Some(id(known.id)),
         display_name: known.display_name.to_string(),
         language: known.language.as_ref().map(ToString::to_string),
         topics: known.topics.iter().map(ToString::to_string).collect(),
         attributes: attributes_to_wire(&known.attributes),
-        unsorted: known.unsorted,
-        urgency_asked: maybe_urgency(known.urgency_asked).into(),
-        urgency: urgency(known.urgency).into(),
-        boost_asked_ms: known.boost_asked_ms,
+        unclassified: known.unclassified,
+        requested_priority: optional_priority(known.requested_priority).into(),
+        priority: priority(known.priority).into(),
+        requested_boost_ms: known.requested_boost_ms,
         boost_ms: known.boost_ms,
         ..pb::Conversation::default()
     }
@@ -221,10 +221,10 @@ fn phase_changed(found: ConversationId, now: &Phase, owner_epoch: OwnerEpoch) ->
     }
 }
 
-fn of_offer(event: &Event) -> Option<Kind> {
+fn offer_event(event: &Event) -> Option<Kind> {
     Some(match event {
         Event::OfferMade(made) => Kind::OfferMade(offer_made(made)),
-        Event::OfferShown {
+        Event::OfferAcked {
             conversation,
             offer,
             at,
@@ -252,26 +252,26 @@ fn of_offer(event: &Event) -> Option<Kind> {
             queue: queue.to_string(),
             site: site.to_string(),
         }),
-        Event::PassedOver {
+        Event::AgentSkipped {
             conversation,
-            passed,
+            skipped,
             reason,
         } => Kind::PassedOver(pb::AgentPassedOver {
             conversation: Some(id(*conversation)),
-            passed: Some(pb::PassedOver {
-                agent: passed.agent.to_string(),
-                until_ms: passed.until.0,
+            passed: Some(pb::AgentCooldown {
+                agent: skipped.agent.to_string(),
+                until_ms: skipped.until.0,
             }),
             reason: reason.to_string(),
         }),
-        Event::Widened {
+        Event::Overflowed {
             conversation,
             steps,
         } => Kind::Widened(pb::ConversationWidened {
             conversation: Some(id(*conversation)),
             steps: (*steps).into(),
         }),
-        Event::PassesLapsed { conversation, upto } => Kind::PassesLapsed(pb::PassesLapsed {
+        Event::SkipsExpired { conversation, upto } => Kind::PassesLapsed(pb::PassesLapsed {
             conversation: Some(id(*conversation)),
             upto_ms: upto.0,
         }),
@@ -289,11 +289,11 @@ fn offer_made(made: &OfferMade) -> pb::OfferMade {
         owner_epoch: made.owner_epoch.0,
         expires_at_ms: made.expires_at.0,
         waited_ms: made.waited_ms,
-        receipt: Some(receipt(&made.receipt)),
+        receipt: Some(routing_decision(&made.decision)),
     }
 }
 
-fn of_work(event: &Event) -> Option<Kind> {
+fn work_event(event: &Event) -> Option<Kind> {
     Some(match event {
         Event::Sealed { conversation, .. } => Kind::Sealed(id(*conversation)),
         Event::Warned {
@@ -309,8 +309,8 @@ fn of_work(event: &Event) -> Option<Kind> {
                 Warning::OwnerLost => 3,
             },
         }),
-        Event::Counted { queue, site, tally } => {
-            Kind::Counted(counted((queue.to_string(), site.to_string()), *tally))
+        Event::Counted { queue, site, delta } => {
+            Kind::Counted(counted((queue.to_string(), site.to_string()), *delta))
         }
         Event::WorkEnded { conversation, ms } => Kind::WorkEnded(pb::WorkEnded {
             conversation: Some(id(*conversation)),
@@ -338,53 +338,53 @@ fn of_work(event: &Event) -> Option<Kind> {
             conversation: Some(id(*conversation)),
             index: index.0,
         }),
-        Event::Released { conversation } => Kind::Released(id(*conversation)),
+        Event::Unquarantined { conversation } => Kind::Released(id(*conversation)),
         Event::AgentChanged { agent: changed } => Kind::AgentChanged(agent(changed)),
-        Event::Remembered { object, row } => {
-            Kind::Remembered(request_remembered(object, remembered(row)))
+        Event::ReplyRecorded { object, row } => {
+            Kind::Remembered(request_remembered(object, idempotency_record(row)))
         }
-        Event::DeadlinePutBack { subject: whose } => Kind::DeadlinePutBack(subject(whose)),
+        Event::DeadlineRescheduled { subject: whose } => Kind::DeadlinePutBack(subject(whose)),
         Event::DeadlineDropped { subject: whose } => Kind::DeadlineDropped(subject(whose)),
         _ => return None,
     })
 }
 
-fn counted((queue, site): (String, String), tally: Tally) -> pb::Counted {
-    let (number, amount, within, special) = match tally {
-        Tally::Entered => (1, 0, false, false),
-        Tally::Answered { wait_ms, within } => (2, wait_ms, within, false),
-        Tally::Abandoned {
+fn counted((queue, site): (String, String), tally: CounterDelta) -> pb::Counted {
+    let (refusal_code, amount, within, special) = match tally {
+        CounterDelta::Entered => (1, 0, false, false),
+        CounterDelta::Answered { wait_ms, within } => (2, wait_ms, within, false),
+        CounterDelta::Abandoned {
             wait_ms,
             within,
             short,
         } => (3, wait_ms, within, short),
-        Tally::Requeued => (4, 0, false, false),
-        Tally::Transferred => (5, 0, false, false),
-        Tally::Worked { ms, wrap_up } => (6, ms, false, wrap_up),
-        Tally::Handled => (7, 0, false, false),
-        Tally::FirstResponse { ms } => (8, ms, false, false),
-        Tally::Rated { score } => (9, u64::from(score), false, false),
+        CounterDelta::Requeued => (4, 0, false, false),
+        CounterDelta::Transferred => (5, 0, false, false),
+        CounterDelta::Worked { ms, wrap_up } => (6, ms, false, wrap_up),
+        CounterDelta::Handled => (7, 0, false, false),
+        CounterDelta::FirstResponse { ms } => (8, ms, false, false),
+        CounterDelta::Rated { score } => (9, u64::from(score), false, false),
     };
     pb::Counted {
         queue,
         site,
-        tally: number,
+        tally: refusal_code,
         amount,
         within,
         special,
     }
 }
 
-fn request_remembered(object: &Object, row: pb::Remembered) -> pb::RequestRemembered {
+fn request_remembered(object: &IdempotencyScope, row: pb::IdempotencyRecord) -> pb::RequestRemembered {
     let mut stored = pb::RequestRemembered {
         row: Some(row),
         ..pb::RequestRemembered::default()
     };
     match object {
-        Object::Conversation(conversation) => stored.conversation = Some(id(*conversation)),
-        Object::Agent(agent) => stored.agent = agent.to_string(),
-        Object::Queue(queue) => stored.queue = queue.to_string(),
-        Object::Customer(account, customer) => {
+        IdempotencyScope::Conversation(conversation) => stored.conversation = Some(id(*conversation)),
+        IdempotencyScope::Agent(agent) => stored.agent = agent.to_string(),
+        IdempotencyScope::Queue(queue) => stored.queue = queue.to_string(),
+        IdempotencyScope::Customer(account, customer) => {
             stored.account = account.to_string();
             stored.customer = customer.to_string();
         }
@@ -392,20 +392,20 @@ fn request_remembered(object: &Object, row: pb::Remembered) -> pb::RequestRememb
     stored
 }
 
-fn subject(subject: &Subject) -> pb::DeadlineSubject {
+fn subject(subject: &DeadlineSubject) -> pb::DeadlineSubject {
     match subject {
-        Subject::Agent(agent) => pb::DeadlineSubject {
+        DeadlineSubject::Agent(agent) => pb::DeadlineSubject {
             agent: agent.to_string(),
             conversation: 0,
         },
-        Subject::Conversation(index) => pb::DeadlineSubject {
+        DeadlineSubject::Conversation(index) => pb::DeadlineSubject {
             agent: String::new(),
             conversation: index.0,
         },
     }
 }
 
-fn spike(queue: &QueueId, since: Option<CellTime>) -> pb::SpikeChanged {
+fn spike(queue: &QueueId, since: Option<CellTimeChecker>) -> pb::SpikeChanged {
     pb::SpikeChanged {
         queue: queue.to_string(),
         since_ms: since.map(|since| since.0),
@@ -425,21 +425,21 @@ fn leader_counted(
 }
 
 /// Encodes cell-level events. The match is exhaustive, because every event must have an encoding.
-fn of_cell(event: &Event) -> Option<Kind> {
+fn cell_event(event: &Event) -> Option<Kind> {
     Some(match event {
         Event::VersionRaised { version } => Kind::VersionRaised(version.0),
-        Event::BucketsHeld { buckets } => Kind::BucketsHeld(held_buckets(buckets)),
+        Event::BucketsAssigned { buckets } => Kind::BucketsHeld(owned_buckets(buckets)),
         Event::RegionGiven { region } => Kind::RegionGiven(give_region(region)),
         Event::RegionTaken(taken) => Kind::RegionTaken(take_region_to_wire(taken)),
-        Event::PlanAdopted { plan } => Kind::PlanAdopted(plan_adopted(plan)),
-        Event::Reclassed {
+        Event::RoutingConfigActivated { config } => Kind::PlanAdopted(routing_config_activated(config)),
+        Event::RoutingClassesUpdated {
             conversations,
-            plan,
-        } => Kind::Reclassed(moved(conversations, *plan)),
+            config,
+        } => Kind::Reclassed(moved(conversations, *config)),
         Event::Repinned {
             conversations,
-            plan,
-        } => Kind::Repinned(moved(conversations, *plan)),
+            config,
+        } => Kind::Repinned(moved(conversations, *config)),
         Event::LeaderStarted {
             series,
             full,
@@ -451,12 +451,12 @@ fn of_cell(event: &Event) -> Option<Kind> {
         )),
         Event::SpikeChanged { queue, since } => Kind::SpikeChanged(spike(queue, *since)),
         Event::Alarm(raised) => Kind::Alarm(alarm(raised)),
-        Event::Checkpointed { mark } => Kind::Checkpointed(mark_to_wire(*mark)),
+        Event::Checkpointed { hashes } => Kind::Checkpointed(checkpoint_to_wire(*hashes)),
         Event::Archived(next) => Kind::Archived(archived_upto(next)),
         // Listed explicitly, so that a new event causes a compile error instead of being left out
         // of the hash chain.
         Event::Opened { .. }
-        | Event::Described { .. }
+        | Event::DetailsUpdated { .. }
         | Event::ItemAdded { .. }
         | Event::RemarkAdded { .. }
         | Event::PhaseChanged { .. }
@@ -464,11 +464,11 @@ fn of_cell(event: &Event) -> Option<Kind> {
         | Event::QueueEntered { .. }
         | Event::CustomerPresence { .. }
         | Event::OfferMade(_)
-        | Event::OfferShown { .. }
+        | Event::OfferAcked { .. }
         | Event::OfferEnded { .. }
-        | Event::PassedOver { .. }
-        | Event::PassesLapsed { .. }
-        | Event::Widened { .. }
+        | Event::AgentSkipped { .. }
+        | Event::SkipsExpired { .. }
+        | Event::Overflowed { .. }
         | Event::Sealed { .. }
         | Event::Warned { .. }
         | Event::Counted { .. }
@@ -477,63 +477,63 @@ fn of_cell(event: &Event) -> Option<Kind> {
         | Event::Continued { .. }
         | Event::Rated { .. }
         | Event::Quarantined { .. }
-        | Event::Released { .. }
+        | Event::Unquarantined { .. }
         | Event::AgentChanged { .. }
-        | Event::Remembered { .. }
-        | Event::DeadlinePutBack { .. }
+        | Event::ReplyRecorded { .. }
+        | Event::DeadlineRescheduled { .. }
         | Event::DeadlineDropped { .. }
-        | Event::Decided { .. }
-        | Event::QueueSteered { .. }
-        | Event::QueueWidened { .. }
-        | Event::StoodAside { .. }
-        | Event::ClaimStarted { .. }
-        | Event::ClaimHeld { .. }
-        | Event::ClaimEnded { .. }
-        | Event::ClaimSettled { .. }
-        | Event::SlotAnswered { .. }
-        | Event::ClaimInLine { .. }
-        | Event::SlotFreed { .. } => return None,
+        | Event::RoutingDecided { .. }
+        | Event::QueueOverridden { .. }
+        | Event::QueueOverflowed { .. }
+        | Event::ParkingChanged { .. }
+        | Event::RemoteRequestStarted { .. }
+        | Event::RemoteAgentReserved { .. }
+        | Event::RemoteRequestEnded { .. }
+        | Event::RemoteRequestReleased { .. }
+        | Event::ReservationAnswered { .. }
+        | Event::RemoteRequestQueued { .. }
+        | Event::ReservationReleased { .. } => return None,
     })
 }
 
-fn of_staff(event: &Event) -> Option<Kind> {
+fn supervisor_event(event: &Event) -> Option<Kind> {
     Some(match event {
-        Event::Decided {
+        Event::RoutingDecided {
             conversation,
-            receipt: decided,
+            decision: decided,
         } => Kind::Decided(pb::ConversationDecided {
             conversation: Some(id(*conversation)),
-            receipt: Some(receipt(decided)),
+            receipt: Some(routing_decision(decided)),
         }),
-        Event::QueueSteered {
+        Event::QueueOverridden {
             queue,
-            steered: done,
+            queue_override: done,
         } => Kind::QueueSteered(pb::QueueSteered {
             queue: queue.to_string(),
-            steered: Some(steered(done)),
+            steered: Some(queue_override(done)),
         }),
-        Event::QueueWidened { queue, steps } => Kind::QueueWidened(pb::QueueWidened {
+        Event::QueueOverflowed { queue, steps } => Kind::QueueWidened(pb::QueueWidened {
             queue: queue.to_string(),
             steps: (*steps).into(),
         }),
-        Event::StoodAside { queue, from } => Kind::StoodAside(pb::QueueStoodAside {
+        Event::ParkingChanged { queue, from } => Kind::StoodAside(pb::QueueStoodAside {
             queue: queue.to_string(),
-            from: from.map(line_place),
+            from: from.map(queue_sort_key),
         }),
         _ => return None,
     })
 }
 
 /// Encodes the configuration's version and a hash of its content, which can be up to 1 MiB.
-fn plan_adopted(plan: &VersionedPlan) -> pb::PlanAdopted {
-    let content = crate::plan::plan_to_wire(&plan.plan).encode_to_vec();
+fn routing_config_activated(plan: &VersionedRoutingConfig) -> pb::PlanAdopted {
+    let content = crate::routing_config::plan_to_wire(&plan.plan).encode_to_vec();
     pb::PlanAdopted {
         version: plan.version.0,
-        content: Bytes::copy_from_slice(&super::chain::cut(&content).0),
+        content: Bytes::copy_from_slice(&super::hash_chain::truncated_hash(&content).0),
     }
 }
 
-fn moved(conversations: &[ConversationId], plan: PlanVersion) -> pb::ConversationsMoved {
+fn moved(conversations: &[ConversationId], plan: RoutingConfigVersion) -> pb::ConversationsMoved {
     pb::ConversationsMoved {
         conversations: conversations.iter().map(|moved| moved.index.0).collect(),
         plan: plan.0,
@@ -541,18 +541,18 @@ fn moved(conversations: &[ConversationId], plan: PlanVersion) -> pb::Conversatio
 }
 
 fn alarm(alarm: &Alarm) -> pb::AlarmRaised {
-    let (number, queue, numbers) = match alarm {
+    let (refusal_code, queue, numbers) = match alarm {
         Alarm::LeaderUnstable { starts } => (1, None, vec![u64::from(*starts)]),
-        Alarm::OffersLapse {
+        Alarm::OfferExpirySpike {
             queue,
-            lapsed,
+            expired,
             ended,
-        } => (2, Some(queue), vec![u64::from(*lapsed), u64::from(*ended)]),
-        Alarm::NobodyEligible { queue } => (3, Some(queue), Vec::new()),
+        } => (2, Some(queue), vec![u64::from(*expired), u64::from(*ended)]),
+        Alarm::NoEligibleAgents { queue } => (3, Some(queue), Vec::new()),
         Alarm::Defect { index } => (4, None, vec![index.0]),
     };
     pb::AlarmRaised {
-        alarm: number,
+        alarm: refusal_code,
         queue: queue.map(ToString::to_string).unwrap_or_default(),
         numbers,
     }
@@ -560,7 +560,7 @@ fn alarm(alarm: &Alarm) -> pb::AlarmRaised {
 
 #[cfg(test)]
 mod tests {
-    use domain::cell::transcript::{Author, ItemKind, Message as Said};
+    use domain::cell::transcript::{Author, ItemKind, Message as TranscriptMessage};
     use domain::ids::{Body, CellId, LogIndex, RequestId, Sequence};
 
     use super::*;
@@ -569,12 +569,12 @@ mod tests {
     fn item_fast_path_matches_schema_encoding() {
         let item = Item {
             sequence: Sequence(7),
-            at: CellTime(11),
+            at: CellTimeChecker(11),
             wall_ms: 13,
-            kind: ItemKind::Message(Said {
+            kind: ItemKind::Message(TranscriptMessage {
                 id: RequestId::new("order-17").unwrap(),
                 author: Author::Customer,
-                body: Body::clear("hello"),
+                body: Body::plaintext("hello"),
                 sent_ms: 17,
                 instance: None,
             }),
@@ -586,8 +586,8 @@ mod tests {
             },
             item: item.into(),
         };
-        let mut laid = Vec::new();
-        lay_event(&event, &mut laid);
-        assert_eq!(laid, applied_event(&event).encode_to_vec());
+        let mut encoded = Vec::new();
+        encode_event(&event, &mut encoded);
+        assert_eq!(encoded, applied_event(&event).encode_to_vec());
     }
 }

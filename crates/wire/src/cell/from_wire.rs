@@ -10,97 +10,97 @@ use ::pb::store::v1::{self as pb, entry::Command as Stored};
 use domain::cell::agent::Shift;
 use domain::cell::archive::ArchivedUpto;
 use domain::cell::command::{
-    Accept, Assign, Close, Command, CustomerPresence, Decided, Decline, Entry, HandOff, Intent,
-    LeaderStarted, Lease, LeaseState, LogIn, LogOut, Note, OfferRef, Open, OutOfHours, OwnerAct,
-    QueueAct, Rate, Release, Requeue, Says, Send, SetIntent, SetShift, Sort, Target, Tick,
-    Transfer, WidenQueue,
+    Accept, Assign, Close, Command, CustomerPresence, RoutingHookResult, Decline, Entry, HandOff, AgentStatus,
+    LeaderStarted, Lease, LeaseState, LogIn, LogOut, Note, OfferRef, Open, OutOfHours, OwnerAction,
+    QueueAction, Rate, Unquarantine, Requeue, IntakeMatches, Send, SetStatus, SetShift, Classify, TransferTarget, Tick,
+    Transfer, OverflowQueue,
 };
-use domain::cell::homes::{BucketSet, HeldBuckets};
-use domain::ids::{CellId, CellTime, LogIndex, OwnerEpoch, PlanVersion, QueueId, Session};
-use domain::plan::VersionedPlan;
+use domain::cell::bucket_ownership::{BucketSet, OwnedBuckets};
+use domain::ids::{CellId, CellTimeChecker, LogIndex, OwnerEpoch, RoutingConfigVersion, QueueId, Session};
+use domain::routing_config::VersionedRoutingConfig;
 
-use super::{across, group, moves};
-use crate::error::{WireError, check_machine};
+use super::{cross_cell, assignment, migration};
+use crate::error::{CodecError, check_machine_version};
 use crate::ids::{
-    actor, attributes, bad_enum, body, conversation, digest, instance, mark, name, need, offer,
-    optional_conversation, optional_name, request_id, small,
+    actor, attributes, bad_enum, body, conversation, digest, instance, checkpoint_hashes, name, required, offer,
+    optional_conversation, optional_name, request_id, narrow_u8,
 };
-use crate::plan::from_wire::maybe_urgency;
-use crate::plan::residency;
+use crate::routing_config::from_wire::optional_priority;
+use crate::routing_config::residency;
 
-type Read<T> = Result<T, WireError>;
+type DecodeResult<T> = Result<T, CodecError>;
 
-pub(super) fn entry(stored: &pb::Entry) -> Read<Entry> {
-    let asked = need(stored.command.as_ref(), "command")?;
+pub(super) fn entry(stored: &pb::Entry) -> DecodeResult<Entry> {
+    let cmd = required(stored.command.as_ref(), "command")?;
     Ok(Entry {
-        at: CellTime(stored.at_ms),
+        at: CellTimeChecker(stored.at_ms),
         wall_ms: stored.wall_ms,
-        command: command(asked)?,
+        command: command(cmd)?,
     })
 }
 
-fn command(stored: &Stored) -> Read<Command> {
+fn command(stored: &Stored) -> DecodeResult<Command> {
     Ok(match stored {
         Stored::LeaderStarted(started) => Command::LeaderStarted(leader_started(*started)),
         Stored::Tick(due) => Command::Tick(tick(due)?),
         Stored::MatchMore(_) => Command::MatchMore,
-        Stored::RaiseVersion(raise) => Command::RaiseVersion(check_machine(raise.version)?),
-        Stored::HoldBuckets(held) => Command::HoldBuckets(Arc::new(held_buckets(held)?)),
-        Stored::AdoptPlan(adopt) => Command::AdoptPlan(adopt_plan(adopt)?),
-        Stored::Open(asked) => Command::Open(open(asked)?),
-        Stored::Sort(asked) => Command::Sort(sort(asked)?),
-        Stored::Send(asked) => Command::Send(send(asked)?),
+        Stored::RaiseVersion(raise) => Command::RaiseVersion(check_machine_version(raise.version)?),
+        Stored::OwnBuckets(held) => Command::AssignBuckets(Arc::new(owned_buckets(held)?)),
+        Stored::AdoptRoutingConfig(adopt) => Command::ActivateRoutingConfig(versioned_routing_config(adopt)?),
+        Stored::Open(cmd) => Command::Open(open(cmd)?),
+        Stored::Classify(cmd) => Command::Classify(classify(cmd)?),
+        Stored::Send(cmd) => Command::Send(send(cmd)?),
         Stored::CustomerPresence(seen) => Command::CustomerPresence(customer_presence(seen)?),
-        Stored::Close(asked) => Command::Close(close(asked)?),
-        Stored::Rate(asked) => Command::Rate(rate(asked)?),
-        Stored::HandOff(asked) => Command::HandOff(hand_off(asked)?),
-        Stored::LogIn(asked) => Command::LogIn(log_in(asked)?),
-        Stored::LogOut(asked) => Command::LogOut(log_out(asked)?),
-        Stored::SetIntent(asked) => Command::SetIntent(set_intent(asked)?),
-        Stored::SetNextStatus(asked) => Command::SetNextStatus(set_intent(asked)?),
-        Stored::SetGroup(act) => Command::SetGroup(group::set_group(act)?),
+        Stored::Close(cmd) => Command::Close(close(cmd)?),
+        Stored::Rate(cmd) => Command::Rate(rate(cmd)?),
+        Stored::HandOff(cmd) => Command::HandOff(hand_off(cmd)?),
+        Stored::LogIn(cmd) => Command::LogIn(log_in(cmd)?),
+        Stored::LogOut(cmd) => Command::LogOut(log_out(cmd)?),
+        Stored::SetStatus(cmd) => Command::SetStatus(set_status(cmd)?),
+        Stored::SetNextStatus(cmd) => Command::SetNextStatus(set_status(cmd)?),
+        Stored::ReassignAgent(act) => Command::ReassignAgent(assignment::reassign_agent(act)?),
         Stored::Lease(changed) => Command::Lease(lease(changed)?),
-        Stored::OfferShown(shown) => Command::OfferShown(offer_ref(Some(shown))?),
-        Stored::Accept(asked) => Command::Accept(accept(asked)?),
-        Stored::Decline(asked) => Command::Decline(decline(asked)?),
-        Stored::Note(asked) => Command::Note(note(asked)?),
-        Stored::Hold(act) => Command::Hold(owner_act(act)?),
-        Stored::Resume(act) => Command::Resume(owner_act(act)?),
-        Stored::Transfer(asked) => Command::Transfer(transfer(asked)?),
-        Stored::FinishWrapUp(act) => Command::FinishWrapUp(owner_act(act)?),
-        Stored::Release(asked) => Command::Release(release(asked)?),
+        Stored::OfferShown(shown) => Command::AckOffer(offer_ref(Some(shown))?),
+        Stored::Accept(cmd) => Command::Accept(accept(cmd)?),
+        Stored::Decline(cmd) => Command::Decline(decline(cmd)?),
+        Stored::Note(cmd) => Command::Note(note(cmd)?),
+        Stored::Hold(act) => Command::Hold(owner_action(act)?),
+        Stored::Resume(act) => Command::Resume(owner_action(act)?),
+        Stored::Transfer(cmd) => Command::Transfer(transfer(cmd)?),
+        Stored::FinishWrapUp(act) => Command::FinishWrapUp(owner_action(act)?),
+        Stored::Unquarantine(cmd) => Command::Unquarantine(unquarantine(cmd)?),
         Stored::ArchivedUpto(next) => Command::ArchivedUpto(archived_upto(next)?),
-        Stored::Checkpoint(found) => Command::Checkpoint(mark(found)?),
-        Stored::Requeue(asked) => Command::Requeue(requeue(asked)?),
-        Stored::Assign(asked) => Command::Assign(assign(asked)?),
-        Stored::PauseQueue(asked) => Command::PauseQueue(queue_act(asked)?),
-        Stored::ResumeQueue(asked) => Command::ResumeQueue(queue_act(asked)?),
+        Stored::Checkpoint(found) => Command::Checkpoint(checkpoint_hashes(found)?),
+        Stored::Requeue(cmd) => Command::Requeue(requeue(cmd)?),
+        Stored::Assign(cmd) => Command::Assign(assign(cmd)?),
+        Stored::PauseQueue(cmd) => Command::PauseQueue(queue_action(cmd)?),
+        Stored::ResumeQueue(cmd) => Command::ResumeQueue(queue_action(cmd)?),
         Stored::SetShift(set) => Command::SetShift(SetShift {
             agent: name(&set.agent, "set_shift.agent")?,
             shift: shift(set.shift)?,
-            too_long: too_long(&set.too_long)?,
+            no_time_queues: blocked_queues(&set.blocked_queues)?,
         }),
-        Stored::WidenQueue(act) => Command::WidenQueue(widen_queue(act)?),
-        Stored::StartClaim(act) => Command::StartClaim(across::start_claim(act)?),
-        Stored::ClaimAnswered(said) => Command::ClaimAnswered(across::claim_answered(said)?),
-        Stored::AbandonClaim(found) => Command::AbandonClaim(offer(Some(found))?),
-        Stored::ClaimSettled(found) => Command::ClaimSettled(offer(Some(found))?),
-        Stored::Reserve(asked) => Command::Reserve(across::reserve(asked)?),
-        Stored::Settle(said) => Command::Settle(across::settle(said)?),
-        Stored::AgentAway(away) => Command::AgentAway(across::agent_away(away)?),
-        Stored::GiveRegion(given) => Command::GiveRegion(name(&given.region, "region")?),
-        Stored::TakeRegion(taken) => Command::TakeRegion(Arc::new(moves::take_region(taken)?)),
-        Stored::GiveAgents(given) => Command::GiveAgents(moves::give_agents(given)?),
+        Stored::OverflowQueue(act) => Command::OverflowQueue(overflow_queue(act)?),
+        Stored::StartRemoteRequest(act) => Command::RequestRemoteAgent(cross_cell::request_remote_agent(act)?),
+        Stored::RemoteRequestAnswered(said) => Command::RemoteRequestAnswered(cross_cell::remote_request_answered(said)?),
+        Stored::AbandonRemoteRequest(found) => Command::CancelRemoteRequest(offer(Some(found))?),
+        Stored::ReservationReleased(found) => Command::RemoteRequestReleased(offer(Some(found))?),
+        Stored::ReserveAgent(cmd) => Command::Reserve(cross_cell::reserve(cmd)?),
+        Stored::ReleaseReservation(said) => Command::ReleaseReservation(cross_cell::release_reservation(said)?),
+        Stored::RemoteAgentPresence(away) => Command::RemoteAgentPresence(cross_cell::remote_agent_presence(away)?),
+        Stored::HandOverRegion(given) => Command::GiveRegion(name(&given.region, "region")?),
+        Stored::TakeOverRegion(taken) => Command::TakeRegion(Arc::new(migration::take_region(taken)?)),
+        Stored::HandOverAgents(given) => Command::GiveAgents(migration::give_agents(given)?),
     })
 }
 
 /// Decodes the list of queues whose conversations would not finish before the agent's shift ends.
-pub(crate) fn too_long(stored: &[String]) -> Read<Vec<QueueId>> {
+pub(crate) fn blocked_queues(stored: &[String]) -> DecodeResult<Vec<QueueId>> {
     let queues = stored.iter().map(|queue| name(queue, "agent.blocked_queues"));
     queues.collect()
 }
 
-pub(crate) fn shift(stored: i32) -> Read<Shift> {
+pub(crate) fn shift(stored: i32) -> DecodeResult<Shift> {
     match pb::Shift::try_from(stored) {
         Ok(pb::Shift::Unspecified) => Ok(Shift::On),
         Ok(pb::Shift::Ending) => Ok(Shift::Ending),
@@ -109,16 +109,16 @@ pub(crate) fn shift(stored: i32) -> Read<Shift> {
     }
 }
 
-fn widen_queue(stored: &pb::WidenQueue) -> Read<WidenQueue> {
-    Ok(WidenQueue {
+fn overflow_queue(stored: &pb::OverflowQueue) -> DecodeResult<OverflowQueue> {
+    Ok(OverflowQueue {
         queue: name(&stored.queue, "overflow_queue.queue")?,
-        plan: PlanVersion(stored.plan),
-        steps: small(stored.steps, "overflow_queue.steps")?,
-        within: residency(&stored.within)?,
+        config_version: RoutingConfigVersion(stored.config_version),
+        steps: narrow_u8(stored.steps, "overflow_queue.steps")?,
+        within: residency(&stored.residency)?,
     })
 }
 
-fn archived_upto(stored: &pb::ArchivedUpto) -> Read<ArchivedUpto> {
+fn archived_upto(stored: &pb::ArchivedUpto) -> DecodeResult<ArchivedUpto> {
     Ok(ArchivedUpto {
         upto: LogIndex(stored.upto),
         count: stored.count,
@@ -132,24 +132,24 @@ fn leader_started(stored: pb::LeaderStarted) -> LeaderStarted {
     LeaderStarted {
         wall_ms: stored.wall_ms,
         without_leader_ms: stored.without_leader_ms,
-        after_restart_of_all: stored.after_restart_of_all,
+        after_restart_of_all: stored.after_full_restart,
     }
 }
 
-fn tick(stored: &pb::Tick) -> Read<Tick> {
+fn tick(stored: &pb::Tick) -> DecodeResult<Tick> {
     let unreachable = stored.unreachable.iter();
     Ok(Tick {
         unreachable: unreachable
             .map(|agent| name(agent, "unreachable"))
-            .collect::<Read<_>>()?,
+            .collect::<DecodeResult<_>>()?,
     })
 }
 
-pub(crate) fn held_buckets(stored: &pb::HeldBuckets) -> Read<HeldBuckets> {
+pub(crate) fn owned_buckets(stored: &pb::OwnedBuckets) -> DecodeResult<OwnedBuckets> {
     let mut regions = BTreeMap::new();
     for row in &stored.regions {
-        let bits = row.held.as_ref();
-        let bytes = bits.try_into().map_err(|_| WireError::BadValue {
+        let bits = row.bitmap.as_ref();
+        let bytes = bits.try_into().map_err(|_| CodecError::BadValue {
             field: "buckets.bitmap",
             value: bits.len() as u64,
         })?;
@@ -158,27 +158,27 @@ pub(crate) fn held_buckets(stored: &pb::HeldBuckets) -> Read<HeldBuckets> {
             .insert(name(&row.region, "buckets.region")?, set)
             .is_some()
         {
-            return Err(WireError::Repeated {
+            return Err(CodecError::DuplicateKey {
                 field: "buckets",
                 key: row.region.clone(),
             });
         }
     }
-    Ok(HeldBuckets {
+    Ok(OwnedBuckets {
         regions,
-        others: stored.others,
+        owns_unlisted_regions: stored.others,
     })
 }
 
-pub(crate) fn adopt_plan(stored: &pb::AdoptPlan) -> Read<VersionedPlan> {
-    let plan = crate::plan::plan_from_wire(need(stored.plan.as_ref(), "config")?)?;
-    Ok(VersionedPlan {
-        version: PlanVersion(stored.version),
+pub(crate) fn versioned_routing_config(stored: &pb::AdoptRoutingConfig) -> DecodeResult<VersionedRoutingConfig> {
+    let plan = crate::routing_config::plan_from_wire(required(stored.config.as_ref(), "config")?)?;
+    Ok(VersionedRoutingConfig {
+        version: RoutingConfigVersion(stored.version),
         plan: Arc::new(plan),
     })
 }
 
-fn open(stored: &pb::Open) -> Read<Open> {
+fn open(stored: &pb::Open) -> DecodeResult<Open> {
     Ok(Open {
         request_id: request_id(stored.request_id.as_ref())?,
         account: name(&stored.account, "account")?,
@@ -195,29 +195,29 @@ fn open(stored: &pb::Open) -> Read<Open> {
         sent_ms: stored.sent_ms,
         instance: instance(stored.instance.as_ref())?,
         previous: optional_conversation(stored.previous.as_ref()),
-        free_in: optional_cell(stored.free_in),
+        cleared_by_cell: optional_cell(stored.cleared_by_cell),
         closed: stored.closed.as_ref().map(out_of_hours).transpose()?,
-        served_by: optional_name(stored.served_by.as_ref(), "open.last_agent")?,
+        last_agent: optional_name(stored.last_agent.as_ref(), "open.last_agent")?,
         staffed_elsewhere: stored.staffed_elsewhere,
-        decided: stored.decided.as_ref().map(decided).transpose()?,
-        says: stored.says.as_ref().map(|says| {
-            Box::new(Says {
-                plan: PlanVersion(says.plan),
-                rows: says.rows.clone(),
+        hook_result: stored.hook_decision.as_ref().map(routing_hook_result).transpose()?,
+        intake_matches: stored.intake_matches.as_ref().map(|intake_matches| {
+            Box::new(IntakeMatches {
+                config_version: RoutingConfigVersion(intake_matches.config_version),
+                rows: intake_matches.rows.clone(),
             })
         }),
     })
 }
 
-fn decided(stored: &pb::Decided) -> Read<Box<Decided>> {
-    Ok(Box::new(Decided {
+fn routing_hook_result(stored: &pb::HookDecision) -> DecodeResult<Box<RoutingHookResult>> {
+    Ok(Box::new(RoutingHookResult {
         queue: optional_name(stored.queue.as_ref(), "hook_decision.queue")?,
-        urgency: maybe_urgency(stored.urgency)?,
+        priority: optional_priority(stored.priority)?,
         boost_ms: stored.boost_ms,
     }))
 }
 
-fn out_of_hours(stored: &pb::OutOfHours) -> Read<Box<OutOfHours>> {
+fn out_of_hours(stored: &pb::OutOfHours) -> DecodeResult<Box<OutOfHours>> {
     Ok(Box::new(OutOfHours {
         queue: name(&stored.queue, "closed.queue")?,
         opens_wall_ms: stored.opens_wall_ms,
@@ -229,33 +229,33 @@ pub(crate) fn optional_cell(stored: u32) -> Option<CellId> {
     (stored != 0).then_some(CellId(stored))
 }
 
-fn sort(stored: &pb::Sort) -> Read<Sort> {
-    Ok(Sort {
+fn classify(stored: &pb::Classify) -> DecodeResult<Classify> {
+    Ok(Classify {
         conversation: conversation(stored.conversation.as_ref())?,
-        open: Box::new(open(need(stored.open.as_ref(), "classify.open")?)?),
+        open: Box::new(open(required(stored.open.as_ref(), "classify.open")?)?),
     })
 }
 
-fn send(stored: &pb::Send) -> Read<Send> {
+fn send(stored: &pb::Send) -> DecodeResult<Send> {
     Ok(Send {
         conversation: conversation(stored.conversation.as_ref())?,
         request_id: request_id(stored.request_id.as_ref())?,
         author: actor(stored.author.as_ref())?,
-        body: body(need(stored.body.as_ref(), "body")?),
+        body: body(required(stored.body.as_ref(), "body")?),
         sent_ms: stored.sent_ms,
         instance: instance(stored.instance.as_ref())?,
     })
 }
 
-fn customer_presence(stored: &pb::CustomerPresence) -> Read<CustomerPresence> {
+fn customer_presence(stored: &pb::CustomerPresence) -> DecodeResult<CustomerPresence> {
     Ok(CustomerPresence {
         conversation: conversation(stored.conversation.as_ref())?,
         attached: stored.attached,
-        our_fault: stored.our_fault,
+        our_fault: stored.server_fault,
     })
 }
 
-fn close(stored: &pb::Close) -> Read<Close> {
+fn close(stored: &pb::Close) -> DecodeResult<Close> {
     Ok(Close {
         conversation: conversation(stored.conversation.as_ref())?,
         request_id: request_id(stored.request_id.as_ref())?,
@@ -265,7 +265,7 @@ fn close(stored: &pb::Close) -> Read<Close> {
     })
 }
 
-fn rate(stored: &pb::Rate) -> Read<Rate> {
+fn rate(stored: &pb::Rate) -> DecodeResult<Rate> {
     Ok(Rate {
         conversation: conversation(stored.conversation.as_ref())?,
         request_id: request_id(stored.request_id.as_ref())?,
@@ -274,7 +274,7 @@ fn rate(stored: &pb::Rate) -> Read<Rate> {
     })
 }
 
-fn hand_off(stored: &pb::HandOff) -> Read<HandOff> {
+fn hand_off(stored: &pb::HandOff) -> DecodeResult<HandOff> {
     Ok(HandOff {
         conversation: conversation(stored.conversation.as_ref())?,
         request_id: request_id(stored.request_id.as_ref())?,
@@ -282,30 +282,30 @@ fn hand_off(stored: &pb::HandOff) -> Read<HandOff> {
     })
 }
 
-pub(crate) fn intent(stored: Option<&pb::Intent>) -> Read<Intent> {
-    let stored = need(stored, "status")?;
+pub(crate) fn agent_status(stored: Option<&pb::AgentStatus>) -> DecodeResult<AgentStatus> {
+    let stored = required(stored, "status")?;
     Ok(if stored.ready {
-        Intent::Ready
+        AgentStatus::Ready
     } else {
-        Intent::NotReady {
+        AgentStatus::NotReady {
             reason: stored.reason.clone(),
         }
     })
 }
 
-fn log_in(stored: &pb::LogIn) -> Read<LogIn> {
+fn log_in(stored: &pb::LogIn) -> DecodeResult<LogIn> {
     Ok(LogIn {
         agent: name(&stored.agent, "agent")?,
         request_id: request_id(stored.request_id.as_ref())?,
         device: name(&stored.device, "device")?,
         session: stored.session.map(Session),
-        intent: intent(stored.intent.as_ref())?,
+        status: agent_status(stored.status.as_ref())?,
         site: name(&stored.site, "site")?,
-        seat: LogIndex(stored.seat),
+        placement: LogIndex(stored.placement),
     })
 }
 
-fn log_out(stored: &pb::LogOut) -> Read<LogOut> {
+fn log_out(stored: &pb::LogOut) -> DecodeResult<LogOut> {
     Ok(LogOut {
         agent: name(&stored.agent, "agent")?,
         request_id: request_id(stored.request_id.as_ref())?,
@@ -314,18 +314,18 @@ fn log_out(stored: &pb::LogOut) -> Read<LogOut> {
     })
 }
 
-fn set_intent(stored: &pb::SetIntent) -> Read<SetIntent> {
-    Ok(SetIntent {
+fn set_status(stored: &pb::SetStatus) -> DecodeResult<SetStatus> {
+    Ok(SetStatus {
         agent: name(&stored.agent, "agent")?,
         request_id: request_id(stored.request_id.as_ref())?,
         session: stored.session.map(Session),
-        staff: optional_name(stored.staff.as_ref(), "supervisor")?,
-        intent: intent(stored.intent.as_ref())?,
-        why: stored.why.clone(),
+        supervisor: optional_name(stored.supervisor.as_ref(), "supervisor")?,
+        status: agent_status(stored.status.as_ref())?,
+        reason: stored.reason.clone(),
     })
 }
 
-pub(crate) fn lease_state(stored: i32) -> Read<LeaseState> {
+pub(crate) fn lease_state(stored: i32) -> DecodeResult<LeaseState> {
     match pb::LeaseState::try_from(stored) {
         Ok(pb::LeaseState::Alive) => Ok(LeaseState::Alive),
         Ok(pb::LeaseState::Suspect) => Ok(LeaseState::Suspect),
@@ -335,17 +335,17 @@ pub(crate) fn lease_state(stored: i32) -> Read<LeaseState> {
     }
 }
 
-fn lease(stored: &pb::Lease) -> Read<Lease> {
+fn lease(stored: &pb::Lease) -> DecodeResult<Lease> {
     Ok(Lease {
         agent: name(&stored.agent, "agent")?,
         session: Session(stored.session),
         state: lease_state(stored.state)?,
-        our_fault: stored.our_fault,
+        our_fault: stored.server_fault,
     })
 }
 
-fn offer_ref(stored: Option<&pb::OfferRef>) -> Read<OfferRef> {
-    let stored = need(stored, "offer")?;
+fn offer_ref(stored: Option<&pb::OfferRef>) -> DecodeResult<OfferRef> {
+    let stored = required(stored, "offer")?;
     Ok(OfferRef {
         offer: offer(stored.offer.as_ref())?,
         agent: name(&stored.agent, "agent")?,
@@ -353,7 +353,7 @@ fn offer_ref(stored: Option<&pb::OfferRef>) -> Read<OfferRef> {
     })
 }
 
-fn accept(stored: &pb::Accept) -> Read<Accept> {
+fn accept(stored: &pb::Accept) -> DecodeResult<Accept> {
     Ok(Accept {
         request_id: request_id(stored.request_id.as_ref())?,
         offer: offer_ref(stored.offer.as_ref())?,
@@ -361,7 +361,7 @@ fn accept(stored: &pb::Accept) -> Read<Accept> {
     })
 }
 
-fn decline(stored: &pb::Decline) -> Read<Decline> {
+fn decline(stored: &pb::Decline) -> DecodeResult<Decline> {
     Ok(Decline {
         request_id: request_id(stored.request_id.as_ref())?,
         offer: offer_ref(stored.offer.as_ref())?,
@@ -369,27 +369,27 @@ fn decline(stored: &pb::Decline) -> Read<Decline> {
     })
 }
 
-fn note(stored: &pb::Note) -> Read<Note> {
+fn note(stored: &pb::Note) -> DecodeResult<Note> {
     Ok(Note {
         conversation: conversation(stored.conversation.as_ref())?,
         request_id: request_id(stored.request_id.as_ref())?,
         author: actor(stored.author.as_ref())?,
-        body: body(need(stored.body.as_ref(), "body")?),
+        body: body(required(stored.body.as_ref(), "body")?),
     })
 }
 
-fn owner_act(stored: &pb::OwnerAct) -> Read<OwnerAct> {
-    Ok(OwnerAct {
+fn owner_action(stored: &pb::OwnerAction) -> DecodeResult<OwnerAction> {
+    Ok(OwnerAction {
         conversation: conversation(stored.conversation.as_ref())?,
         request_id: request_id(stored.request_id.as_ref())?,
         by: actor(stored.by.as_ref())?,
     })
 }
 
-fn transfer(stored: &pb::Transfer) -> Read<Transfer> {
-    let target = match need(stored.target.as_ref(), "target")? {
-        pb::transfer::Target::Agent(target) => Target::Agent(across::agent_target(target)?),
-        pb::transfer::Target::Queue(queue) => Target::Queue(name(queue, "target.queue")?),
+fn transfer(stored: &pb::Transfer) -> DecodeResult<Transfer> {
+    let target = match required(stored.target.as_ref(), "target")? {
+        pb::transfer::Target::Agent(target) => TransferTarget::Agent(cross_cell::agent_target(target)?),
+        pb::transfer::Target::Queue(queue) => TransferTarget::Queue(name(queue, "target.queue")?),
     };
     Ok(Transfer {
         conversation: conversation(stored.conversation.as_ref())?,
@@ -400,39 +400,39 @@ fn transfer(stored: &pb::Transfer) -> Read<Transfer> {
     })
 }
 
-fn release(stored: &pb::Release) -> Read<Release> {
-    Ok(Release {
+fn unquarantine(stored: &pb::Unquarantine) -> DecodeResult<Unquarantine> {
+    Ok(Unquarantine {
         conversation: conversation(stored.conversation.as_ref())?,
         request_id: request_id(stored.request_id.as_ref())?,
-        staff: name(&stored.staff, "supervisor")?,
+        supervisor: name(&stored.supervisor, "supervisor")?,
         reason: stored.reason.clone(),
     })
 }
 
-fn requeue(stored: &pb::Requeue) -> Read<Requeue> {
+fn requeue(stored: &pb::Requeue) -> DecodeResult<Requeue> {
     Ok(Requeue {
         conversation: conversation(stored.conversation.as_ref())?,
         request_id: request_id(stored.request_id.as_ref())?,
-        staff: name(&stored.staff, "supervisor")?,
+        supervisor: name(&stored.supervisor, "supervisor")?,
         reason: stored.reason.clone(),
     })
 }
 
-fn assign(stored: &pb::Assign) -> Read<Assign> {
+fn assign(stored: &pb::Assign) -> DecodeResult<Assign> {
     Ok(Assign {
         conversation: conversation(stored.conversation.as_ref())?,
         request_id: request_id(stored.request_id.as_ref())?,
-        staff: name(&stored.staff, "supervisor")?,
-        to: across::agent_target(need(stored.target.as_ref(), "target")?)?,
+        supervisor: name(&stored.supervisor, "supervisor")?,
+        to: cross_cell::agent_target(required(stored.target.as_ref(), "target")?)?,
         reason: stored.reason.clone(),
     })
 }
 
-fn queue_act(stored: &pb::QueueAct) -> Read<QueueAct> {
-    Ok(QueueAct {
+fn queue_action(stored: &pb::QueueAction) -> DecodeResult<QueueAction> {
+    Ok(QueueAction {
         queue: name(&stored.queue, "queue")?,
         request_id: request_id(stored.request_id.as_ref())?,
-        staff: name(&stored.staff, "supervisor")?,
+        supervisor: name(&stored.supervisor, "supervisor")?,
         reason: stored.reason.clone(),
     })
 }

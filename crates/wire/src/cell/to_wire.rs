@@ -5,22 +5,22 @@
 use ::pb::store::v1::{self as pb, entry::Command as Stored};
 use domain::cell::archive::ArchivedUpto;
 use domain::cell::command::{
-    Accept, Assign, Close, Command, CustomerPresence, Decline, Entry, HandOff, Intent,
-    LeaderStarted, Lease, LeaseState, LogIn, LogOut, Note, OfferRef, Open, OwnerAct, QueueAct,
-    Rate, Release, Requeue, Send, SetIntent, Sort, Target, Transfer,
+    Accept, Assign, Close, Command, CustomerPresence, Decline, Entry, HandOff, AgentStatus,
+    LeaderStarted, Lease, LeaseState, LogIn, LogOut, Note, OfferRef, Open, OwnerAction, QueueAction,
+    Rate, Unquarantine, Requeue, Send, SetStatus, Classify, TransferTarget, Transfer,
 };
-use domain::cell::homes::HeldBuckets;
+use domain::cell::bucket_ownership::OwnedBuckets;
 use domain::ids::SiteId;
-use domain::plan::VersionedPlan;
+use domain::routing_config::VersionedRoutingConfig;
 
-use super::{ENTRY_FORMAT, across, group, moves};
-use crate::error::machine_to_wire;
+use super::{ENTRY_FORMAT, cross_cell, assignment, migration};
+use crate::error::machine_version_to_wire;
 use crate::ids::{
     actor_to_wire, attributes_to_wire, body_to_wire, conversation_to_wire, digest_to_wire,
-    instance_to_wire, mark_to_wire, offer_to_wire, request_id_to_wire,
+    instance_to_wire, checkpoint_to_wire, offer_to_wire, request_id_to_wire,
 };
-use crate::plan::residency_to_wire;
-use crate::plan::to_wire::maybe_urgency;
+use crate::routing_config::residency_to_wire;
+use crate::routing_config::to_wire::optional_priority;
 use crate::snapshot::cell_to_wire::shift;
 
 pub(super) fn entry(entry: &Entry) -> pb::Entry {
@@ -28,7 +28,7 @@ pub(super) fn entry(entry: &Entry) -> pb::Entry {
         format: ENTRY_FORMAT,
         at_ms: entry.at.0,
         wall_ms: entry.wall_ms,
-        machine_version: machine_to_wire(entry.command.readable_since()),
+        machine_version: machine_version_to_wire(entry.command.readable_since()),
         traceparent: String::new(),
         command: Some(command(&entry.command)),
     }
@@ -44,62 +44,62 @@ fn command(command: &Command) -> Stored {
         Command::RaiseVersion(version) => {
             Stored::RaiseVersion(pb::RaiseVersion { version: version.0 })
         }
-        Command::HoldBuckets(held) => Stored::HoldBuckets(held_buckets(held)),
-        Command::AdoptPlan(adopt) => Stored::AdoptPlan(adopt_plan(adopt)),
-        Command::Open(asked) => Stored::Open(open(asked)),
-        Command::Sort(asked) => Stored::Sort(sort(asked)),
-        Command::Send(asked) => Stored::Send(send(asked)),
+        Command::AssignBuckets(held) => Stored::OwnBuckets(owned_buckets(held)),
+        Command::ActivateRoutingConfig(adopt) => Stored::AdoptRoutingConfig(versioned_routing_config(adopt)),
+        Command::Open(cmd) => Stored::Open(open(cmd)),
+        Command::Classify(cmd) => Stored::Classify(classify(cmd)),
+        Command::Send(cmd) => Stored::Send(send(cmd)),
         Command::CustomerPresence(seen) => Stored::CustomerPresence(customer_presence(seen)),
-        Command::Close(asked) => Stored::Close(close(asked)),
-        Command::Rate(asked) => Stored::Rate(rate(asked)),
-        Command::HandOff(asked) => Stored::HandOff(hand_off(asked)),
-        Command::LogIn(asked) => Stored::LogIn(log_in(asked)),
-        Command::LogOut(asked) => Stored::LogOut(log_out(asked)),
-        Command::SetIntent(asked) => Stored::SetIntent(set_intent(asked)),
-        Command::SetNextStatus(asked) => Stored::SetNextStatus(set_intent(asked)),
-        Command::SetGroup(act) => Stored::SetGroup(group::set_group_to_wire(act)),
+        Command::Close(cmd) => Stored::Close(close(cmd)),
+        Command::Rate(cmd) => Stored::Rate(rate(cmd)),
+        Command::HandOff(cmd) => Stored::HandOff(hand_off(cmd)),
+        Command::LogIn(cmd) => Stored::LogIn(log_in(cmd)),
+        Command::LogOut(cmd) => Stored::LogOut(log_out(cmd)),
+        Command::SetStatus(cmd) => Stored::SetStatus(set_status(cmd)),
+        Command::SetNextStatus(cmd) => Stored::SetNextStatus(set_status(cmd)),
+        Command::ReassignAgent(act) => Stored::ReassignAgent(assignment::reassign_agent_to_wire(act)),
         Command::Lease(changed) => Stored::Lease(lease(changed)),
-        Command::OfferShown(shown) => Stored::OfferShown(offer_ref(shown)),
-        Command::Accept(asked) => Stored::Accept(accept(asked)),
-        Command::Decline(asked) => Stored::Decline(decline(asked)),
-        Command::Note(asked) => Stored::Note(note(asked)),
-        Command::Hold(act) => Stored::Hold(owner_act(act)),
-        Command::Resume(act) => Stored::Resume(owner_act(act)),
-        Command::Transfer(asked) => Stored::Transfer(transfer(asked)),
-        Command::FinishWrapUp(act) => Stored::FinishWrapUp(owner_act(act)),
-        Command::Release(asked) => Stored::Release(release(asked)),
+        Command::AckOffer(shown) => Stored::OfferShown(offer_ref(shown)),
+        Command::Accept(cmd) => Stored::Accept(accept(cmd)),
+        Command::Decline(cmd) => Stored::Decline(decline(cmd)),
+        Command::Note(cmd) => Stored::Note(note(cmd)),
+        Command::Hold(act) => Stored::Hold(owner_action(act)),
+        Command::Resume(act) => Stored::Resume(owner_action(act)),
+        Command::Transfer(cmd) => Stored::Transfer(transfer(cmd)),
+        Command::FinishWrapUp(act) => Stored::FinishWrapUp(owner_action(act)),
+        Command::Unquarantine(cmd) => Stored::Unquarantine(unquarantine(cmd)),
         Command::ArchivedUpto(next) => Stored::ArchivedUpto(archived_upto(next)),
-        Command::Checkpoint(found) => Stored::Checkpoint(mark_to_wire(*found)),
-        Command::Requeue(asked) => Stored::Requeue(requeue(asked)),
-        Command::Assign(asked) => Stored::Assign(assign(asked)),
-        Command::PauseQueue(asked) => Stored::PauseQueue(queue_act(asked)),
-        Command::ResumeQueue(asked) => Stored::ResumeQueue(queue_act(asked)),
+        Command::Checkpoint(found) => Stored::Checkpoint(checkpoint_to_wire(*found)),
+        Command::Requeue(cmd) => Stored::Requeue(requeue(cmd)),
+        Command::Assign(cmd) => Stored::Assign(assign(cmd)),
+        Command::PauseQueue(cmd) => Stored::PauseQueue(queue_action(cmd)),
+        Command::ResumeQueue(cmd) => Stored::ResumeQueue(queue_action(cmd)),
         Command::SetShift(set) => Stored::SetShift(pb::SetShift {
             agent: set.agent.to_string(),
             shift: shift(set.shift).into(),
-            too_long: set.too_long.iter().map(ToString::to_string).collect(),
+            blocked_queues: set.no_time_queues.iter().map(ToString::to_string).collect(),
         }),
-        Command::WidenQueue(act) => Stored::WidenQueue(pb::WidenQueue {
+        Command::OverflowQueue(act) => Stored::OverflowQueue(pb::OverflowQueue {
             queue: act.queue.to_string(),
-            plan: act.plan.0,
+            config_version: act.config_version.0,
             steps: act.steps.into(),
-            within: residency_to_wire(&act.within),
+            residency: residency_to_wire(&act.within),
         }),
-        Command::StartClaim(act) => Stored::StartClaim(across::start_claim_to_wire(act)),
-        Command::ClaimAnswered(said) => Stored::ClaimAnswered(across::claim_answered_to_wire(said)),
-        Command::AbandonClaim(offer) => Stored::AbandonClaim(offer_to_wire(*offer)),
-        Command::ClaimSettled(offer) => Stored::ClaimSettled(offer_to_wire(*offer)),
-        Command::Reserve(asked) => Stored::Reserve(across::reserve_to_wire(asked)),
-        Command::Settle(said) => Stored::Settle(across::settle_to_wire(*said)),
-        Command::AgentAway(away) => Stored::AgentAway(across::agent_away_to_wire(away)),
-        Command::GiveRegion(region) => Stored::GiveRegion(give_region(region)),
-        Command::TakeRegion(taken) => Stored::TakeRegion(moves::take_region_to_wire(taken)),
-        Command::GiveAgents(given) => Stored::GiveAgents(moves::give_agents_to_wire(given)),
+        Command::RequestRemoteAgent(act) => Stored::StartRemoteRequest(cross_cell::request_remote_agent_to_wire(act)),
+        Command::RemoteRequestAnswered(said) => Stored::RemoteRequestAnswered(cross_cell::remote_request_answered_to_wire(said)),
+        Command::CancelRemoteRequest(offer) => Stored::AbandonRemoteRequest(offer_to_wire(*offer)),
+        Command::RemoteRequestReleased(offer) => Stored::ReservationReleased(offer_to_wire(*offer)),
+        Command::Reserve(cmd) => Stored::ReserveAgent(cross_cell::reserve_to_wire(cmd)),
+        Command::ReleaseReservation(said) => Stored::ReleaseReservation(cross_cell::release_reservation_to_wire(*said)),
+        Command::RemoteAgentPresence(away) => Stored::RemoteAgentPresence(cross_cell::remote_agent_presence_to_wire(away)),
+        Command::GiveRegion(region) => Stored::HandOverRegion(give_region(region)),
+        Command::TakeRegion(taken) => Stored::TakeOverRegion(migration::take_region_to_wire(taken)),
+        Command::GiveAgents(given) => Stored::HandOverAgents(migration::give_agents_to_wire(given)),
     }
 }
 
-pub(super) fn give_region(region: &SiteId) -> pb::GiveRegion {
-    pb::GiveRegion {
+pub(super) fn give_region(region: &SiteId) -> pb::HandOverRegion {
+    pb::HandOverRegion {
         region: region.to_string(),
     }
 }
@@ -118,27 +118,27 @@ fn leader_started(started: LeaderStarted) -> pb::LeaderStarted {
     pb::LeaderStarted {
         wall_ms: started.wall_ms,
         without_leader_ms: started.without_leader_ms,
-        after_restart_of_all: started.after_restart_of_all,
+        after_full_restart: started.after_restart_of_all,
     }
 }
 
-pub(crate) fn held_buckets(held: &HeldBuckets) -> pb::HeldBuckets {
+pub(crate) fn owned_buckets(held: &OwnedBuckets) -> pb::OwnedBuckets {
     let regions = held.regions.iter();
-    pb::HeldBuckets {
+    pb::OwnedBuckets {
         regions: regions
-            .map(|(region, set)| pb::HeldRegion {
+            .map(|(region, set)| pb::OwnedRegion {
                 region: region.to_string(),
-                held: set.as_bytes().to_vec().into(),
+                bitmap: set.as_bytes().to_vec().into(),
             })
             .collect(),
-        others: held.others,
+        others: held.owns_unlisted_regions,
     }
 }
 
-pub(crate) fn adopt_plan(adopt: &VersionedPlan) -> pb::AdoptPlan {
-    pb::AdoptPlan {
+pub(crate) fn versioned_routing_config(adopt: &VersionedRoutingConfig) -> pb::AdoptRoutingConfig {
+    pb::AdoptRoutingConfig {
         version: adopt.version.0,
-        plan: Some(crate::plan::plan_to_wire(&adopt.plan)),
+        config: Some(crate::routing_config::plan_to_wire(&adopt.plan)),
     }
 }
 
@@ -159,17 +159,17 @@ fn open(open: &Open) -> pb::Open {
         sent_ms: open.sent_ms,
         instance: open.instance.as_ref().map(instance_to_wire),
         previous: open.previous.map(conversation_to_wire),
-        free_in: open.free_in.map_or(0, |cell| cell.0),
-        served_by: open.served_by.as_ref().map(ToString::to_string),
+        cleared_by_cell: open.cleared_by_cell.map_or(0, |cell| cell.0),
+        last_agent: open.last_agent.as_ref().map(ToString::to_string),
         staffed_elsewhere: open.staffed_elsewhere,
-        says: open.says.as_ref().map(|says| pb::Says {
-            plan: says.plan.0,
-            rows: says.rows.clone(),
+        intake_matches: open.intake_matches.as_ref().map(|intake_matches| pb::IntakeMatches {
+            config_version: intake_matches.config_version.0,
+            rows: intake_matches.rows.clone(),
         }),
-        decided: open.decided.as_ref().map(|decided| pb::Decided {
-            queue: decided.queue.as_ref().map(ToString::to_string),
-            urgency: maybe_urgency(decided.urgency).into(),
-            boost_ms: decided.boost_ms,
+        hook_decision: open.hook_result.as_ref().map(|hook_result| pb::HookDecision {
+            queue: hook_result.queue.as_ref().map(ToString::to_string),
+            priority: optional_priority(hook_result.priority).into(),
+            boost_ms: hook_result.boost_ms,
         }),
         closed: open.closed.as_ref().map(|closed| pb::OutOfHours {
             queue: closed.queue.to_string(),
@@ -178,10 +178,10 @@ fn open(open: &Open) -> pb::Open {
     }
 }
 
-fn sort(sort: &Sort) -> pb::Sort {
-    pb::Sort {
-        conversation: Some(conversation_to_wire(sort.conversation)),
-        open: Some(open(&sort.open)),
+fn classify(classify: &Classify) -> pb::Classify {
+    pb::Classify {
+        conversation: Some(conversation_to_wire(classify.conversation)),
+        open: Some(open(&classify.open)),
     }
 }
 
@@ -196,11 +196,11 @@ fn send(send: &Send) -> pb::Send {
     }
 }
 
-fn customer_presence(seen: &CustomerPresence) -> pb::CustomerPresence {
+fn customer_presence(cmd: &CustomerPresence) -> pb::CustomerPresence {
     pb::CustomerPresence {
-        conversation: Some(conversation_to_wire(seen.conversation)),
-        attached: seen.attached,
-        our_fault: seen.our_fault,
+        conversation: Some(conversation_to_wire(cmd.conversation)),
+        attached: cmd.attached,
+        server_fault: cmd.our_fault,
     }
 }
 
@@ -231,13 +231,13 @@ fn hand_off(hand_off: &HandOff) -> pb::HandOff {
     }
 }
 
-pub(crate) fn intent(intent: &Intent) -> pb::Intent {
-    match intent {
-        Intent::Ready => pb::Intent {
+pub(crate) fn agent_status(agent_status: &AgentStatus) -> pb::AgentStatus {
+    match agent_status {
+        AgentStatus::Ready => pb::AgentStatus {
             ready: true,
             reason: String::new(),
         },
-        Intent::NotReady { reason } => pb::Intent {
+        AgentStatus::NotReady { reason } => pb::AgentStatus {
             ready: false,
             reason: reason.clone(),
         },
@@ -250,9 +250,9 @@ fn log_in(log_in: &LogIn) -> pb::LogIn {
         request_id: Some(request_id_to_wire(&log_in.request_id)),
         device: log_in.device.to_string(),
         session: log_in.session.map(|session| session.0),
-        intent: Some(intent(&log_in.intent)),
+        status: Some(agent_status(&log_in.status)),
         site: log_in.site.to_string(),
-        seat: log_in.seat.0,
+        placement: log_in.placement.0,
     }
 }
 
@@ -265,14 +265,14 @@ fn log_out(log_out: &LogOut) -> pb::LogOut {
     }
 }
 
-fn set_intent(set: &SetIntent) -> pb::SetIntent {
-    pb::SetIntent {
+fn set_status(set: &SetStatus) -> pb::SetStatus {
+    pb::SetStatus {
         agent: set.agent.to_string(),
         request_id: Some(request_id_to_wire(&set.request_id)),
         session: set.session.map(|session| session.0),
-        staff: set.staff.as_ref().map(ToString::to_string),
-        intent: Some(intent(&set.intent)),
-        why: set.why.clone(),
+        supervisor: set.supervisor.as_ref().map(ToString::to_string),
+        status: Some(agent_status(&set.status)),
+        reason: set.reason.clone(),
     }
 }
 
@@ -290,7 +290,7 @@ fn lease(lease: &Lease) -> pb::Lease {
         agent: lease.agent.to_string(),
         session: lease.session.0,
         state: lease_state(lease.state).into(),
-        our_fault: lease.our_fault,
+        server_fault: lease.our_fault,
     }
 }
 
@@ -327,18 +327,18 @@ fn note(note: &Note) -> pb::Note {
     }
 }
 
-fn owner_act(act: &OwnerAct) -> pb::OwnerAct {
-    pb::OwnerAct {
-        conversation: Some(conversation_to_wire(act.conversation)),
-        request_id: Some(request_id_to_wire(&act.request_id)),
-        by: Some(actor_to_wire(&act.by)),
+fn owner_action(cmd: &OwnerAction) -> pb::OwnerAction {
+    pb::OwnerAction {
+        conversation: Some(conversation_to_wire(cmd.conversation)),
+        request_id: Some(request_id_to_wire(&cmd.request_id)),
+        by: Some(actor_to_wire(&cmd.by)),
     }
 }
 
 fn transfer(transfer: &Transfer) -> pb::Transfer {
     let target = match &transfer.target {
-        Target::Agent(to) => pb::transfer::Target::Agent(across::agent_target_to_wire(to)),
-        Target::Queue(queue) => pb::transfer::Target::Queue(queue.to_string()),
+        TransferTarget::Agent(to) => pb::transfer::Target::Agent(cross_cell::agent_target_to_wire(to)),
+        TransferTarget::Queue(queue) => pb::transfer::Target::Queue(queue.to_string()),
     };
     pb::Transfer {
         conversation: Some(conversation_to_wire(transfer.conversation)),
@@ -349,12 +349,12 @@ fn transfer(transfer: &Transfer) -> pb::Transfer {
     }
 }
 
-fn release(release: &Release) -> pb::Release {
-    pb::Release {
-        conversation: Some(conversation_to_wire(release.conversation)),
-        request_id: Some(request_id_to_wire(&release.request_id)),
-        staff: release.staff.to_string(),
-        reason: release.reason.clone(),
+fn unquarantine(unquarantine: &Unquarantine) -> pb::Unquarantine {
+    pb::Unquarantine {
+        conversation: Some(conversation_to_wire(unquarantine.conversation)),
+        request_id: Some(request_id_to_wire(&unquarantine.request_id)),
+        supervisor: unquarantine.supervisor.to_string(),
+        reason: unquarantine.reason.clone(),
     }
 }
 
@@ -362,7 +362,7 @@ fn requeue(requeue: &Requeue) -> pb::Requeue {
     pb::Requeue {
         conversation: Some(conversation_to_wire(requeue.conversation)),
         request_id: Some(request_id_to_wire(&requeue.request_id)),
-        staff: requeue.staff.to_string(),
+        supervisor: requeue.supervisor.to_string(),
         reason: requeue.reason.clone(),
     }
 }
@@ -371,17 +371,17 @@ fn assign(assign: &Assign) -> pb::Assign {
     pb::Assign {
         conversation: Some(conversation_to_wire(assign.conversation)),
         request_id: Some(request_id_to_wire(&assign.request_id)),
-        staff: assign.staff.to_string(),
-        target: Some(across::agent_target_to_wire(&assign.to)),
+        supervisor: assign.supervisor.to_string(),
+        target: Some(cross_cell::agent_target_to_wire(&assign.to)),
         reason: assign.reason.clone(),
     }
 }
 
-fn queue_act(act: &QueueAct) -> pb::QueueAct {
-    pb::QueueAct {
-        queue: act.queue.to_string(),
-        request_id: Some(request_id_to_wire(&act.request_id)),
-        staff: act.staff.to_string(),
-        reason: act.reason.clone(),
+fn queue_action(cmd: &QueueAction) -> pb::QueueAction {
+    pb::QueueAction {
+        queue: cmd.queue.to_string(),
+        request_id: Some(request_id_to_wire(&cmd.request_id)),
+        supervisor: cmd.supervisor.to_string(),
+        reason: cmd.reason.clone(),
     }
 }

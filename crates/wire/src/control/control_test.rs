@@ -4,26 +4,26 @@ use std::sync::Arc;
 
 use domain::control::SiteState;
 use domain::control::command::{
-    Addresses, ApplyLayout, ApplyPlan, ClusterId, ControlCommand, ControlEntry, CreateCell, Drain,
-    Found, GiveUpCell, Join, LayoutChange, NodeAddress, Place, PlaceCell, Profile, Refound,
-    RemoveNode, ReplaceSite, Resume, RetireNode, SiteProfile, StageLayout,
+    NodeAddresses, ApplyLayout, ApplyRoutingConfig, ClusterId, ControlCommand, ControlEntry, CreateCell, Drain,
+    BootstrapCluster, AbandonCell, Join, LayoutChange, AnnounceNode, DrainTarget, PlaceCell, TimingProfile, ForceNewCluster,
+    RemoveNode, ReplaceSite, Resume, DecommissionNode, SiteDescriptor, StageLayout,
 };
-use domain::ids::{CellId, CellTime, MachineVersion, NodeId, PlanVersion, RequestId};
+use domain::ids::{CellId, CellTimeChecker, MachineVersion, NodeId, RoutingConfigVersion, RequestId};
 use proptest::prelude::*;
 
 use super::{decode_entry, encode_entry};
-use crate::error::WireError;
-use crate::samples::{empty_plan, names, plans, texts};
+use crate::error::CodecError;
+use crate::samples::{empty_routing_config, names, routing_configs, texts};
 
 fn request(text: &str) -> RequestId {
     RequestId::new(text).expect("well formed")
 }
 
-fn profiles() -> impl Strategy<Value = Profile> {
+fn profiles() -> impl Strategy<Value = TimingProfile> {
     prop_oneof![
-        Just(Profile::Lan),
-        Just(Profile::Regional),
-        Just(Profile::Global)
+        Just(TimingProfile::Lan),
+        Just(TimingProfile::Regional),
+        Just(TimingProfile::Global)
     ]
 }
 
@@ -38,61 +38,61 @@ fn joins() -> impl Strategy<Value = Join> {
         1_u32..9,
     )
         .prop_map(
-            |(node, site, time_zone, peer, program, profile, machine)| Join {
+            |(node, site, time_zone, peer, software_version, profile, machine)| Join {
                 request_id: request("j-1"),
                 node,
-                site: SiteProfile { site, time_zone },
-                addresses: Addresses {
+                site: SiteDescriptor { site, time_zone },
+                addresses: NodeAddresses {
                     api: format!("{peer}0"),
                     peer,
                 },
                 profile,
-                program,
-                machine: MachineVersion(machine),
+                software_version,
+                machine_version: MachineVersion(machine),
             },
         )
 }
 
-fn places() -> impl Strategy<Value = Place> {
+fn drain_targets() -> impl Strategy<Value = DrainTarget> {
     prop_oneof![
-        any::<u64>().prop_map(|node| Place::Node(NodeId(node))),
-        names().prop_map(Place::Site),
+        any::<u64>().prop_map(|node| DrainTarget::Node(NodeId(node))),
+        names().prop_map(DrainTarget::Site),
     ]
 }
 
 /// Generates commands that change the state of a site or node.
-fn of_places() -> impl Strategy<Value = ControlCommand> {
+fn site_and_node_commands() -> impl Strategy<Value = ControlCommand> {
     prop_oneof![
-        (names(), 0..4_usize).prop_map(|(site, at)| ControlCommand::DeclareSite {
+        (names(), 0..4_usize).prop_map(|(site, at)| ControlCommand::SetSiteState {
             site,
             state: [
                 SiteState::Up,
                 SiteState::Degraded,
                 SiteState::Down,
-                SiteState::GivenUp
+                SiteState::ExtendedOutage
             ][at],
         }),
-        any::<(u64, bool)>().prop_map(|(node, absent)| ControlCommand::DeclareNode {
+        any::<(u64, bool)>().prop_map(|(node, absent)| ControlCommand::SetNodeAbsent {
             node: NodeId(node),
             absent,
         }),
-        (names(), names(), any::<u32>()).prop_map(|(site, to, ms)| ControlCommand::MeasureSite {
+        (names(), names(), any::<u32>()).prop_map(|(site, to, ms)| ControlCommand::RecordSiteRtts {
             site,
             away_ms: [(to, ms)].into(),
         }),
-        (places(), names(), texts(), any::<u64>()).prop_map(|(place, by, reason, spread_ms)| {
+        (drain_targets(), names(), texts(), any::<u64>()).prop_map(|(target, by, reason, spread_ms)| {
             ControlCommand::Drain(Drain {
                 request_id: request("r-3"),
                 by,
-                place,
+                target,
                 reason,
                 spread_ms,
             })
         }),
-        (places(), names()).prop_map(|(place, by)| ControlCommand::Resume(Resume {
+        (drain_targets(), names()).prop_map(|(target, by)| ControlCommand::Resume(Resume {
             request_id: request("r-4"),
             by,
-            place,
+            target,
         })),
         (names(), names(), names(), any::<[u64; 2]>()).prop_map(|(by, site, successor, nodes)| {
             ControlCommand::ReplaceSite(ReplaceSite {
@@ -124,13 +124,13 @@ fn layouts() -> impl Strategy<Value = ControlCommand> {
             change,
         })),
         (any::<u64>(), any::<[u32; 2]>()).prop_map(|(node, kept)| ControlCommand::Refound(
-            Refound {
+            ForceNewCluster {
                 cluster: ClusterId::new("again").expect("well formed"),
                 node: NodeId(node),
-                kept: kept.into_iter().map(CellId).collect(),
+                surviving_cells: kept.into_iter().map(CellId).collect(),
             }
         )),
-        (names(), any::<u32>()).prop_map(|(by, cell)| ControlCommand::GiveUpCell(GiveUpCell {
+        (names(), any::<u32>()).prop_map(|(by, cell)| ControlCommand::GiveUpCell(AbandonCell {
             request_id: request("l-3"),
             by,
             cell: CellId(cell),
@@ -148,34 +148,34 @@ fn layouts() -> impl Strategy<Value = ControlCommand> {
 fn commands() -> impl Strategy<Value = ControlCommand> {
     let members = || proptest::collection::btree_map(names(), any::<u64>().prop_map(NodeId), 0..4);
     prop_oneof![
-        joins().prop_map(|join| ControlCommand::Found(Found {
+        joins().prop_map(|join| ControlCommand::Found(BootstrapCluster {
             cluster: ClusterId::new("6f1c2d3e-0000-4abc-8def-0123456789ab").expect("well formed"),
-            cluster_name: join.program.clone(),
+            cluster_name: join.software_version.clone(),
             profile: join.profile,
-            one_cell: join.machine == MachineVersion(1),
+            one_cell: join.machine_version == MachineVersion(1),
             node: join.node,
             site: join.site,
             addresses: join.addresses,
-            program: join.program,
-            machine: join.machine,
+            software_version: join.software_version,
+            machine_version: join.machine_version,
         })),
         joins().prop_map(ControlCommand::Join),
-        (any::<u64>(), joins()).prop_map(|(id, join)| ControlCommand::NodeAddress(NodeAddress {
+        (any::<u64>(), joins()).prop_map(|(id, join)| ControlCommand::NodeAddress(AnnounceNode {
             node: NodeId(id),
             addresses: join.addresses,
             profile: join.profile,
-            program: join.program,
-            machine: join.machine,
+            software_version: join.software_version,
+            machine_version: join.machine_version,
         })),
         (any::<u64>(), names(), any::<Option<u64>>()).prop_map(|(node, by, successor)| {
-            ControlCommand::RetireNode(RetireNode {
+            ControlCommand::RetireNode(DecommissionNode {
                 request_id: request("r-2"),
                 by,
                 node: NodeId(node),
                 successor: successor.map(NodeId),
             })
         }),
-        of_places(),
+        site_and_node_commands(),
         layouts(),
         (any::<u64>(), names()).prop_map(|(node, by)| ControlCommand::RemoveNode(RemoveNode {
             request_id: request("r-1"),
@@ -191,19 +191,19 @@ fn commands() -> impl Strategy<Value = ControlCommand> {
                 members,
             })
         }),
-        (any::<u32>(), members(), members()).prop_map(|(cell, members, deputies)| {
+        (any::<u32>(), members(), members()).prop_map(|(cell, members, secondary_voters)| {
             ControlCommand::PlaceCell(PlaceCell {
                 cell: CellId(cell),
                 members,
-                deputies,
+                secondary_voters,
             })
         }),
         any::<u32>().prop_map(|cell| ControlCommand::CellRunning { cell: CellId(cell) }),
-        (names(), any::<u64>(), plans()).prop_map(|(by, expected, plan)| {
-            ControlCommand::ApplyPlan(ApplyPlan {
+        (names(), any::<u64>(), routing_configs()).prop_map(|(by, expected, plan)| {
+            ControlCommand::ApplyPlan(ApplyRoutingConfig {
                 request_id: request("p-1"),
                 by,
-                expected: PlanVersion(expected),
+                expected: RoutingConfigVersion(expected),
                 plan: Arc::new(plan),
             })
         }),
@@ -215,7 +215,7 @@ proptest! {
 
     #[test]
     fn control_entry_round_trips(at in any::<u64>(), wall_ms in any::<u64>(), command in commands()) {
-        let entry = ControlEntry { at: CellTime(at), wall_ms, command };
+        let entry = ControlEntry { at: CellTimeChecker(at), wall_ms, command };
         prop_assert_eq!(decode_entry(&encode_entry(&entry)), Ok(entry));
     }
 
@@ -226,7 +226,7 @@ proptest! {
 
     #[test]
     fn decoding_corrupt_entry_does_not_panic(command in commands(), at in any::<prop::sample::Index>(), bit in 0_u8..8) {
-        let mut bytes = encode_entry(&ControlEntry { at: CellTime(1), wall_ms: 2, command });
+        let mut bytes = encode_entry(&ControlEntry { at: CellTimeChecker(1), wall_ms: 2, command });
         let at = at.index(bytes.len());
         bytes[at] ^= 1 << bit;
         let _ = decode_entry(&bytes);
@@ -236,14 +236,14 @@ proptest! {
 
 #[test]
 fn embedded_routing_config_has_its_own_format_version() {
-    let plan = ApplyPlan {
+    let plan = ApplyRoutingConfig {
         request_id: request("p-1"),
         by: "op".parse().expect("well formed"),
-        expected: PlanVersion(0),
-        plan: Arc::new(empty_plan()),
+        expected: RoutingConfigVersion(0),
+        plan: Arc::new(empty_routing_config()),
     };
     let entry = ControlEntry {
-        at: CellTime(1),
+        at: CellTimeChecker(1),
         wall_ms: 2,
         command: ControlCommand::ApplyPlan(plan),
     };
@@ -257,6 +257,6 @@ fn embedded_routing_config_has_its_own_format_version() {
     bytes[tenant - 3] = 7;
     assert_eq!(
         decode_entry(&bytes),
-        Err(WireError::NewerFormat { found: 7, known: 1 })
+        Err(CodecError::NewerFormat { found: 7, known: 1 })
     );
 }

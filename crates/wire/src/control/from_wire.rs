@@ -9,90 +9,90 @@ use std::sync::Arc;
 use ::pb::store::v1::{self as pb, control_entry::Command as Stored};
 use domain::control::SiteState;
 use domain::control::command::{
-    Addresses, ApplyLayout, ApplyPlan, ClusterId, ControlCommand, ControlEntry, CreateCell, Drain,
-    Found, GiveUpCell, Join, LayoutChange, NodeAddress, Place, PlaceCell, Profile, Refound,
-    RemoveNode, ReplaceSite, Resume, RetireNode, SiteProfile, StageLayout,
+    NodeAddresses, ApplyLayout, ApplyRoutingConfig, ClusterId, ControlCommand, ControlEntry, CreateCell, Drain,
+    BootstrapCluster, AbandonCell, Join, LayoutChange, AnnounceNode, DrainTarget, PlaceCell, TimingProfile, ForceNewCluster,
+    RemoveNode, ReplaceSite, Resume, DecommissionNode, SiteDescriptor, StageLayout,
 };
-use domain::control::distance::Away;
+use domain::control::rtt::SiteRtts;
 use domain::control::layout::Layout;
-use domain::ids::{CellId, CellTime, NodeId, PlanVersion, SiteId};
+use domain::ids::{CellId, CellTimeChecker, NodeId, RoutingConfigVersion, SiteId};
 
-use crate::cell::moves::agent_seats;
-use crate::error::{WireError, machine_version};
-use crate::ids::{name, need, request_id};
+use crate::cell::migration::agent_placements;
+use crate::error::{CodecError, machine_version};
+use crate::ids::{name, required, request_id};
 
-type Read<T> = Result<T, WireError>;
+type DecodeResult<T> = Result<T, CodecError>;
 
-pub(super) fn entry(stored: &pb::ControlEntry) -> Read<ControlEntry> {
-    let asked = need(stored.command.as_ref(), "command")?;
+pub(super) fn entry(stored: &pb::ControlEntry) -> DecodeResult<ControlEntry> {
+    let cmd = required(stored.command.as_ref(), "command")?;
     Ok(ControlEntry {
-        at: CellTime(stored.at_ms),
+        at: CellTimeChecker(stored.at_ms),
         wall_ms: stored.wall_ms,
-        command: command(asked)?,
+        command: command(cmd)?,
     })
 }
 
-fn command(stored: &Stored) -> Read<ControlCommand> {
+fn command(stored: &Stored) -> DecodeResult<ControlCommand> {
     Ok(match stored {
-        Stored::Found(asked) => ControlCommand::Found(found(asked)?),
-        Stored::Join(asked) => ControlCommand::Join(join(asked)?),
+        Stored::Bootstrap(cmd) => ControlCommand::Found(bootstrap(cmd)?),
+        Stored::Join(cmd) => ControlCommand::Join(join(cmd)?),
         Stored::NodeAddress(moved) => ControlCommand::NodeAddress(node_address(moved)?),
-        Stored::RetireNode(asked) => ControlCommand::RetireNode(RetireNode {
-            request_id: request_id(asked.request_id.as_ref())?,
-            by: name(&asked.by, "by")?,
-            node: NodeId(asked.node),
-            successor: asked.successor.map(NodeId),
+        Stored::DecommissionNode(cmd) => ControlCommand::RetireNode(DecommissionNode {
+            request_id: request_id(cmd.request_id.as_ref())?,
+            by: name(&cmd.by, "by")?,
+            node: NodeId(cmd.node),
+            successor: cmd.successor.map(NodeId),
         }),
-        Stored::ReplaceSite(asked) => ControlCommand::ReplaceSite(replace_site(asked)?),
-        Stored::RemoveNode(asked) => ControlCommand::RemoveNode(RemoveNode {
-            request_id: request_id(asked.request_id.as_ref())?,
-            by: name(&asked.by, "by")?,
-            node: NodeId(asked.node),
+        Stored::ReplaceSite(cmd) => ControlCommand::ReplaceSite(replace_site(cmd)?),
+        Stored::RemoveNode(cmd) => ControlCommand::RemoveNode(RemoveNode {
+            request_id: request_id(cmd.request_id.as_ref())?,
+            by: name(&cmd.by, "by")?,
+            node: NodeId(cmd.node),
         }),
-        Stored::Drain(asked) => ControlCommand::Drain(drain(asked)?),
-        Stored::Resume(asked) => ControlCommand::Resume(resume(asked)?),
-        Stored::Refound(asked) => ControlCommand::Refound(Refound {
-            cluster: cluster(&asked.cluster)?,
-            node: NodeId(asked.node),
-            kept: asked.kept.iter().copied().map(CellId).collect(),
+        Stored::Drain(cmd) => ControlCommand::Drain(drain(cmd)?),
+        Stored::Resume(cmd) => ControlCommand::Resume(resume(cmd)?),
+        Stored::ForceNewCluster(cmd) => ControlCommand::Refound(ForceNewCluster {
+            cluster: cluster(&cmd.cluster)?,
+            node: NodeId(cmd.node),
+            surviving_cells: cmd.surviving_cells.iter().copied().map(CellId).collect(),
         }),
-        Stored::StageLayout(asked) => ControlCommand::StageLayout(stage_layout(asked)?),
-        Stored::ApplyLayout(asked) => ControlCommand::ApplyLayout(ApplyLayout {
-            request_id: request_id(asked.request_id.as_ref())?,
-            by: name(&asked.by, "by")?,
-            version: asked.version,
+        Stored::StageLayout(cmd) => ControlCommand::StageLayout(stage_layout(cmd)?),
+        Stored::ApplyLayout(cmd) => ControlCommand::ApplyLayout(ApplyLayout {
+            request_id: request_id(cmd.request_id.as_ref())?,
+            by: name(&cmd.by, "by")?,
+            version: cmd.version,
         }),
-        Stored::GiveUpCell(asked) => ControlCommand::GiveUpCell(GiveUpCell {
-            request_id: request_id(asked.request_id.as_ref())?,
-            by: name(&asked.by, "by")?,
-            cell: CellId(asked.cell),
+        Stored::AbandonCell(cmd) => ControlCommand::GiveUpCell(AbandonCell {
+            request_id: request_id(cmd.request_id.as_ref())?,
+            by: name(&cmd.by, "by")?,
+            cell: CellId(cmd.cell),
         }),
-        Stored::CreateCell(asked) => ControlCommand::CreateCell(create_cell(asked)?),
+        Stored::CreateCell(cmd) => ControlCommand::CreateCell(create_cell(cmd)?),
         Stored::PlaceCell(placed) => ControlCommand::PlaceCell(PlaceCell {
             cell: CellId(placed.cell),
             members: members(&placed.members)?,
-            deputies: members(&placed.deputies)?,
+            secondary_voters: members(&placed.secondary_voters)?,
         }),
         Stored::CellRunning(running) => ControlCommand::CellRunning {
             cell: CellId(running.cell),
         },
-        Stored::ApplyPlan(asked) => ControlCommand::ApplyPlan(apply_plan(asked)?),
+        Stored::ApplyRoutingConfig(cmd) => ControlCommand::ApplyPlan(apply_routing_config(cmd)?),
         Stored::MoveRegion(moved) => ControlCommand::MoveRegion {
             region: name(&moved.region, "region")?,
             cell: CellId(moved.cell),
         },
-        Stored::MoveAgents(moved) => ControlCommand::MoveAgents(agent_seats(&moved.agents)?),
-        Stored::DeclareSite(declared) => ControlCommand::DeclareSite {
+        Stored::MoveAgents(moved) => ControlCommand::MoveAgents(agent_placements(&moved.agents)?),
+        Stored::DeclareSite(declared) => ControlCommand::SetSiteState {
             site: name(&declared.site, "site")?,
             state: site_state(declared.state)?,
         },
-        Stored::DeclareNode(declared) => ControlCommand::DeclareNode {
+        Stored::DeclareNode(declared) => ControlCommand::SetNodeAbsent {
             node: NodeId(declared.node),
             absent: declared.absent,
         },
-        Stored::MeasureSite(measured) => ControlCommand::MeasureSite {
+        Stored::MeasureSite(measured) => ControlCommand::RecordSiteRtts {
             site: name(&measured.site, "site")?,
-            away_ms: away(&measured.away)?,
+            away_ms: site_rtts(&measured.rtts)?,
         },
     })
 }
@@ -101,60 +101,60 @@ fn command(stored: &Stored) -> Read<ControlCommand> {
 ///
 /// # Errors
 /// Fails if a site ID is malformed.
-pub fn away(stored: &[pb::SiteDistance]) -> Result<Away, WireError> {
-    let ways = stored.iter();
-    ways.map(|way| Ok((name(&way.site, "rtts.site")?, way.ms)))
+pub fn site_rtts(stored: &[pb::SiteRtt]) -> Result<SiteRtts, CodecError> {
+    let rtts = stored.iter();
+    rtts.map(|rtt| Ok((name(&rtt.site, "rtts.site")?, rtt.rtt_ms)))
         .collect()
 }
 
-pub(crate) fn site_state(value: i32) -> Read<SiteState> {
+pub(crate) fn site_state(value: i32) -> DecodeResult<SiteState> {
     match pb::SiteState::try_from(value) {
         Ok(pb::SiteState::Up | pb::SiteState::Unspecified) => Ok(SiteState::Up),
         Ok(pb::SiteState::Degraded) => Ok(SiteState::Degraded),
         Ok(pb::SiteState::Down) => Ok(SiteState::Down),
-        Ok(pb::SiteState::GivenUp) => Ok(SiteState::GivenUp),
-        Err(_) => Err(WireError::BadValue {
+        Ok(pb::SiteState::Evicted) => Ok(SiteState::ExtendedOutage),
+        Err(_) => Err(CodecError::BadValue {
             field: "state",
             value: u64::from(value.unsigned_abs()),
         }),
     }
 }
 
-pub(crate) fn cluster(text: &str) -> Read<ClusterId> {
-    ClusterId::new(text).map_err(|problem| WireError::BadId {
+pub(crate) fn cluster(text: &str) -> DecodeResult<ClusterId> {
+    ClusterId::new(text).map_err(|problem| CodecError::BadId {
         field: "cluster",
         problem,
     })
 }
 
-pub(crate) fn profile(value: i32) -> Read<Profile> {
+pub(crate) fn profile(value: i32) -> DecodeResult<TimingProfile> {
     match pb::Profile::try_from(value) {
-        Ok(pb::Profile::Lan) => Ok(Profile::Lan),
-        Ok(pb::Profile::Regional) => Ok(Profile::Regional),
-        Ok(pb::Profile::Global) => Ok(Profile::Global),
-        Ok(pb::Profile::Unspecified) | Err(_) => Err(WireError::BadValue {
+        Ok(pb::Profile::Lan) => Ok(TimingProfile::Lan),
+        Ok(pb::Profile::Regional) => Ok(TimingProfile::Regional),
+        Ok(pb::Profile::Global) => Ok(TimingProfile::Global),
+        Ok(pb::Profile::Unspecified) | Err(_) => Err(CodecError::BadValue {
             field: "profile",
             value: u64::from(value.unsigned_abs()),
         }),
     }
 }
 
-pub(crate) fn addresses(stored: Option<&pb::Addresses>) -> Read<Addresses> {
-    let stored = need(stored, "addresses")?;
-    Ok(Addresses {
+pub(crate) fn addresses(stored: Option<&pb::Addresses>) -> DecodeResult<NodeAddresses> {
+    let stored = required(stored, "addresses")?;
+    Ok(NodeAddresses {
         peer: stored.peer.clone(),
         api: stored.api.clone(),
     })
 }
 
-pub(crate) fn members(stored: &[pb::Member]) -> Read<BTreeMap<SiteId, NodeId>> {
+pub(crate) fn members(stored: &[pb::Member]) -> DecodeResult<BTreeMap<SiteId, NodeId>> {
     let mut members = BTreeMap::new();
     for member in stored {
         if members
             .insert(name(&member.site, "members.site")?, NodeId(member.node))
             .is_some()
         {
-            return Err(WireError::Repeated {
+            return Err(CodecError::DuplicateKey {
                 field: "members",
                 key: member.site.clone(),
             });
@@ -163,16 +163,16 @@ pub(crate) fn members(stored: &[pb::Member]) -> Read<BTreeMap<SiteId, NodeId>> {
     Ok(members)
 }
 
-fn site(stored: Option<&pb::SiteProfile>) -> Read<SiteProfile> {
-    let stored = need(stored, "site")?;
-    Ok(SiteProfile {
+fn site(stored: Option<&pb::SiteProfile>) -> DecodeResult<SiteDescriptor> {
+    let stored = required(stored, "site")?;
+    Ok(SiteDescriptor {
         site: name(&stored.site, "site")?,
         time_zone: stored.time_zone.clone(),
     })
 }
 
-fn found(stored: &pb::Found) -> Read<Found> {
-    Ok(Found {
+fn bootstrap(stored: &pb::Bootstrap) -> DecodeResult<BootstrapCluster> {
+    Ok(BootstrapCluster {
         cluster: cluster(&stored.cluster)?,
         cluster_name: stored.cluster_name.clone(),
         profile: profile(stored.profile)?,
@@ -180,34 +180,34 @@ fn found(stored: &pb::Found) -> Read<Found> {
         node: name(&stored.node, "node")?,
         site: site(stored.site.as_ref())?,
         addresses: addresses(stored.addresses.as_ref())?,
-        program: stored.program.clone(),
-        machine: machine_version(stored.machine_version),
+        software_version: stored.software_version.clone(),
+        machine_version: machine_version(stored.machine_version),
     })
 }
 
-fn join(stored: &pb::Join) -> Read<Join> {
+fn join(stored: &pb::Join) -> DecodeResult<Join> {
     Ok(Join {
         request_id: request_id(stored.request_id.as_ref())?,
         node: name(&stored.node, "node")?,
         site: site(stored.site.as_ref())?,
         addresses: addresses(stored.addresses.as_ref())?,
         profile: profile(stored.profile)?,
-        program: stored.program.clone(),
-        machine: machine_version(stored.machine_version),
+        software_version: stored.software_version.clone(),
+        machine_version: machine_version(stored.machine_version),
     })
 }
 
-fn node_address(stored: &pb::NodeAddress) -> Read<NodeAddress> {
-    Ok(NodeAddress {
+fn node_address(stored: &pb::NodeAddress) -> DecodeResult<AnnounceNode> {
+    Ok(AnnounceNode {
         node: NodeId(stored.node),
         addresses: addresses(stored.addresses.as_ref())?,
         profile: profile(stored.profile)?,
-        program: stored.program.clone(),
-        machine: machine_version(stored.machine_version),
+        software_version: stored.software_version.clone(),
+        machine_version: machine_version(stored.machine_version),
     })
 }
 
-fn replace_site(stored: &pb::ReplaceSite) -> Read<ReplaceSite> {
+fn replace_site(stored: &pb::ReplaceSite) -> DecodeResult<ReplaceSite> {
     Ok(ReplaceSite {
         request_id: request_id(stored.request_id.as_ref())?,
         by: name(&stored.by, "by")?,
@@ -217,52 +217,52 @@ fn replace_site(stored: &pb::ReplaceSite) -> Read<ReplaceSite> {
     })
 }
 
-fn place(stored: Option<&pb::Place>) -> Read<Place> {
-    use pb::place::Place as Stored;
-    let stored = need(stored, "target")?;
-    Ok(match need(stored.place.as_ref(), "target.target")? {
-        Stored::Node(node) => Place::Node(NodeId(*node)),
-        Stored::Site(site) => Place::Site(name(site, "place.site")?),
+fn drain_target(stored: Option<&pb::DrainTarget>) -> DecodeResult<DrainTarget> {
+    use pb::drain_target::Target as Stored;
+    let stored = required(stored, "target")?;
+    Ok(match required(stored.target.as_ref(), "target.target")? {
+        Stored::Node(node) => DrainTarget::Node(NodeId(*node)),
+        Stored::Site(site) => DrainTarget::Site(name(site, "place.site")?),
     })
 }
 
-fn drain(stored: &pb::Drain) -> Read<Drain> {
+fn drain(stored: &pb::Drain) -> DecodeResult<Drain> {
     Ok(Drain {
         request_id: request_id(stored.request_id.as_ref())?,
         by: name(&stored.by, "by")?,
-        place: place(stored.place.as_ref())?,
+        target: drain_target(stored.target.as_ref())?,
         reason: stored.reason.clone(),
         spread_ms: stored.spread_ms,
     })
 }
 
-fn resume(stored: &pb::Resume) -> Read<Resume> {
+fn resume(stored: &pb::Resume) -> DecodeResult<Resume> {
     Ok(Resume {
         request_id: request_id(stored.request_id.as_ref())?,
         by: name(&stored.by, "by")?,
-        place: place(stored.place.as_ref())?,
+        target: drain_target(stored.target.as_ref())?,
     })
 }
 
-fn cell_votes(stored: &pb::CellVotes) -> Read<(CellId, BTreeSet<SiteId>)> {
+fn voter_sites(stored: &pb::CellVoterSites) -> DecodeResult<(CellId, BTreeSet<SiteId>)> {
     let sites = stored.sites.iter().map(|site| name(site, "voter_sites.site"));
-    Ok((CellId(stored.cell), sites.collect::<Read<_>>()?))
+    Ok((CellId(stored.cell), sites.collect::<DecodeResult<_>>()?))
 }
 
-pub(crate) fn layout(stored: &pb::Layout) -> Read<Layout> {
+pub(crate) fn layout(stored: &pb::Layout) -> DecodeResult<Layout> {
     Ok(Layout {
         version: stored.version,
         wall_ms: stored.wall_ms,
         by: name(&stored.by, "layout.by")?,
-        votes: stored.votes.iter().map(cell_votes).collect::<Read<_>>()?,
+        voter_sites: stored.voter_sites.iter().map(voter_sites).collect::<DecodeResult<_>>()?,
     })
 }
 
-fn stage_layout(stored: &pb::StageLayout) -> Read<StageLayout> {
+fn stage_layout(stored: &pb::StageLayout) -> DecodeResult<StageLayout> {
     use pb::stage_layout::Change as Stored;
-    let change = match need(stored.change.as_ref(), "change")? {
+    let change = match required(stored.change.as_ref(), "change")? {
         Stored::Assign(votes) => {
-            let (cell, sites) = cell_votes(votes)?;
+            let (cell, sites) = voter_sites(votes)?;
             LayoutChange::Assign { cell, sites }
         }
         Stored::Restore(version) => LayoutChange::Restore { version: *version },
@@ -275,7 +275,7 @@ fn stage_layout(stored: &pb::StageLayout) -> Read<StageLayout> {
     })
 }
 
-fn create_cell(stored: &pb::CreateCell) -> Read<CreateCell> {
+fn create_cell(stored: &pb::CreateCell) -> DecodeResult<CreateCell> {
     Ok(CreateCell {
         request_id: request_id(stored.request_id.as_ref())?,
         by: name(&stored.by, "by")?,
@@ -285,13 +285,13 @@ fn create_cell(stored: &pb::CreateCell) -> Read<CreateCell> {
     })
 }
 
-fn apply_plan(stored: &pb::ApplyPlan) -> Read<ApplyPlan> {
-    Ok(ApplyPlan {
+fn apply_routing_config(stored: &pb::ApplyRoutingConfig) -> DecodeResult<ApplyRoutingConfig> {
+    Ok(ApplyRoutingConfig {
         request_id: request_id(stored.request_id.as_ref())?,
         by: name(&stored.by, "by")?,
-        expected: PlanVersion(stored.expected),
-        plan: Arc::new(crate::plan::plan_from_wire(need(
-            stored.plan.as_ref(),
+        expected: RoutingConfigVersion(stored.expected_version),
+        plan: Arc::new(crate::routing_config::plan_from_wire(required(
+            stored.config.as_ref(),
             "config",
         )?)?),
     })

@@ -8,17 +8,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use ::pb::store::v1::{self as pb, control_entry::Command as Stored};
 use domain::control::SiteState;
 use domain::control::command::{
-    Addresses, ApplyLayout, ApplyPlan, ControlCommand, ControlEntry, CreateCell, Drain, Found,
-    Join, LayoutChange, NodeAddress, Place, PlaceCell, Profile, RemoveNode, ReplaceSite, Resume,
-    RetireNode, SiteProfile, StageLayout,
+    NodeAddresses, ApplyLayout, ApplyRoutingConfig, ControlCommand, ControlEntry, CreateCell, Drain, BootstrapCluster,
+    Join, LayoutChange, AnnounceNode, DrainTarget, PlaceCell, TimingProfile, RemoveNode, ReplaceSite, Resume,
+    DecommissionNode, SiteDescriptor, StageLayout,
 };
-use domain::control::distance::Away;
+use domain::control::rtt::SiteRtts;
 use domain::control::layout::Layout;
 use domain::ids::{CellId, NodeId, SiteId};
 
 use super::CONTROL_ENTRY_FORMAT;
-use crate::cell::moves::agent_seats_to_wire;
-use crate::error::machine_to_wire;
+use crate::cell::migration::agent_placements_to_wire;
+use crate::error::machine_version_to_wire;
 use crate::ids::request_id_to_wire;
 
 pub(super) fn entry(entry: &ControlEntry) -> pb::ControlEntry {
@@ -26,68 +26,68 @@ pub(super) fn entry(entry: &ControlEntry) -> pb::ControlEntry {
         format: CONTROL_ENTRY_FORMAT,
         at_ms: entry.at.0,
         wall_ms: entry.wall_ms,
-        machine_version: machine_to_wire(entry.command.since()),
+        machine_version: machine_version_to_wire(entry.command.min_version()),
         command: Some(command(&entry.command)),
     }
 }
 
 fn command(command: &ControlCommand) -> Stored {
     match command {
-        ControlCommand::Found(asked) => Stored::Found(found(asked)),
-        ControlCommand::Join(asked) => Stored::Join(join(asked)),
+        ControlCommand::Found(cmd) => Stored::Bootstrap(bootstrap(cmd)),
+        ControlCommand::Join(cmd) => Stored::Join(join(cmd)),
         ControlCommand::NodeAddress(moved) => Stored::NodeAddress(node_address(moved)),
-        ControlCommand::RetireNode(asked) => Stored::RetireNode(retire_node(asked)),
-        ControlCommand::ReplaceSite(asked) => Stored::ReplaceSite(replace_site(asked)),
-        ControlCommand::RemoveNode(asked) => Stored::RemoveNode(remove_node(asked)),
-        ControlCommand::Drain(asked) => Stored::Drain(drain(asked)),
-        ControlCommand::Resume(asked) => Stored::Resume(resume(asked)),
-        ControlCommand::Refound(asked) => Stored::Refound(pb::Refound {
-            cluster: asked.cluster.to_string(),
-            node: asked.node.0,
-            kept: asked.kept.iter().map(|cell| cell.0).collect(),
+        ControlCommand::RetireNode(cmd) => Stored::DecommissionNode(decommission_node(cmd)),
+        ControlCommand::ReplaceSite(cmd) => Stored::ReplaceSite(replace_site(cmd)),
+        ControlCommand::RemoveNode(cmd) => Stored::RemoveNode(remove_node(cmd)),
+        ControlCommand::Drain(cmd) => Stored::Drain(drain(cmd)),
+        ControlCommand::Resume(cmd) => Stored::Resume(resume(cmd)),
+        ControlCommand::Refound(cmd) => Stored::ForceNewCluster(pb::ForceNewCluster {
+            cluster: cmd.cluster.to_string(),
+            node: cmd.node.0,
+            surviving_cells: cmd.surviving_cells.iter().map(|cell| cell.0).collect(),
         }),
-        ControlCommand::StageLayout(asked) => Stored::StageLayout(stage_layout(asked)),
-        ControlCommand::ApplyLayout(asked) => Stored::ApplyLayout(apply_layout(asked)),
-        ControlCommand::CreateCell(asked) => Stored::CreateCell(create_cell(asked)),
+        ControlCommand::StageLayout(cmd) => Stored::StageLayout(stage_layout(cmd)),
+        ControlCommand::ApplyLayout(cmd) => Stored::ApplyLayout(apply_layout(cmd)),
+        ControlCommand::CreateCell(cmd) => Stored::CreateCell(create_cell(cmd)),
         ControlCommand::PlaceCell(placed) => Stored::PlaceCell(place_cell(placed)),
         ControlCommand::CellRunning { cell } => {
             Stored::CellRunning(pb::CellRunning { cell: cell.0 })
         }
-        ControlCommand::ApplyPlan(asked) => Stored::ApplyPlan(apply_plan(asked)),
-        ControlCommand::GiveUpCell(asked) => Stored::GiveUpCell(pb::GiveUpCell {
-            request_id: Some(request_id_to_wire(&asked.request_id)),
-            by: asked.by.to_string(),
-            cell: asked.cell.0,
+        ControlCommand::ApplyPlan(cmd) => Stored::ApplyRoutingConfig(apply_routing_config(cmd)),
+        ControlCommand::GiveUpCell(cmd) => Stored::AbandonCell(pb::AbandonCell {
+            request_id: Some(request_id_to_wire(&cmd.request_id)),
+            by: cmd.by.to_string(),
+            cell: cmd.cell.0,
         }),
         ControlCommand::MoveRegion { region, cell } => Stored::MoveRegion(pb::MoveRegion {
             region: region.to_string(),
             cell: cell.0,
         }),
         ControlCommand::MoveAgents(agents) => Stored::MoveAgents(pb::MoveAgents {
-            agents: agent_seats_to_wire(agents),
+            agents: agent_placements_to_wire(agents),
         }),
-        ControlCommand::DeclareSite { site, state } => Stored::DeclareSite(pb::DeclareSite {
+        ControlCommand::SetSiteState { site, state } => Stored::DeclareSite(pb::DeclareSite {
             site: site.to_string(),
             state: site_state(*state).into(),
         }),
-        ControlCommand::DeclareNode { node, absent } => Stored::DeclareNode(pb::DeclareNode {
+        ControlCommand::SetNodeAbsent { node, absent } => Stored::DeclareNode(pb::DeclareNode {
             node: node.0,
             absent: *absent,
         }),
-        ControlCommand::MeasureSite { site, away_ms } => Stored::MeasureSite(pb::MeasureSite {
+        ControlCommand::RecordSiteRtts { site, rtt_ms } => Stored::MeasureSite(pb::MeasureSite {
             site: site.to_string(),
-            away: away(away_ms),
+            rtts: site_rtts(rtt_ms),
         }),
     }
 }
 
 /// Encodes the round-trip times to other sites.
-pub fn away(away_ms: &Away) -> Vec<pb::SiteDistance> {
-    let ways = away_ms.iter().map(|(site, ms)| pb::SiteDistance {
+pub fn site_rtts(away_ms: &SiteRtts) -> Vec<pb::SiteRtt> {
+    let rtts = away_ms.iter().map(|(site, ms)| pb::SiteRtt {
         site: site.to_string(),
-        ms: *ms,
+        rtt_ms: *ms,
     });
-    ways.collect()
+    rtts.collect()
 }
 
 pub(crate) fn site_state(state: SiteState) -> pb::SiteState {
@@ -95,19 +95,19 @@ pub(crate) fn site_state(state: SiteState) -> pb::SiteState {
         SiteState::Up => pb::SiteState::Up,
         SiteState::Degraded => pb::SiteState::Degraded,
         SiteState::Down => pb::SiteState::Down,
-        SiteState::GivenUp => pb::SiteState::GivenUp,
+        SiteState::ExtendedOutage => pb::SiteState::Evicted,
     }
 }
 
-pub(crate) fn profile(profile: Profile) -> pb::Profile {
+pub(crate) fn profile(profile: TimingProfile) -> pb::Profile {
     match profile {
-        Profile::Lan => pb::Profile::Lan,
-        Profile::Regional => pb::Profile::Regional,
-        Profile::Global => pb::Profile::Global,
+        TimingProfile::Lan => pb::Profile::Lan,
+        TimingProfile::Regional => pb::Profile::Regional,
+        TimingProfile::Global => pb::Profile::Global,
     }
 }
 
-pub(crate) fn addresses(addresses: &Addresses) -> pb::Addresses {
+pub(crate) fn addresses(addresses: &NodeAddresses) -> pb::Addresses {
     pb::Addresses {
         peer: addresses.peer.clone(),
         api: addresses.api.clone(),
@@ -124,24 +124,24 @@ pub(crate) fn members(members: &BTreeMap<SiteId, NodeId>) -> Vec<pb::Member> {
         .collect()
 }
 
-fn site(site: &SiteProfile) -> pb::SiteProfile {
+fn site(site: &SiteDescriptor) -> pb::SiteProfile {
     pb::SiteProfile {
         site: site.site.to_string(),
         time_zone: site.time_zone.clone(),
     }
 }
 
-fn found(found: &Found) -> pb::Found {
-    pb::Found {
-        cluster: found.cluster.to_string(),
-        cluster_name: found.cluster_name.clone(),
-        profile: profile(found.profile).into(),
-        one_cell: found.one_cell,
-        node: found.node.to_string(),
-        site: Some(site(&found.site)),
-        addresses: Some(addresses(&found.addresses)),
-        program: found.program.clone(),
-        machine_version: machine_to_wire(found.machine),
+fn bootstrap(bootstrap: &BootstrapCluster) -> pb::Bootstrap {
+    pb::Bootstrap {
+        cluster: bootstrap.cluster.to_string(),
+        cluster_name: bootstrap.cluster_name.clone(),
+        profile: profile(bootstrap.profile).into(),
+        one_cell: bootstrap.one_cell,
+        node: bootstrap.node.to_string(),
+        site: Some(site(&bootstrap.site)),
+        addresses: Some(addresses(&bootstrap.addresses)),
+        software_version: bootstrap.software_version.clone(),
+        machine_version: machine_version_to_wire(bootstrap.machine_version),
     }
 }
 
@@ -152,27 +152,27 @@ fn join(join: &Join) -> pb::Join {
         site: Some(site(&join.site)),
         addresses: Some(addresses(&join.addresses)),
         profile: profile(join.profile).into(),
-        program: join.program.clone(),
-        machine_version: machine_to_wire(join.machine),
+        software_version: join.software_version.clone(),
+        machine_version: machine_version_to_wire(join.machine_version),
     }
 }
 
-fn node_address(moved: &NodeAddress) -> pb::NodeAddress {
+fn node_address(cmd: &AnnounceNode) -> pb::NodeAddress {
     pb::NodeAddress {
-        node: moved.node.0,
-        addresses: Some(addresses(&moved.addresses)),
-        profile: profile(moved.profile).into(),
-        program: moved.program.clone(),
-        machine_version: machine_to_wire(moved.machine),
+        node: cmd.node.0,
+        addresses: Some(addresses(&cmd.addresses)),
+        profile: profile(cmd.profile).into(),
+        software_version: cmd.software_version.clone(),
+        machine_version: machine_version_to_wire(cmd.machine_version),
     }
 }
 
-fn retire_node(retire: &RetireNode) -> pb::RetireNode {
-    pb::RetireNode {
-        request_id: Some(request_id_to_wire(&retire.request_id)),
-        by: retire.by.to_string(),
-        node: retire.node.0,
-        successor: retire.successor.map(|node| node.0),
+fn decommission_node(cmd: &DecommissionNode) -> pb::DecommissionNode {
+    pb::DecommissionNode {
+        request_id: Some(request_id_to_wire(&cmd.request_id)),
+        by: cmd.by.to_string(),
+        node: cmd.node.0,
+        successor: cmd.successor.map(|node| node.0),
     }
 }
 
@@ -194,12 +194,12 @@ fn replace_site(replace: &ReplaceSite) -> pb::ReplaceSite {
     }
 }
 
-fn place(place: &Place) -> pb::Place {
-    use pb::place::Place as Stored;
-    pb::Place {
-        place: Some(match place {
-            Place::Node(node) => Stored::Node(node.0),
-            Place::Site(site) => Stored::Site(site.to_string()),
+fn drain_target(drain_target: &DrainTarget) -> pb::DrainTarget {
+    use pb::drain_target::Target as Stored;
+    pb::DrainTarget {
+        target: Some(match drain_target {
+            DrainTarget::Node(node) => Stored::Node(node.0),
+            DrainTarget::Site(site) => Stored::Site(site.to_string()),
         }),
     }
 }
@@ -208,7 +208,7 @@ fn drain(drain: &Drain) -> pb::Drain {
     pb::Drain {
         request_id: Some(request_id_to_wire(&drain.request_id)),
         by: drain.by.to_string(),
-        place: Some(place(&drain.place)),
+        target: Some(drain_target(&drain.target)),
         reason: drain.reason.clone(),
         spread_ms: drain.spread_ms,
     }
@@ -218,24 +218,24 @@ fn resume(resume: &Resume) -> pb::Resume {
     pb::Resume {
         request_id: Some(request_id_to_wire(&resume.request_id)),
         by: resume.by.to_string(),
-        place: Some(place(&resume.place)),
+        target: Some(drain_target(&resume.target)),
     }
 }
 
-fn cell_votes(cell: CellId, sites: &BTreeSet<SiteId>) -> pb::CellVotes {
-    pb::CellVotes {
+fn voter_sites(cell: CellId, sites: &BTreeSet<SiteId>) -> pb::CellVoterSites {
+    pb::CellVoterSites {
         cell: cell.0,
         sites: sites.iter().map(ToString::to_string).collect(),
     }
 }
 
 pub(crate) fn layout(layout: &Layout) -> pb::Layout {
-    let votes = layout.votes.iter();
+    let votes = layout.voter_sites.iter();
     pb::Layout {
         version: layout.version,
         wall_ms: layout.wall_ms,
         by: layout.by.to_string(),
-        votes: votes.map(|(id, sites)| cell_votes(*id, sites)).collect(),
+        voter_sites: votes.map(|(id, sites)| voter_sites(*id, sites)).collect(),
     }
 }
 
@@ -245,7 +245,7 @@ fn stage_layout(stage: &StageLayout) -> pb::StageLayout {
         request_id: Some(request_id_to_wire(&stage.request_id)),
         by: stage.by.to_string(),
         change: Some(match &stage.change {
-            LayoutChange::Assign { cell, sites } => Stored::Assign(cell_votes(*cell, sites)),
+            LayoutChange::Assign { cell, sites } => Stored::Assign(voter_sites(*cell, sites)),
             LayoutChange::Restore { version } => Stored::Restore(*version),
             LayoutChange::Discard => Stored::Discard(pb::DiscardLayout {}),
         }),
@@ -274,15 +274,15 @@ fn place_cell(placed: &PlaceCell) -> pb::PlaceCell {
     pb::PlaceCell {
         cell: placed.cell.0,
         members: members(&placed.members),
-        deputies: members(&placed.deputies),
+        secondary_voters: members(&placed.secondary_voters),
     }
 }
 
-fn apply_plan(apply: &ApplyPlan) -> pb::ApplyPlan {
-    pb::ApplyPlan {
+fn apply_routing_config(apply: &ApplyRoutingConfig) -> pb::ApplyRoutingConfig {
+    pb::ApplyRoutingConfig {
         request_id: Some(request_id_to_wire(&apply.request_id)),
         by: apply.by.to_string(),
-        expected: apply.expected.0,
-        plan: Some(crate::plan::plan_to_wire(&apply.plan)),
+        expected_version: apply.expected.0,
+        config: Some(crate::routing_config::plan_to_wire(&apply.plan)),
     }
 }

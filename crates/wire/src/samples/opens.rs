@@ -1,9 +1,9 @@
 //! Proptest strategies for `Open` commands, including the fields that the leader adds. They
 //! generate every optional field.
 
-use domain::cell::command::{Command, Decided, Open, OutOfHours, Says, Sort};
-use domain::ids::{CellId, PlanVersion};
-use domain::plan::{CustomerAttribute, Urgency};
+use domain::cell::command::{Command, RoutingHookResult, Open, OutOfHours, IntakeMatches, Classify};
+use domain::ids::{CellId, RoutingConfigVersion};
+use domain::routing_config::{CustomerAttribute, Priority};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -15,21 +15,21 @@ pub(super) fn opening_commands() -> impl Strategy<Value = Command> {
         opens().prop_map(Command::Open),
         (conversations(), opens()).prop_map(|(conversation, open)| {
             let open = Box::new(open);
-            Command::Sort(Sort { conversation, open })
+            Command::Classify(Classify { conversation, open })
         }),
     ]
 }
 
 fn opens() -> impl Strategy<Value = Open> {
-    let of_customer = (request_ids(), names(), names(), texts(), names());
-    let of_work = (
+    let cell_for_customer = (request_ids(), names(), names(), texts(), names());
+    let work_event = (
         proptest::option::of(names()),
         proptest::option::of(names()),
         vec(texts(), 0..3),
         any::<u64>(),
         vec(attributes(), 0..3),
     );
-    let of_message = (
+    let message_fields = (
         any::<bool>(),
         proptest::option::of(bodies()),
         any::<u64>(),
@@ -42,7 +42,7 @@ fn opens() -> impl Strategy<Value = Open> {
             proptest::option::of(decisions()),
         ),
     );
-    (of_customer, of_work, of_message).prop_map(|(customer, work, message)| Open {
+    (cell_for_customer, work_event, message_fields).prop_map(|(customer, work, message)| Open {
         request_id: customer.0,
         account: customer.1,
         customer: customer.2,
@@ -58,13 +58,13 @@ fn opens() -> impl Strategy<Value = Open> {
         sent_ms: message.2,
         instance: message.3,
         previous: None,
-        free_in: message.4.map(CellId),
-        served_by: message.5.2,
+        cleared_by_cell: message.4.map(CellId),
+        last_agent: message.5.2,
         staffed_elsewhere: message.0,
-        decided: message.5.3.map(Box::new),
-        says: message.5.1.map(|(plan, rows)| {
-            let plan = PlanVersion(plan);
-            Box::new(Says { plan, rows })
+        hook_result: message.5.3.map(Box::new),
+        intake_matches: message.5.1.map(|(config_version, rows)| {
+            let config_version = RoutingConfigVersion(config_version);
+            Box::new(IntakeMatches { config_version, rows })
         }),
         closed: message.5.0.map(|(queue, opens_wall_ms)| {
             Box::new(OutOfHours {
@@ -82,13 +82,13 @@ fn attributes() -> impl Strategy<Value = CustomerAttribute> {
     })
 }
 
-fn decisions() -> impl Strategy<Value = Decided> {
-    let urgency = proptest::sample::select(vec![Urgency::Emergency, Urgency::Background]);
+fn decisions() -> impl Strategy<Value = RoutingHookResult> {
+    let priority = proptest::sample::select(vec![Priority::Emergency, Priority::Background]);
     let queue = proptest::option::of(names());
-    (queue, proptest::option::of(urgency), any::<u64>()).prop_map(|(queue, urgency, boost_ms)| {
-        Decided {
+    (queue, proptest::option::of(priority), any::<u64>()).prop_map(|(queue, priority, boost_ms)| {
+        RoutingHookResult {
             queue,
-            urgency,
+            priority,
             boost_ms,
         }
     })

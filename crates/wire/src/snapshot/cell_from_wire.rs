@@ -7,92 +7,92 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ::pb::store::v1::{self as pb, cell_record::Record as Body};
-use domain::cell::Part;
-use domain::cell::agent::{Agent, ChannelPause, SetBy};
+use domain::cell::SnapshotRecord;
+use domain::cell::agent::{Agent, ChannelBackoff, StatusOverride};
 use domain::cell::archive::{ArchiveRecord, ArchivedRange};
-use domain::cell::busy::BusyDay;
+use domain::cell::occupancy::OccupancyDay;
 use domain::cell::checkpoint::{Checkpoint, Digest};
-use domain::cell::derived::LineKey;
-use domain::cell::floor::{
-    CustomerRecord, EndedOffer, OfferOutcome, QueueRecord, RecentSlice, SpikeSecond, Steered,
+use domain::cell::indexes::QueueSortKey;
+use domain::cell::queue_stats::{
+    CustomerRecord, EndedOffer, OfferOutcome, QueueRecord, RecentSlice, SpikeSecond, QueueOverride,
     Totals,
 };
-use domain::cell::lately::HandledMinute;
-use domain::cell::meta::{Extension, LeaderRecord, Meta};
-use domain::cell::reply::{Done, LoggedIn, Opened, Owned, Sent, Ticked};
-use domain::cell::requests::{Principal, Remembered};
+use domain::cell::hourly_usage::HandledMinute;
+use domain::cell::meta::{TimerExtension, LeaderRecord, Meta};
+use domain::cell::reply::{CommandResult, LoggedIn, Opened, Owned, Sent, Ticked};
+use domain::cell::idempotency::{Principal, IdempotencyRecord};
 use domain::ids::{
-    AccountId, CellId, CellTime, LogIndex, OwnerEpoch, PlanVersion, Sequence, Session,
+    AccountId, CellId, CellTimeChecker, LogIndex, OwnerEpoch, RoutingConfigVersion, Sequence, Session,
 };
-use domain::plan::Residency;
+use domain::routing_config::Residency;
 
 use super::CELL_FORMAT;
-use super::chunks::{ChunkReader, not_whole};
+use super::chunks::{ChunkReader, corrupt_snapshot};
 use super::conversation_from_wire::conversation;
-use crate::cell::across::{claim_answer, claims, guest, slots};
+use crate::cell::cross_cell::{reservation_reply, outbound_requests, remote_agent, inbound_reservations};
 use crate::cell::from_wire::{
-    adopt_plan, held_buckets, intent, lease_state, optional_cell, shift, too_long,
+    versioned_routing_config, owned_buckets, agent_status, lease_state, optional_cell, shift, blocked_queues,
 };
-use crate::cell::group::moved;
-use crate::error::{WireError, check_format, check_machine};
+use crate::cell::assignment::assignment_override;
+use crate::error::{CodecError, check_format, check_machine_version};
 use crate::ids::{
-    bad_enum, conversation as conversation_id, digest, mark, name, need, offer,
-    optional_conversation, request_id, small,
+    bad_enum, conversation as conversation_id, digest, checkpoint_hashes, name, required, offer,
+    optional_conversation, request_id, narrow_u8,
 };
-use crate::plan::from_wire::urgency;
-use crate::plan::{agent_from_wire, queue_from_wire, residency};
+use crate::routing_config::from_wire::priority;
+use crate::routing_config::{agent_from_wire, queue_from_wire, residency};
 
-pub(super) type Read<T> = Result<T, WireError>;
+pub(super) type DecodeResult<T> = Result<T, CodecError>;
 
-pub(super) fn parts<C: AsRef<[u8]>>(chunks: &[C]) -> Read<Vec<Part>> {
+pub(super) fn records<C: AsRef<[u8]>>(chunks: &[C]) -> DecodeResult<Vec<SnapshotRecord>> {
     let mut reader = ChunkReader::new(chunks);
-    let mut next = || -> Read<Option<Body>> {
+    let mut next = || -> DecodeResult<Option<Body>> {
         let record = reader.next::<pb::CellRecord>()?;
         record
-            .map(|record| need(record.record, "record"))
+            .map(|record| required(record.record, "record"))
             .transpose()
     };
-    let mut parts = Vec::new();
+    let mut records = Vec::new();
     loop {
         match next()? {
-            None => return Err(not_whole("the tail record is missing")),
-            Some(Body::Tail(tail)) if tail.records == parts.len() as u64 => break,
-            Some(Body::Tail(_)) => return Err(not_whole("the record count does not match the tail record")),
-            Some(record) => parts.push(part(&record)?),
+            None => return Err(corrupt_snapshot("the tail record is missing")),
+            Some(Body::Tail(tail)) if tail.records == records.len() as u64 => break,
+            Some(Body::Tail(_)) => return Err(corrupt_snapshot("the record count does not match the tail record")),
+            Some(record) => records.push(snapshot_record(&record)?),
         }
     }
     match next()? {
-        None => Ok(parts),
-        Some(_) => Err(not_whole("there is data after the tail record")),
+        None => Ok(records),
+        Some(_) => Err(corrupt_snapshot("there is data after the tail record")),
     }
 }
 
-fn part(record: &Body) -> Read<Part> {
+fn snapshot_record(record: &Body) -> DecodeResult<SnapshotRecord> {
     Ok(match record {
-        Body::Head(stored) => Part::Meta(Box::new(head(stored)?)),
-        Body::Plan(stored) => Part::Plan(adopt_plan(stored)?),
-        Body::Queue(stored) => Part::Queue(Arc::new(queue(stored)?)),
-        Body::Agent(stored) => Part::Agent(Arc::new(agent(stored)?)),
-        Body::EndedOffer(stored) => Part::EndedOffer(ended_offer(stored)?),
-        Body::Claims(stored) => {
-            let (cell, claims) = claims(stored)?;
-            Part::Claims(cell, claims)
+        Body::Head(stored) => SnapshotRecord::Meta(Box::new(head(stored)?)),
+        Body::RoutingConfig(stored) => SnapshotRecord::RoutingConfig(versioned_routing_config(stored)?),
+        Body::Queue(stored) => SnapshotRecord::Queue(Arc::new(queue(stored)?)),
+        Body::Agent(stored) => SnapshotRecord::Agent(Arc::new(agent(stored)?)),
+        Body::EndedOffer(stored) => SnapshotRecord::EndedOffer(ended_offer(stored)?),
+        Body::RemoteRequests(stored) => {
+            let (cell, claims) = outbound_requests(stored)?;
+            SnapshotRecord::RemoteRequests(cell, claims)
         }
-        Body::Slots(stored) => {
-            let (cell, slots) = slots(stored)?;
-            Part::Slots(cell, slots)
+        Body::Reservations(stored) => {
+            let (cell, slots) = inbound_reservations(stored)?;
+            SnapshotRecord::Reservations(cell, slots)
         }
-        Body::Guest(stored) => {
-            let (index, guest) = guest(stored)?;
-            Part::Guest(index, guest)
+        Body::RemoteAgent(stored) => {
+            let (index, guest) = remote_agent(stored)?;
+            SnapshotRecord::RemoteAgent(index, guest)
         }
-        Body::Customer(stored) => Part::Customer(Arc::new(customer(stored)?)),
-        Body::Conversation(stored) => Part::Conversation(Arc::new(conversation(stored)?)),
-        Body::Tail(_) => return Err(not_whole("there is more than one tail record")),
+        Body::Customer(stored) => SnapshotRecord::Customer(Arc::new(customer(stored)?)),
+        Body::Conversation(stored) => SnapshotRecord::Conversation(Arc::new(conversation(stored)?)),
+        Body::Tail(_) => return Err(corrupt_snapshot("there is more than one tail record")),
     })
 }
 
-fn archived(stored: &pb::ArchivedRange) -> Read<ArchivedRange> {
+fn archived(stored: &pb::ArchivedRange) -> DecodeResult<ArchivedRange> {
     Ok(ArchivedRange {
         after: LogIndex(stored.after),
         upto: LogIndex(stored.upto),
@@ -102,15 +102,15 @@ fn archived(stored: &pb::ArchivedRange) -> Read<ArchivedRange> {
     })
 }
 
-fn head(stored: &pb::CellHead) -> Read<Meta> {
+fn head(stored: &pb::CellHead) -> DecodeResult<Meta> {
     check_format(stored.format, CELL_FORMAT)?;
-    let version = check_machine(stored.machine_version)?;
-    let buckets = stored.buckets.as_ref().map(held_buckets).transpose()?;
+    let version = check_machine_version(stored.machine_version)?;
+    let buckets = stored.buckets.as_ref().map(owned_buckets).transpose()?;
     let chain = match stored.chain.is_empty() {
         true => Digest::default(),
         false => digest(&stored.chain, "head.chain")?,
     };
-    let checkpoint = stored.checkpoint.as_ref().map(mark).transpose()?;
+    let checkpoint = stored.checkpoint.as_ref().map(checkpoint_hashes).transpose()?;
     let aliases = stored.aliases.iter();
     let extensions = stored.leader_extensions.iter();
     Ok(Meta {
@@ -118,120 +118,120 @@ fn head(stored: &pb::CellHead) -> Read<Meta> {
         applied: LogIndex(stored.applied),
         version,
         buckets: buckets.map(Box::new),
-        now: CellTime(stored.now_ms),
+        now: CellTimeChecker(stored.now_ms),
         wall_ms: stored.wall_ms,
         more_due: stored.more_due,
         offers: stored.offers,
         conversations: stored.conversations,
         open: stored.open,
-        plan: PlanVersion(stored.plan),
+        config_version: RoutingConfigVersion(stored.config_version),
         aliases: aliases
-            .map(|alias| (PlanVersion(alias.from), PlanVersion(alias.to)))
+            .map(|alias| (RoutingConfigVersion(alias.from), RoutingConfigVersion(alias.to)))
             .collect(),
-        bounds: bounds(&stored.bounds)?,
+        retained_residency: retained_residency(&stored.retained_residency)?,
         leader: LeaderRecord {
             starts: stored.leader_starts,
-            started_at: CellTime(stored.leader_started_at_ms),
+            started_at: CellTimeChecker(stored.leader_started_at_ms),
             series: stored.leader_series,
-            full_since: CellTime(stored.leader_full_since_ms),
+            full_since: CellTimeChecker(stored.leader_timers_reset_ms),
             extensions: extensions
-                .map(|added| Extension {
-                    at: CellTime(added.at_ms),
+                .map(|added| TimerExtension {
+                    at: CellTimeChecker(added.at_ms),
                     ms: added.added_ms,
                 })
                 .collect(),
         },
         archive: ArchiveRecord {
             upto: LogIndex(stored.archived_upto),
-            ranges: stored.archived.iter().map(archived).collect::<Read<_>>()?,
+            ranges: stored.archived.iter().map(archived).collect::<DecodeResult<_>>()?,
         },
         chain,
-        checkpoint: checkpoint.map(|mark| Checkpoint {
-            mark,
-            at: CellTime(stored.checkpoint_at_ms),
-            logged: LogIndex(stored.checkpoint_logged),
+        checkpoint: checkpoint.map(|hashes| Checkpoint {
+            hashes,
+            at: CellTimeChecker(stored.checkpoint_at_ms),
+            logged: LogIndex(stored.checkpoint_entry_index),
         }),
     })
 }
 
-fn bounds(stored: &[pb::KeptBound]) -> Read<BTreeMap<PlanVersion, BTreeMap<AccountId, Residency>>> {
-    let mut bounds = BTreeMap::<_, BTreeMap<_, _>>::new();
-    for bound in stored {
-        let of_plan = bounds.entry(PlanVersion(bound.plan)).or_default();
-        let account = name(&bound.account, "retained_residency.account")?;
-        of_plan.insert(account, residency(&bound.residency)?);
+fn retained_residency(stored: &[pb::RetainedResidency]) -> DecodeResult<BTreeMap<RoutingConfigVersion, BTreeMap<AccountId, Residency>>> {
+    let mut retained_residency = BTreeMap::<_, BTreeMap<_, _>>::new();
+    for retained in stored {
+        let of_plan = retained_residency.entry(RoutingConfigVersion(retained.config_version)).or_default();
+        let account = name(&retained.account, "retained_residency.account")?;
+        of_plan.insert(account, residency(&retained.residency)?);
     }
-    Ok(bounds)
+    Ok(retained_residency)
 }
 
-fn queue(stored: &pb::QueueRecord) -> Read<QueueRecord> {
-    let plan = need(stored.plan.as_ref(), "queue.config")?;
+fn queue(stored: &pb::QueueRecord) -> DecodeResult<QueueRecord> {
+    let plan = required(stored.config.as_ref(), "queue.config")?;
     let mut totals = BTreeMap::new();
     for row in &stored.totals {
-        totals.insert(name(&row.site, "totals.site")?, totals_of(row));
+        totals.insert(name(&row.site, "totals.site")?, totals_row(row));
     }
     let window = stored.window.iter().map(|second| SpikeSecond {
         second: second.second,
         ended: second.ended,
-        lapsed: second.lapsed,
+        expired: second.expired,
     });
     Ok(QueueRecord {
         name: name(&plan.id, "queue.config.id")?,
-        plan: Arc::new(queue_from_wire(plan)?),
-        retired: stored.retired,
+        config: Arc::new(queue_from_wire(plan)?),
+        retired: stored.removed,
         totals,
         recent: stored
             .recent
             .iter()
             .map(recent_slice)
-            .collect::<Read<_>>()?,
+            .collect::<DecodeResult<_>>()?,
         window: window.collect(),
-        spike_since: stored.spike_since_ms.map(CellTime),
-        steered: stored.steered.as_ref().map(steered).transpose()?,
-        aside_from: stored.aside_from.as_ref().map(line_place).transpose()?,
-        widened: small(stored.widened, "queue.overflow_level")?,
+        spike_since: stored.spike_since_ms.map(CellTimeChecker),
+        supervisor_override: stored.supervisor_override.as_ref().map(queue_override).transpose()?,
+        parked_from: stored.parked_from.as_ref().map(queue_sort_key).transpose()?,
+        overflow_steps: narrow_u8(stored.overflow_level, "queue.overflow_level")?,
         requests: stored
             .requests
             .iter()
-            .map(remembered)
-            .collect::<Read<_>>()?,
+            .map(idempotency_record)
+            .collect::<DecodeResult<_>>()?,
     })
 }
 
-fn recent_slice(stored: &pb::RecentSlice) -> Read<RecentSlice> {
-    let totals = need(stored.totals.as_ref(), "recent.totals")?;
+fn recent_slice(stored: &pb::RecentSlice) -> DecodeResult<RecentSlice> {
+    let totals = required(stored.totals.as_ref(), "recent.totals")?;
     Ok(RecentSlice {
         slice: stored.slice,
         site: name(&totals.site, "recent.totals.site")?,
-        totals: totals_of(totals),
+        totals: totals_row(totals),
     })
 }
 
-fn steered(stored: &pb::Steered) -> Read<Box<Steered>> {
-    Ok(Box::new(Steered {
+fn queue_override(stored: &pb::QueueOverride) -> DecodeResult<Box<QueueOverride>> {
+    Ok(Box::new(QueueOverride {
         paused: stored.paused,
         by: name(&stored.by, "supervisor_override.by")?,
-        why: stored.why.as_str().into(),
-        at: CellTime(stored.at_ms),
+        reason: stored.reason.as_str().into(),
+        at: CellTimeChecker(stored.at_ms),
         wall_ms: stored.wall_ms,
     }))
 }
 
-pub(crate) fn line_place(stored: &pb::LinePlace) -> Read<LineKey> {
-    Ok(LineKey {
-        urgency: urgency(stored.urgency)?,
+pub(crate) fn queue_sort_key(stored: &pb::QueueSortKey) -> DecodeResult<QueueSortKey> {
+    Ok(QueueSortKey {
+        priority: priority(stored.priority)?,
         rank: stored.rank_ms,
         index: LogIndex(stored.index),
     })
 }
 
-fn totals_of(stored: &pb::Totals) -> Totals {
+fn totals_row(stored: &pb::Totals) -> Totals {
     Totals {
         entered: stored.entered,
         answered: stored.answered,
-        answered_in: stored.answered_in,
+        answered_in: stored.answered_in_threshold,
         abandoned: stored.abandoned,
-        abandoned_in: stored.abandoned_in,
+        abandoned_in: stored.abandoned_in_threshold,
         abandoned_short: stored.abandoned_short,
         requeued: stored.requeued,
         transferred: stored.transferred,
@@ -244,7 +244,7 @@ fn totals_of(stored: &pb::Totals) -> Totals {
         first_responses: stored.first_responses,
         first_response_ms: stored.first_response_ms,
         offers: stored.offers,
-        offers_lapsed: stored.offers_lapsed,
+        offers_expired: stored.offers_expired,
         offers_declined: stored.offers_declined,
         offers_rescinded: stored.offers_rescinded,
         offers_cancelled: stored.offers_cancelled,
@@ -253,58 +253,58 @@ fn totals_of(stored: &pb::Totals) -> Totals {
     }
 }
 
-fn agent(stored: &pb::AgentRecord) -> Read<Agent> {
-    let profile = need(stored.profile.as_ref(), "agent.profile")?;
-    let next = stored
-        .next
+fn agent(stored: &pb::AgentRecord) -> DecodeResult<Agent> {
+    let profile = required(stored.profile.as_ref(), "agent.profile")?;
+    let next_status = stored
+        .next_status
         .as_ref()
-        .map(|next| intent(Some(next)))
+        .map(|next_status| agent_status(Some(next_status)))
         .transpose()?;
     Ok(Agent {
         name: name(&profile.id, "agent.profile.id")?,
         profile: Arc::new(agent_from_wire(profile)?),
-        moved: stored.moved.as_ref().map(moved).transpose()?,
-        retired: stored.retired,
+        assignment_override: stored.assignment_override.as_ref().map(assignment_override).transpose()?,
+        retired: stored.removed,
         session: stored.session.map(Session),
-        session_since: CellTime(stored.session_since_ms),
+        session_since: CellTimeChecker(stored.session_since_ms),
         devices: stored
             .devices
             .iter()
             .map(|device| name(device, "agent.devices"))
-            .collect::<Read<_>>()?,
+            .collect::<DecodeResult<_>>()?,
         site: name(&stored.site, "agent.site")?,
-        intent: intent(stored.intent.as_ref())?,
-        next,
-        intent_since: CellTime(stored.intent_since_ms),
+        status: agent_status(stored.status.as_ref())?,
+        next_status,
+        status_since: CellTimeChecker(stored.status_since_ms),
         lease: lease_state(stored.lease)?,
-        lease_since: CellTime(stored.lease_since_ms),
-        silent_since: CellTime(stored.silent_since_ms),
-        idle_since: CellTime(stored.idle_since_ms),
+        lease_since: CellTimeChecker(stored.lease_since_ms),
+        silent_since: CellTimeChecker(stored.silent_since_ms),
+        idle_since: CellTimeChecker(stored.idle_since_ms),
         handled: stored.handled,
         worked_ms: stored.worked_ms,
-        busy: stored.busy.iter().map(busy_day).collect(),
-        lately: stored.lately.iter().map(handled_minute).collect(),
-        channels: stored.channels.iter().map(pause).collect::<Read<_>>()?,
+        occupancy_days: stored.daily_occupancy.iter().map(occupancy_day).collect(),
+        hourly_usage: stored.hourly_usage.iter().map(handled_minute).collect(),
+        backoffs: stored.channels.iter().map(channel_backoff).collect::<DecodeResult<_>>()?,
         requests: stored
             .requests
             .iter()
-            .map(remembered)
-            .collect::<Read<_>>()?,
-        deadline: stored.deadline_ms.map(CellTime),
-        set_by: stored.set_by.as_ref().map(set_by).transpose()?,
-        left_seat: stored.left_seat.map(LogIndex),
-        asked_at: LogIndex(stored.asked_at),
-        ramp: stored.ramp_ms.map(CellTime),
+            .map(idempotency_record)
+            .collect::<DecodeResult<_>>()?,
+        deadline: stored.deadline_ms.map(CellTimeChecker),
+        status_override: stored.status_override.as_ref().map(status_override).transpose()?,
+        departed_placement: stored.ended_placement.map(LogIndex),
+        last_offer_index: LogIndex(stored.last_offer_index),
+        ramp: stored.ramp_up_until_ms.map(CellTimeChecker),
         shift: shift(stored.shift)?,
-        too_long: too_long(&stored.too_long)?,
+        no_time_queues: blocked_queues(&stored.blocked_queues)?,
     })
 }
 
-fn busy_day(stored: &pb::BusyDay) -> BusyDay {
-    BusyDay {
+fn occupancy_day(stored: &pb::DailyOccupancy) -> OccupancyDay {
+    OccupancyDay {
         day: stored.day,
-        used: stored.used,
-        units: stored.units,
+        used: stored.used_units,
+        units: stored.total_units,
     }
 }
 
@@ -315,89 +315,89 @@ fn handled_minute(stored: &pb::HandledMinute) -> HandledMinute {
     }
 }
 
-fn set_by(stored: &pb::SetBy) -> Read<Box<SetBy>> {
-    Ok(Box::new(SetBy {
-        staff: name(&stored.staff, "status_override.supervisor")?,
-        why: stored.why.as_str().into(),
-        chosen: intent(stored.chosen.as_ref())?,
-        next: match &stored.next {
-            Some(next) => Some(intent(Some(next))?),
+fn status_override(stored: &pb::StatusOverride) -> DecodeResult<Box<StatusOverride>> {
+    Ok(Box::new(StatusOverride {
+        supervisor: name(&stored.supervisor, "status_override.supervisor")?,
+        reason: stored.reason.as_str().into(),
+        chosen: agent_status(stored.previous_status.as_ref())?,
+        next_status: match &stored.previous_next_status {
+            Some(next) => Some(agent_status(Some(next))?),
             None => None,
         },
     }))
 }
 
-fn pause(stored: &pb::ChannelPause) -> Read<ChannelPause> {
-    Ok(ChannelPause {
+fn channel_backoff(stored: &pb::ChannelBackoff) -> DecodeResult<ChannelBackoff> {
+    Ok(ChannelBackoff {
         channel: name(&stored.channel, "pause.channel")?,
-        misses: stored.misses,
-        pause_ms: stored.pause_ms,
-        missed_at: CellTime(stored.missed_at_ms),
-        until: CellTime(stored.until_ms),
+        misses: stored.missed_offers,
+        backoff_ms: stored.backoff_ms,
+        missed_at: CellTimeChecker(stored.missed_at_ms),
+        until: CellTimeChecker(stored.until_ms),
         not_responding: stored.not_responding,
     })
 }
 
-pub(super) fn remembered(stored: &pb::Remembered) -> Read<Remembered> {
-    use pb::principal::Who;
-    let who = need(
+pub(super) fn idempotency_record(stored: &pb::IdempotencyRecord) -> DecodeResult<IdempotencyRecord> {
+    use pb::principal::Kind;
+    let who = required(
         stored
             .principal
             .as_ref()
-            .and_then(|found| found.who.as_ref()),
+            .and_then(|found| found.kind.as_ref()),
         "principal",
     )?;
     let principal = match who {
-        Who::Customer(_) => Principal::Customer,
-        Who::Agent(agent) => Principal::Agent(name(agent, "principal.agent")?),
-        Who::Bot(_) => Principal::Bot,
-        Who::Staff(staff) => Principal::Staff(name(staff, "principal.supervisor")?),
-        Who::Machine(_) => {
-            return Err(WireError::BadValue {
+        Kind::Customer(_) => Principal::Customer,
+        Kind::Agent(agent) => Principal::Agent(name(agent, "principal.agent")?),
+        Kind::Bot(_) => Principal::Bot,
+        Kind::Supervisor(staff) => Principal::Supervisor(name(staff, "principal.supervisor")?),
+        Kind::Machine(_) => {
+            return Err(CodecError::BadValue {
                 field: "principal",
                 value: 5,
             });
         }
     };
-    Ok(Remembered {
+    Ok(IdempotencyRecord {
         principal,
         id: request_id(stored.id.as_ref())?,
         payload_hash: stored.payload_hash,
-        at: CellTime(stored.at_ms),
-        done: done(need(stored.done.as_ref(), "done")?)?,
+        at: CellTimeChecker(stored.at_ms),
+        result: command_result(required(stored.done.as_ref(), "done")?)?,
     })
 }
 
-fn done(stored: &pb::remembered::Done) -> Read<Done> {
-    use pb::remembered::Done as Stored;
+fn command_result(stored: &pb::idempotency_record::Done) -> DecodeResult<CommandResult> {
+    use pb::idempotency_record::Done as Stored;
     Ok(match stored {
-        Stored::Nothing(_) => Done::Nothing,
-        Stored::Opened(opened) => Done::Opened(Opened {
+        Stored::Nothing(_) => CommandResult::Nothing,
+        Stored::Opened(opened) => CommandResult::Opened(Opened {
             conversation: conversation_id(opened.conversation.as_ref())?,
             queue: name(&opened.queue, "opened.queue")?,
             sequence: opened.sequence.map(Sequence),
             existing: opened.existing,
             text: Arc::from(opened.text.as_str()),
         }),
-        Stored::Sent(sent) => Done::Sent(Sent {
+        Stored::Sent(sent) => CommandResult::Sent(Sent {
             conversation: conversation_id(sent.conversation.as_ref())?,
             sequence: Sequence(sent.sequence),
-            at: CellTime(sent.at_ms),
+            at: CellTimeChecker(sent.at_ms),
             wall_ms: sent.wall_ms,
         }),
-        Stored::LoggedIn(login) => Done::LoggedIn(LoggedIn {
+        Stored::LoggedIn(login) => CommandResult::LoggedIn(LoggedIn {
             session: Session(login.session),
             resumed: login.resumed,
         }),
-        Stored::Owned(owned) => Done::Owned(Owned {
+        Stored::Owned(owned) => CommandResult::Owned(Owned {
             conversation: conversation_id(owned.conversation.as_ref())?,
             owner_epoch: OwnerEpoch(owned.owner_epoch),
         }),
-        Stored::Ticked(ticked) => Done::Ticked(Ticked {
+        Stored::Ticked(ticked) => CommandResult::Ticked(Ticked {
             fired: ticked.fired,
             more_due: ticked.more_due,
         }),
-        Stored::Claimed(answer) => Done::Claimed(claim_answer(answer)?),
+        Stored::ReserveReply(answer) => CommandResult::Reservation(reservation_reply(answer)?),
     })
 }
 
@@ -412,7 +412,7 @@ pub(super) fn outcome(stored: pb::OfferOutcome) -> Option<OfferOutcome> {
     }
 }
 
-fn ended_offer(stored: &pb::EndedOffer) -> Read<EndedOffer> {
+fn ended_offer(stored: &pb::EndedOffer) -> DecodeResult<EndedOffer> {
     let outcome =
         outcome(stored.outcome()).ok_or_else(|| bad_enum("ended_offer.outcome", stored.outcome))?;
     Ok(EndedOffer {
@@ -420,11 +420,11 @@ fn ended_offer(stored: &pb::EndedOffer) -> Read<EndedOffer> {
         conversation: conversation_id(stored.conversation.as_ref())?,
         agent: name(&stored.agent, "ended_offer.agent")?,
         outcome,
-        at: CellTime(stored.at_ms),
+        at: CellTimeChecker(stored.at_ms),
     })
 }
 
-fn customer(stored: &pb::CustomerRecord) -> Read<CustomerRecord> {
+fn customer(stored: &pb::CustomerRecord) -> DecodeResult<CustomerRecord> {
     Ok(CustomerRecord {
         account: name(&stored.account, "customer.account")?,
         customer: name(&stored.customer, "customer.customer")?,
@@ -433,9 +433,9 @@ fn customer(stored: &pb::CustomerRecord) -> Read<CustomerRecord> {
         requests: stored
             .requests
             .iter()
-            .map(remembered)
-            .collect::<Read<_>>()?,
-        busy_in: optional_cell(stored.busy_in),
+            .map(idempotency_record)
+            .collect::<DecodeResult<_>>()?,
+        previous_cell: optional_cell(stored.previous_cell),
     })
 }
 
@@ -446,10 +446,10 @@ mod tests {
 
     #[test]
     fn outsourcer_hourly_usage_round_trips() {
-        let plan = crate::floor::parse(crate::floor::SAMPLE).unwrap();
+        let plan = crate::routing_toml::parse(crate::routing_toml::SAMPLE).unwrap();
         let (name, profile) = plan.agents.into_iter().next().unwrap();
         let mut record = Agent::new(name, Arc::new(profile));
-        record.lately = vec![
+        record.hourly_usage = vec![
             HandledMinute {
                 minute: 7,
                 count: 2,

@@ -3,43 +3,43 @@
 //! Every persistent field is written. The reverse conversion is in `cell_from_wire`.
 
 use ::pb::store::v1::{self as pb, cell_record::Record as Body};
-use domain::cell::Part;
-use domain::cell::agent::{Agent, ChannelPause, SetBy, Shift};
+use domain::cell::SnapshotRecord;
+use domain::cell::agent::{Agent, ChannelBackoff, StatusOverride, Shift};
 use domain::cell::archive::ArchivedRange;
-use domain::cell::busy::BusyDay;
+use domain::cell::occupancy::OccupancyDay;
 use domain::cell::checkpoint::Digest;
-use domain::cell::derived::LineKey;
-use domain::cell::floor::{CustomerRecord, EndedOffer, OfferOutcome, QueueRecord, Steered, Totals};
-use domain::cell::lately::HandledMinute;
+use domain::cell::indexes::QueueSortKey;
+use domain::cell::queue_stats::{CustomerRecord, EndedOffer, OfferOutcome, QueueRecord, QueueOverride, Totals};
+use domain::cell::hourly_usage::HandledMinute;
 use domain::cell::meta::Meta;
-use domain::cell::reply::Done;
-use domain::cell::requests::{Principal, Remembered};
+use domain::cell::reply::CommandResult;
+use domain::cell::idempotency::{Principal, IdempotencyRecord};
 use domain::ids::SiteId;
 
 use super::CELL_FORMAT;
 use super::conversation_to_wire::conversation;
-use crate::cell::across::{claim_answer_to_wire, claims_to_wire, guest_to_wire, slots_to_wire};
-use crate::cell::group::moved_to_wire;
-use crate::cell::to_wire::{adopt_plan, held_buckets, intent, lease_state};
-use crate::error::machine_to_wire;
+use crate::cell::cross_cell::{reservation_reply_to_wire, outbound_requests_to_wire, remote_agent_to_wire, inbound_reservations_to_wire};
+use crate::cell::assignment::assignment_override_to_wire;
+use crate::cell::to_wire::{versioned_routing_config, owned_buckets, agent_status, lease_state};
+use crate::error::machine_version_to_wire;
 use crate::ids::{
-    conversation_to_wire, digest_to_wire, mark_to_wire, offer_to_wire, request_id_to_wire,
+    conversation_to_wire, digest_to_wire, checkpoint_to_wire, offer_to_wire, request_id_to_wire,
 };
-use crate::plan::to_wire::urgency;
-use crate::plan::{agent_to_wire, queue_to_wire, residency_to_wire};
+use crate::routing_config::to_wire::priority;
+use crate::routing_config::{agent_to_wire, queue_to_wire, residency_to_wire};
 
-pub(super) fn record(part: &Part) -> pb::CellRecord {
+pub(super) fn record(part: &SnapshotRecord) -> pb::CellRecord {
     let body = match part {
-        Part::Meta(meta) => Body::Head(head(meta)),
-        Part::Plan(plan) => Body::Plan(adopt_plan(plan)),
-        Part::Queue(found) => Body::Queue(queue(found)),
-        Part::Agent(found) => Body::Agent(agent(found)),
-        Part::EndedOffer(ended) => Body::EndedOffer(ended_offer(ended)),
-        Part::Claims(cell, claims) => Body::Claims(claims_to_wire(*cell, claims)),
-        Part::Slots(cell, slots) => Body::Slots(slots_to_wire(*cell, slots)),
-        Part::Guest(index, guest) => Body::Guest(guest_to_wire(*index, guest)),
-        Part::Customer(found) => Body::Customer(customer(found)),
-        Part::Conversation(found) => Body::Conversation(conversation(found)),
+        SnapshotRecord::Meta(meta) => Body::Head(head(meta)),
+        SnapshotRecord::RoutingConfig(plan) => Body::RoutingConfig(versioned_routing_config(plan)),
+        SnapshotRecord::Queue(value) => Body::Queue(queue(value)),
+        SnapshotRecord::Agent(value) => Body::Agent(agent(value)),
+        SnapshotRecord::EndedOffer(ended) => Body::EndedOffer(ended_offer(ended)),
+        SnapshotRecord::RemoteRequests(cell, claims) => Body::RemoteRequests(outbound_requests_to_wire(*cell, claims)),
+        SnapshotRecord::Reservations(cell, slots) => Body::Reservations(inbound_reservations_to_wire(*cell, slots)),
+        SnapshotRecord::RemoteAgent(index, guest) => Body::RemoteAgent(remote_agent_to_wire(*index, guest)),
+        SnapshotRecord::Customer(value) => Body::Customer(customer(value)),
+        SnapshotRecord::Conversation(value) => Body::Conversation(conversation(value)),
     };
     pb::CellRecord { record: Some(body) }
 }
@@ -55,8 +55,8 @@ fn head(meta: &Meta) -> pb::CellHead {
     let extensions = meta.leader.extensions.iter();
     pb::CellHead {
         format: CELL_FORMAT,
-        machine_version: machine_to_wire(meta.version),
-        buckets: meta.buckets.as_deref().map(held_buckets),
+        machine_version: machine_version_to_wire(meta.version),
+        buckets: meta.buckets.as_deref().map(owned_buckets),
         cell: meta.cell.0,
         applied: meta.applied.0,
         now_ms: meta.now.0,
@@ -65,9 +65,9 @@ fn head(meta: &Meta) -> pb::CellHead {
         offers: meta.offers,
         conversations: meta.conversations,
         open: meta.open,
-        plan: meta.plan.0,
+        config_version: meta.config_version.0,
         aliases: aliases
-            .map(|(from, to)| pb::PlanAlias {
+            .map(|(from, to)| pb::ConfigVersionAlias {
                 from: from.0,
                 to: to.0,
             })
@@ -75,7 +75,7 @@ fn head(meta: &Meta) -> pb::CellHead {
         leader_starts: meta.leader.starts,
         leader_started_at_ms: meta.leader.started_at.0,
         leader_series: meta.leader.series,
-        leader_full_since_ms: meta.leader.full_since.0,
+        leader_timers_reset_ms: meta.leader.full_since.0,
         leader_extensions: extensions
             .map(|added| pb::LeaderExtension {
                 at_ms: added.at.0,
@@ -89,22 +89,22 @@ fn head(meta: &Meta) -> pb::CellHead {
         } else {
             digest_to_wire(meta.chain)
         },
-        checkpoint: meta.checkpoint.map(|found| mark_to_wire(found.mark)),
-        checkpoint_at_ms: meta.checkpoint.map_or(0, |found| found.at.0),
-        checkpoint_logged: meta.checkpoint.map_or(0, |found| found.logged.0),
-        bounds: bounds(meta),
+        checkpoint: meta.checkpoint.map(|value| checkpoint_to_wire(value.hashes)),
+        checkpoint_at_ms: meta.checkpoint.map_or(0, |value| value.at.0),
+        checkpoint_entry_index: meta.checkpoint.map_or(0, |value| value.logged.0),
+        retained_residency: retained_residency(meta),
     }
 }
 
-fn bounds(meta: &Meta) -> Vec<pb::KeptBound> {
-    let bounds = meta.bounds.iter().flat_map(|(plan, bounds)| {
-        bounds.iter().map(|(account, residency)| pb::KeptBound {
-            plan: plan.0,
+fn retained_residency(meta: &Meta) -> Vec<pb::RetainedResidency> {
+    let retained_residency = meta.retained_residency.iter().flat_map(|(plan, retained_residency)| {
+        retained_residency.iter().map(|(account, residency)| pb::RetainedResidency {
+            config_version: plan.0,
             account: account.to_string(),
             residency: residency_to_wire(residency),
         })
     });
-    bounds.collect()
+    retained_residency.collect()
 }
 
 fn archived(range: &ArchivedRange) -> pb::ArchivedRange {
@@ -118,18 +118,18 @@ fn archived(range: &ArchivedRange) -> pb::ArchivedRange {
 }
 
 fn queue(queue: &QueueRecord) -> pb::QueueRecord {
-    let window = queue.window.iter().map(|second| pb::SpikeSecond {
+    let window = queue.window.iter().map(|second| pb::OfferExpiryBucket {
         second: second.second,
         ended: second.ended,
-        lapsed: second.lapsed,
+        expired: second.expired,
     });
     let recent = queue.recent.iter().map(|one| pb::RecentSlice {
         slice: one.slice,
         totals: Some(totals_row(&one.site, &one.totals)),
     });
     pb::QueueRecord {
-        plan: Some(queue_to_wire(queue.name.to_string(), &queue.plan)),
-        retired: queue.retired,
+        config: Some(queue_to_wire(queue.name.to_string(), &queue.config)),
+        removed: queue.retired,
         totals: queue
             .totals
             .iter()
@@ -138,28 +138,28 @@ fn queue(queue: &QueueRecord) -> pb::QueueRecord {
         recent: recent.collect(),
         window: window.collect(),
         spike_since_ms: queue.spike_since.map(|since| since.0),
-        steered: queue.steered.as_deref().map(steered),
-        aside_from: queue.aside_from.map(line_place),
-        widened: queue.widened.into(),
-        requests: queue.requests.iter().map(remembered).collect(),
+        supervisor_override: queue.supervisor_override.as_deref().map(queue_override),
+        parked_from: queue.parked_from.map(queue_sort_key),
+        overflow_level: queue.overflow_steps.into(),
+        requests: queue.requests.iter().map(idempotency_record).collect(),
     }
 }
 
-pub(crate) fn steered(steered: &Steered) -> pb::Steered {
-    pb::Steered {
-        paused: steered.paused,
-        by: steered.by.to_string(),
-        why: steered.why.to_string(),
-        at_ms: steered.at.0,
-        wall_ms: steered.wall_ms,
+pub(crate) fn queue_override(queue_override: &QueueOverride) -> pb::QueueOverride {
+    pb::QueueOverride {
+        paused: queue_override.paused,
+        by: queue_override.by.to_string(),
+        reason: queue_override.reason.to_string(),
+        at_ms: queue_override.at.0,
+        wall_ms: queue_override.wall_ms,
     }
 }
 
-pub(crate) fn line_place(place: LineKey) -> pb::LinePlace {
-    pb::LinePlace {
-        urgency: urgency(place.urgency).into(),
-        rank_ms: place.rank,
-        index: place.index.0,
+pub(crate) fn queue_sort_key(key: QueueSortKey) -> pb::QueueSortKey {
+    pb::QueueSortKey {
+        priority: priority(key.priority).into(),
+        rank_ms: key.rank,
+        index: key.index.0,
     }
 }
 
@@ -168,9 +168,9 @@ fn totals_row(site: &SiteId, totals: &Totals) -> pb::Totals {
         site: site.to_string(),
         entered: totals.entered,
         answered: totals.answered,
-        answered_in: totals.answered_in,
+        answered_in_threshold: totals.answered_in,
         abandoned: totals.abandoned,
-        abandoned_in: totals.abandoned_in,
+        abandoned_in_threshold: totals.abandoned_in,
         abandoned_short: totals.abandoned_short,
         requeued: totals.requeued,
         transferred: totals.transferred,
@@ -183,7 +183,7 @@ fn totals_row(site: &SiteId, totals: &Totals) -> pb::Totals {
         first_responses: totals.first_responses,
         first_response_ms: totals.first_response_ms,
         offers: totals.offers,
-        offers_lapsed: totals.offers_lapsed,
+        offers_expired: totals.offers_expired,
         offers_declined: totals.offers_declined,
         offers_rescinded: totals.offers_rescinded,
         offers_cancelled: totals.offers_cancelled,
@@ -195,40 +195,40 @@ fn totals_row(site: &SiteId, totals: &Totals) -> pb::Totals {
 pub(crate) fn agent(agent: &Agent) -> pb::AgentRecord {
     pb::AgentRecord {
         profile: Some(agent_to_wire(agent.name.to_string(), &agent.profile)),
-        retired: agent.retired,
+        removed: agent.retired,
         session: agent.session.map(|session| session.0),
         session_since_ms: agent.session_since.0,
         devices: agent.devices.iter().map(ToString::to_string).collect(),
         site: agent.site.to_string(),
-        intent: Some(intent(&agent.intent)),
-        next: agent.next.as_ref().map(intent),
-        intent_since_ms: agent.intent_since.0,
+        status: Some(agent_status(&agent.status)),
+        next_status: agent.next_status.as_ref().map(agent_status),
+        status_since_ms: agent.status_since.0,
         lease: lease_state(agent.lease).into(),
         lease_since_ms: agent.lease_since.0,
         silent_since_ms: agent.silent_since.0,
         idle_since_ms: agent.idle_since.0,
         handled: agent.handled,
         worked_ms: agent.worked_ms,
-        busy: agent.busy.iter().map(busy_day).collect(),
-        lately: agent.lately.iter().map(handled_minute).collect(),
-        channels: agent.channels.iter().map(pause).collect(),
-        requests: agent.requests.iter().map(remembered).collect(),
+        daily_occupancy: agent.occupancy_days.iter().map(occupancy_day).collect(),
+        hourly_usage: agent.hourly_usage.iter().map(handled_minute).collect(),
+        channels: agent.backoffs.iter().map(channel_backoff).collect(),
+        requests: agent.requests.iter().map(idempotency_record).collect(),
         deadline_ms: agent.deadline.map(|deadline| deadline.0),
-        set_by: agent.set_by.as_deref().map(set_by),
-        left_seat: agent.left_seat.map(|seat| seat.0),
-        asked_at: agent.asked_at.0,
-        ramp_ms: agent.ramp.map(|until| until.0),
+        status_override: agent.status_override.as_deref().map(status_override),
+        ended_placement: agent.departed_placement.map(|seat| seat.0),
+        last_offer_index: agent.last_offer_index.0,
+        ramp_up_until_ms: agent.ramp.map(|until| until.0),
         shift: shift(agent.shift).into(),
-        too_long: agent.too_long.iter().map(ToString::to_string).collect(),
-        moved: agent.moved.as_deref().map(moved_to_wire),
+        blocked_queues: agent.no_time_queues.iter().map(ToString::to_string).collect(),
+        assignment_override: agent.assignment_override.as_deref().map(assignment_override_to_wire),
     }
 }
 
-fn busy_day(busy: &BusyDay) -> pb::BusyDay {
-    pb::BusyDay {
+fn occupancy_day(busy: &OccupancyDay) -> pb::DailyOccupancy {
+    pb::DailyOccupancy {
         day: busy.day,
-        used: busy.used,
-        units: busy.units,
+        used_units: busy.used,
+        total_units: busy.units,
     }
 }
 
@@ -247,73 +247,73 @@ pub(crate) fn shift(shift: Shift) -> pb::Shift {
     }
 }
 
-fn set_by(set_by: &SetBy) -> pb::SetBy {
-    pb::SetBy {
-        staff: set_by.staff.to_string(),
-        why: set_by.why.to_string(),
-        chosen: Some(intent(&set_by.chosen)),
-        next: set_by.next.as_ref().map(intent),
+fn status_override(status_override: &StatusOverride) -> pb::StatusOverride {
+    pb::StatusOverride {
+        supervisor: status_override.supervisor.to_string(),
+        reason: status_override.reason.to_string(),
+        previous_status: Some(agent_status(&status_override.chosen)),
+        previous_next_status: status_override.next_status.as_ref().map(agent_status),
     }
 }
 
-fn pause(pause: &ChannelPause) -> pb::ChannelPause {
-    pb::ChannelPause {
-        channel: pause.channel.to_string(),
-        misses: pause.misses,
-        pause_ms: pause.pause_ms,
-        missed_at_ms: pause.missed_at.0,
-        until_ms: pause.until.0,
-        not_responding: pause.not_responding,
+fn channel_backoff(channel_backoff: &ChannelBackoff) -> pb::ChannelBackoff {
+    pb::ChannelBackoff {
+        channel: channel_backoff.channel.to_string(),
+        missed_offers: channel_backoff.misses,
+        backoff_ms: channel_backoff.backoff_ms,
+        missed_at_ms: channel_backoff.missed_at.0,
+        until_ms: channel_backoff.until.0,
+        not_responding: channel_backoff.not_responding,
     }
 }
 
-pub(crate) fn remembered(row: &Remembered) -> pb::Remembered {
-    use pb::principal::Who;
+pub(crate) fn idempotency_record(row: &IdempotencyRecord) -> pb::IdempotencyRecord {
+    use pb::principal::Kind;
     let who = match &row.principal {
-        Principal::Customer => Who::Customer(pb::PrincipalCustomer {}),
-        Principal::Agent(agent) => Who::Agent(agent.to_string()),
-        Principal::Bot => Who::Bot(pb::PrincipalBot {}),
-        Principal::Staff(staff) => Who::Staff(staff.to_string()),
+        Principal::Customer => Kind::Customer(pb::PrincipalCustomer {}),
+        Principal::Agent(agent) => Kind::Agent(agent.to_string()),
+        Principal::Bot => Kind::Bot(pb::PrincipalBot {}),
+        Principal::Supervisor(staff) => Kind::Supervisor(staff.to_string()),
     };
-    pb::Remembered {
-        principal: Some(pb::Principal { who: Some(who) }),
+    pb::IdempotencyRecord {
+        principal: Some(pb::Principal { kind: Some(who) }),
         id: Some(request_id_to_wire(&row.id)),
         payload_hash: row.payload_hash,
         at_ms: row.at.0,
-        done: Some(done(&row.done)),
+        done: Some(command_result(&row.result)),
     }
 }
 
-pub(crate) fn done(done: &Done) -> pb::remembered::Done {
-    use pb::remembered::Done as Stored;
-    match done {
-        Done::Nothing => Stored::Nothing(pb::DoneNothing {}),
-        Done::Opened(opened) => Stored::Opened(pb::DoneOpened {
+pub(crate) fn command_result(command_result: &CommandResult) -> pb::idempotency_record::Done {
+    use pb::idempotency_record::Done as Stored;
+    match command_result {
+        CommandResult::Nothing => Stored::Nothing(pb::DoneNothing {}),
+        CommandResult::Opened(opened) => Stored::Opened(pb::DoneOpened {
             conversation: Some(conversation_to_wire(opened.conversation)),
             queue: opened.queue.to_string(),
             sequence: opened.sequence.map(|sequence| sequence.0),
             existing: opened.existing,
             text: opened.text.to_string(),
         }),
-        Done::Sent(sent) => Stored::Sent(pb::DoneSent {
+        CommandResult::Sent(sent) => Stored::Sent(pb::DoneSent {
             conversation: Some(conversation_to_wire(sent.conversation)),
             sequence: sent.sequence.0,
             at_ms: sent.at.0,
             wall_ms: sent.wall_ms,
         }),
-        Done::LoggedIn(login) => Stored::LoggedIn(pb::DoneLoggedIn {
+        CommandResult::LoggedIn(login) => Stored::LoggedIn(pb::DoneLoggedIn {
             session: login.session.0,
             resumed: login.resumed,
         }),
-        Done::Owned(owned) => Stored::Owned(pb::DoneOwned {
+        CommandResult::Owned(owned) => Stored::Owned(pb::DoneOwned {
             conversation: Some(conversation_to_wire(owned.conversation)),
             owner_epoch: owned.owner_epoch.0,
         }),
-        Done::Ticked(ticked) => Stored::Ticked(pb::DoneTicked {
+        CommandResult::Ticked(ticked) => Stored::Ticked(pb::DoneTicked {
             fired: ticked.fired,
             more_due: ticked.more_due,
         }),
-        Done::Claimed(answer) => Stored::Claimed(claim_answer_to_wire(answer)),
+        CommandResult::Reservation(answer) => Stored::ReserveReply(reservation_reply_to_wire(answer)),
     }
 }
 
@@ -343,7 +343,7 @@ fn customer(customer: &CustomerRecord) -> pb::CustomerRecord {
         customer: customer.customer.to_string(),
         open: customer.open.map(conversation_to_wire),
         last: customer.last.map(conversation_to_wire),
-        requests: customer.requests.iter().map(remembered).collect(),
-        busy_in: customer.busy_in.map_or(0, |cell| cell.0),
+        requests: customer.requests.iter().map(idempotency_record).collect(),
+        previous_cell: customer.previous_cell.map_or(0, |cell| cell.0),
     }
 }

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use prost::Message;
 
 use super::CHUNK_BYTES_MAX;
-use crate::error::WireError;
+use crate::error::CodecError;
 
 /// Writes length-prefixed records and splits the output into chunks.
 #[derive(Default)]
@@ -29,11 +29,11 @@ impl ChunkWriter {
             match next() {
                 Some(record) => {
                     self.records += 1;
-                    self.lay(&record);
+                    self.append(&record);
                 }
                 None => {
                     self.ended = true;
-                    self.lay(&tail(self.records));
+                    self.append(&tail(self.records));
                 }
             }
         }
@@ -46,7 +46,7 @@ impl ChunkWriter {
         Some(std::mem::replace(&mut self.pending, rest))
     }
 
-    fn lay(&mut self, record: &impl Message) {
+    fn append(&mut self, record: &impl Message) {
         self.pending
             .reserve(record.encoded_len() + prost::length_delimiter_len(record.encoded_len()));
         record
@@ -61,22 +61,22 @@ pub(super) struct ChunkReader<'c, C> {
     /// The read offset in the first chunk, in bytes.
     at: usize,
     /// The number of unread bytes across all chunks.
-    left: usize,
+    remaining: usize,
 }
 
 impl<'c, C: AsRef<[u8]>> ChunkReader<'c, C> {
     pub(super) fn new(chunks: &'c [C]) -> Self {
-        let left = chunks.iter().map(|chunk| chunk.as_ref().len()).sum();
+        let remaining = chunks.iter().map(|chunk| chunk.as_ref().len()).sum();
         Self {
             chunks,
             at: 0,
-            left,
+            remaining,
         }
     }
 
     /// Returns the next record, or `None` at the end of the last chunk.
-    pub(super) fn next<R: Message + Default>(&mut self) -> Result<Option<R>, WireError> {
-        if self.left == 0 {
+    pub(super) fn next<R: Message + Default>(&mut self) -> Result<Option<R>, CodecError> {
+        if self.remaining == 0 {
             return Ok(None);
         }
         let len = self.length()?;
@@ -85,43 +85,43 @@ impl<'c, C: AsRef<[u8]>> ChunkReader<'c, C> {
     }
 
     /// Reads a record's varint length prefix, which may itself span chunks.
-    fn length(&mut self) -> Result<usize, WireError> {
+    fn length(&mut self) -> Result<usize, CodecError> {
         let mut length = 0_u64;
         for shift in (0..63).step_by(7) {
             let byte = self.take(1)?[0];
             length |= u64::from(byte & 0x7f) << shift;
             if byte & 0x80 == 0 {
                 return usize::try_from(length)
-                    .map_err(|_| not_whole("a record's length is too large"));
+                    .map_err(|_| corrupt_snapshot("a record's length is too large"));
             }
         }
-        Err(not_whole("a record's length prefix is not a valid varint"))
+        Err(corrupt_snapshot("a record's length prefix is not a valid varint"))
     }
 
     /// Returns the next `len` bytes. Copies them only if they span chunks.
-    fn take(&mut self, len: usize) -> Result<Cow<'c, [u8]>, WireError> {
-        if len > self.left {
-            return Err(not_whole("the last record is truncated"));
+    fn take(&mut self, len: usize) -> Result<Cow<'c, [u8]>, CodecError> {
+        if len > self.remaining {
+            return Err(corrupt_snapshot("the last record is truncated"));
         }
-        self.left -= len;
-        let mut across = Vec::new();
+        self.remaining -= len;
+        let mut spanning = Vec::new();
         loop {
             let Some((first, later)) = self.chunks.split_first() else {
-                return Ok(Cow::Owned(across));
+                return Ok(Cow::Owned(spanning));
             };
             let chunk: &'c [u8] = first.as_ref();
-            let wanted = len - across.len();
-            let here = chunk.len() - self.at;
-            if across.is_empty() && wanted <= here && here > 0 {
+            let wanted = len - spanning.len();
+            let available = chunk.len() - self.at;
+            if spanning.is_empty() && wanted <= available && available > 0 {
                 let bytes = &chunk[self.at..self.at + wanted];
                 self.at += wanted;
                 return Ok(Cow::Borrowed(bytes));
             }
-            let taken = wanted.min(here);
-            across.extend_from_slice(&chunk[self.at..self.at + taken]);
+            let taken = wanted.min(available);
+            spanning.extend_from_slice(&chunk[self.at..self.at + taken]);
             self.at += taken;
-            if across.len() == len {
-                return Ok(Cow::Owned(across));
+            if spanning.len() == len {
+                return Ok(Cow::Owned(spanning));
             }
             self.chunks = later;
             self.at = 0;
@@ -129,8 +129,8 @@ impl<'c, C: AsRef<[u8]>> ChunkReader<'c, C> {
     }
 }
 
-pub(super) fn not_whole(reason: &str) -> WireError {
-    WireError::NotWhole {
+pub(super) fn corrupt_snapshot(reason: &str) -> CodecError {
+    CodecError::CorruptSnapshot {
         reason: reason.to_owned(),
     }
 }
@@ -173,12 +173,12 @@ mod tests {
         let mut reader = ChunkReader::new(&bytes);
         assert_eq!(reader.next::<Label>().expect("the record is intact"), Some(label(5)));
         assert_eq!(reader.next::<Label>().expect("the record is intact"), Some(label(300)));
-        let cut = [&whole[..100]];
-        let mut reader = ChunkReader::new(&cut);
+        let truncated = [&whole[..100]];
+        let mut reader = ChunkReader::new(&truncated);
         assert_eq!(reader.next::<Label>().expect("the record is intact"), Some(label(5)));
         assert!(matches!(
             reader.next::<Label>(),
-            Err(WireError::NotWhole { .. })
+            Err(CodecError::CorruptSnapshot { .. })
         ));
     }
 }

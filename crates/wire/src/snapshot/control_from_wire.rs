@@ -7,172 +7,172 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ::pb::store::v1::{self as pb, control_record::Record as Body};
-use domain::control::given_up::GivenUp;
-use domain::control::heirs::Descent;
-use domain::control::home::Seat;
-use domain::control::reply::RequestPlace;
-use domain::control::requests::RequestRow;
-use domain::control::sites::Lost;
-use domain::control::state::{Cell, Cluster, Drained, Leaving, Node, Site, StoredPlan};
-use domain::control::{BUCKETS, ControlDone, ControlParts};
-use domain::ids::{CellId, CellTime, LogIndex, NodeId, PlanVersion, SiteId};
+use domain::control::abandon::AbandonedCell;
+use domain::control::lineage::RegionLineage;
+use domain::control::home::AgentPlacement;
+use domain::control::reply::RequestScope;
+use domain::control::idempotency::ControlRequestRecord;
+use domain::control::sites::SiteFailover;
+use domain::control::state::{CellRecord, ClusterRecord, DrainRecord, DecommissionRecord, NodeRecord, SiteRecord, StoredRoutingConfig};
+use domain::control::{BUCKETS, ControlOutcome, ControlState};
+use domain::ids::{CellId, CellTimeChecker, LogIndex, NodeId, RoutingConfigVersion, SiteId};
 
 use super::CONTROL_FORMAT;
-use super::chunks::{ChunkReader, not_whole};
-use crate::control::from_wire::{addresses, away, cluster, layout, members, profile, site_state};
-use crate::error::{WireError, check_format, machine_version};
-use crate::ids::{name, need, request_id};
+use super::chunks::{ChunkReader, corrupt_snapshot};
+use crate::control::from_wire::{addresses, site_rtts, cluster, layout, members, profile, site_state};
+use crate::error::{CodecError, check_format, machine_version};
+use crate::ids::{name, required, request_id};
 
-type Read<T> = Result<T, WireError>;
+type DecodeResult<T> = Result<T, CodecError>;
 
-pub(super) fn parts<C: AsRef<[u8]>>(chunks: &[C]) -> Read<ControlParts> {
+pub(super) fn control_state<C: AsRef<[u8]>>(chunks: &[C]) -> DecodeResult<ControlState> {
     let mut reader = ChunkReader::new(chunks);
-    let mut next = || -> Read<Option<Body>> {
+    let mut next = || -> DecodeResult<Option<Body>> {
         let record = reader.next::<pb::ControlRecord>()?;
         record
-            .map(|record| need(record.record, "record"))
+            .map(|record| required(record.record, "record"))
             .transpose()
     };
     let Some(Body::Head(stored)) = next()? else {
-        return Err(not_whole("the first record is not a head record"));
+        return Err(corrupt_snapshot("the first record is not a head record"));
     };
-    let mut parts = head(&stored)?;
+    let mut control_state = head(&stored)?;
     let mut records = 1;
     loop {
         match next()? {
-            None => return Err(not_whole("the tail record is missing")),
+            None => return Err(corrupt_snapshot("the tail record is missing")),
             Some(Body::Tail(tail)) if tail.records == records => break,
-            Some(Body::Tail(_)) => return Err(not_whole("the record count does not match the tail record")),
-            Some(record) => load(&mut parts, record)?,
+            Some(Body::Tail(_)) => return Err(corrupt_snapshot("the record count does not match the tail record")),
+            Some(record) => load(&mut control_state, record)?,
         }
         records += 1;
     }
     match next()? {
-        None => Ok(parts),
-        Some(_) => Err(not_whole("there is data after the tail record")),
+        None => Ok(control_state),
+        Some(_) => Err(corrupt_snapshot("there is data after the tail record")),
     }
 }
 
-fn head(stored: &pb::ControlHead) -> Read<ControlParts> {
+fn head(stored: &pb::ControlHead) -> DecodeResult<ControlState> {
     check_format(stored.format, CONTROL_FORMAT)?;
     let cluster = match &stored.cluster {
         None => None,
-        Some(id) => Some(Cluster {
+        Some(id) => Some(ClusterRecord {
             id: cluster(id)?,
             name: stored.cluster_name.clone(),
             profile: profile(stored.profile)?,
             one_cell: stored.one_cell,
         }),
     };
-    let mut parts = ControlParts {
+    let mut control_state = ControlState {
         applied: LogIndex(stored.applied),
-        now: CellTime(stored.now_ms),
+        now: CellTimeChecker(stored.now_ms),
         wall_ms: stored.wall_ms,
         cluster,
         next_node: NodeId(stored.next_node),
         next_cell: CellId(stored.next_cell),
-        ..ControlParts::default()
+        ..ControlState::default()
     };
-    parts.buckets.first = stored.first_cell.map(CellId);
-    parts.layouts.last = stored.layout_version;
-    Ok(parts)
+    control_state.buckets.default_cell = stored.first_cell.map(CellId);
+    control_state.layouts.last_version = stored.layout_version;
+    Ok(control_state)
 }
 
-fn load(parts: &mut ControlParts, record: Body) -> Read<()> {
+fn load(control_state: &mut ControlState, record: Body) -> DecodeResult<()> {
     match record {
-        Body::Head(_) | Body::Tail(_) => return Err(not_whole("there is more than one head record")),
+        Body::Head(_) | Body::Tail(_) => return Err(corrupt_snapshot("there is more than one head record")),
         Body::Site(site) => {
-            let found = Site {
+            let found = SiteRecord {
                 time_zone: site.time_zone.clone(),
                 state: site_state(site.state)?,
                 since_wall_ms: site.since_wall_ms,
-                since: CellTime(site.since_ms),
-                lost: lost(site.lost)?,
+                since: CellTimeChecker(site.since_ms),
+                failover: site_failover(site.failover)?,
                 drained: site.drained.as_ref().map(drained).transpose()?,
-                away_ms: away(&site.away)?,
+                rtt_ms: site_rtts(&site.rtts)?,
             };
-            parts.sites.insert(name(&site.site, "site")?, found);
+            control_state.sites.insert(name(&site.site, "site")?, found);
         }
-        Body::Node(stored) => drop(parts.nodes.insert(NodeId(stored.id), node(&stored)?)),
+        Body::Node(stored) => drop(control_state.nodes.insert(NodeId(stored.id), node(&stored)?)),
         Body::Cell(stored) => {
             let id = CellId(stored.id);
-            parts.cells.insert(id, cell(&stored)?);
-            let left = stored.left_behind.iter();
-            let left = left.map(|account| name(account, "cell.former_accounts"));
-            let left = left.collect::<Read<BTreeSet<_>>>()?;
-            if !left.is_empty() {
-                parts.left_behind.insert(id, left);
+            control_state.cells.insert(id, cell(&stored)?);
+            let stranded = stored.former_accounts.iter();
+            let stranded = stranded.map(|account| name(account, "cell.former_accounts"));
+            let stranded = stranded.collect::<DecodeResult<BTreeSet<_>>>()?;
+            if !stranded.is_empty() {
+                control_state.residual_accounts.insert(id, stranded);
             }
         }
-        Body::GivenUp(stored) => {
-            let gone = given_up(&stored)?;
-            parts.given_up.insert(CellId(stored.id), gone);
+        Body::AbandonedCell(stored) => {
+            let abandoned = abandoned_cell(&stored)?;
+            control_state.abandoned_cells.insert(CellId(stored.id), abandoned);
         }
         Body::Buckets(stored) => {
             let cells = buckets(&stored.runs)?;
             let region: SiteId = name(&stored.region, "region")?;
-            let descent = Descent {
-                heir: stored.heir.map(CellId),
-                earlier: stored.earlier.iter().copied().map(CellId).collect(),
+            let lineage = RegionLineage {
+                successor: stored.successor.map(CellId),
+                previous_cells: stored.former_cells.iter().copied().map(CellId).collect(),
             };
-            if descent != Descent::default() {
-                parts.descents.insert(region.clone(), descent);
+            if lineage != RegionLineage::default() {
+                control_state.lineages.insert(region.clone(), lineage);
             }
-            parts.buckets.regions.insert(region, cells);
+            control_state.buckets.regions.insert(region, cells);
         }
-        Body::Seat(stored) => {
-            let seat = Seat {
+        Body::AgentPlacement(stored) => {
+            let placement = AgentPlacement {
                 cell: CellId(stored.cell),
                 since: LogIndex(stored.since),
             };
-            parts.seats.insert(name(&stored.agent, "agent_placement.agent")?, seat);
+            control_state.agent_placements.insert(name(&stored.agent, "agent_placement.agent")?, placement);
         }
-        Body::Plan(stored) => parts.plans.push(Arc::new(plan(&stored)?)),
-        Body::Layout(stored) => parts.layouts.applied.push(layout(&stored)?),
-        Body::StagedLayout(stored) => parts.layouts.staged = Some(layout(&stored)?),
+        Body::RoutingConfig(stored) => control_state.routing_configs.push(Arc::new(routing_config(&stored)?)),
+        Body::Layout(stored) => control_state.layouts.applied.push(layout(&stored)?),
+        Body::StagedLayout(stored) => control_state.layouts.staged = Some(layout(&stored)?),
         Body::Request(stored) => {
-            let (place, row) = request(&stored)?;
-            parts.requests.entry(place).or_default().rows.push(row);
+            let (scope, row) = request(&stored)?;
+            control_state.requests.entry(scope).or_default().records.push(row);
         }
     }
     Ok(())
 }
 
-fn node(stored: &pb::ControlNode) -> Read<Node> {
+fn node(stored: &pb::ControlNode) -> DecodeResult<NodeRecord> {
     let request_id = match &stored.request_id {
         None => None,
         Some(_) => Some(request_id(stored.request_id.as_ref())?),
     };
-    Ok(Node {
+    Ok(NodeRecord {
         name: name(&stored.name, "node.name")?,
         site: name(&stored.site, "node.site")?,
         addresses: addresses(stored.addresses.as_ref())?,
-        program: stored.program.clone(),
-        machine: machine_version(stored.machine_version),
+        software_version: stored.software_version.clone(),
+        machine_version: machine_version(stored.machine_version),
         request_id,
         fingerprint: stored.fingerprint,
         joined_wall_ms: stored.joined_wall_ms,
-        leaving: stored.leaving.as_ref().map(leaving).transpose()?,
+        decommissioning: stored.decommissioning.as_ref().map(decommission_record).transpose()?,
         drained: stored.drained.as_ref().map(drained).transpose()?,
         absent: stored.absent,
         removed_wall_ms: stored.removed_wall_ms,
     })
 }
 
-fn lost(value: i32) -> Read<Lost> {
-    match pb::Lost::try_from(value) {
-        Ok(pb::Lost::Unspecified) => Ok(Lost::Nothing),
-        Ok(pb::Lost::Lead) => Ok(Lost::Lead),
-        Ok(pb::Lost::Votes) => Ok(Lost::Votes),
-        Err(_) => Err(WireError::BadValue {
+fn site_failover(value: i32) -> DecodeResult<SiteFailover> {
+    match pb::SiteFailover::try_from(value) {
+        Ok(pb::SiteFailover::Unspecified) => Ok(SiteFailover::Inactive),
+        Ok(pb::SiteFailover::Leadership) => Ok(SiteFailover::Leadership),
+        Ok(pb::SiteFailover::Voters) => Ok(SiteFailover::Votes),
+        Err(_) => Err(CodecError::BadValue {
             field: "site.failover",
             value: u64::from(value.unsigned_abs()),
         }),
     }
 }
 
-fn drained(stored: &pb::Drained) -> Read<Drained> {
-    Ok(Drained {
+fn drained(stored: &pb::Drained) -> DecodeResult<DrainRecord> {
+    Ok(DrainRecord {
         wall_ms: stored.wall_ms,
         by: name(&stored.by, "drained.by")?,
         reason: stored.reason.clone(),
@@ -180,27 +180,27 @@ fn drained(stored: &pb::Drained) -> Read<Drained> {
     })
 }
 
-fn leaving(stored: &pb::Leaving) -> Read<Leaving> {
-    Ok(Leaving {
+fn decommission_record(stored: &pb::Decommissioning) -> DecodeResult<DecommissionRecord> {
+    Ok(DecommissionRecord {
         wall_ms: stored.wall_ms,
         by: name(&stored.by, "node.decommissioning.by")?,
         successor: stored.successor.map(NodeId),
     })
 }
 
-fn cell(stored: &pb::ControlCell) -> Read<Cell> {
-    Ok(Cell {
+fn cell(stored: &pb::ControlCell) -> DecodeResult<CellRecord> {
+    Ok(CellRecord {
         name: stored.name.clone(),
         home: name(&stored.home, "cell.home")?,
         members: members(&stored.members)?,
-        deputies: members(&stored.deputies)?,
+        secondary_voters: members(&stored.secondary_voters)?,
         running: stored.running,
     })
 }
 
-fn given_up(stored: &pb::ControlGivenUp) -> Read<GivenUp> {
+fn abandoned_cell(stored: &pb::ControlAbandonedCell) -> DecodeResult<AbandonedCell> {
     let by = stored.by.as_ref().map(|by| name(by, "abandoned_cell.by"));
-    Ok(GivenUp {
+    Ok(AbandonedCell {
         name: stored.name.clone(),
         home: name(&stored.home, "abandoned_cell.home")?,
         wall_ms: stored.wall_ms,
@@ -208,13 +208,13 @@ fn given_up(stored: &pb::ControlGivenUp) -> Read<GivenUp> {
     })
 }
 
-fn buckets(runs: &[pb::BucketRun]) -> Read<Vec<CellId>> {
+fn buckets(runs: &[pb::BucketRun]) -> DecodeResult<Vec<CellId>> {
     let mut cells = Vec::with_capacity(usize::from(BUCKETS));
     for run in runs {
         let length = usize::try_from(run.length).unwrap_or(usize::MAX);
         if length > usize::from(BUCKETS) - cells.len() {
             let value = u64::from(run.length);
-            return Err(WireError::BadValue {
+            return Err(CodecError::BadValue {
                 field: "buckets.length",
                 value,
             });
@@ -222,57 +222,57 @@ fn buckets(runs: &[pb::BucketRun]) -> Read<Vec<CellId>> {
         cells.extend(std::iter::repeat_n(CellId(run.cell), length));
     }
     if cells.len() < usize::from(BUCKETS) {
-        return Err(not_whole("a region has too few buckets"));
+        return Err(corrupt_snapshot("a region has too few buckets"));
     }
     Ok(cells)
 }
 
-fn plan(stored: &pb::ControlPlan) -> Read<StoredPlan> {
-    Ok(StoredPlan {
-        version: PlanVersion(stored.version),
+fn routing_config(stored: &pb::ControlRoutingConfig) -> DecodeResult<StoredRoutingConfig> {
+    Ok(StoredRoutingConfig {
+        version: RoutingConfigVersion(stored.version),
         wall_ms: stored.wall_ms,
         by: name(&stored.by, "config.by")?,
-        plan: Arc::new(crate::plan::plan_from_wire(need(
-            stored.plan.as_ref(),
+        plan: Arc::new(crate::routing_config::plan_from_wire(required(
+            stored.config.as_ref(),
             "routing_config.config",
         )?)?),
     })
 }
 
-fn request(stored: &pb::ControlRequest) -> Read<(RequestPlace, RequestRow)> {
+fn request(stored: &pb::ControlRequest) -> DecodeResult<(RequestScope, ControlRequestRecord)> {
     use pb::control_request::Done;
-    let place = match stored.place() {
-        pb::RequestPlace::Nodes => RequestPlace::Nodes,
-        pb::RequestPlace::Cells => RequestPlace::Cells,
-        pb::RequestPlace::Plan => RequestPlace::Plan,
-        pb::RequestPlace::Unspecified => {
-            let value = u64::from(stored.place.unsigned_abs());
-            return Err(WireError::BadValue {
+    let scope = match stored.place() {
+        pb::RequestScope::Nodes => RequestScope::Nodes,
+        pb::RequestScope::Cells => RequestScope::Cells,
+        pb::RequestScope::RoutingConfig => RequestScope::RoutingConfig,
+        pb::RequestScope::Unspecified => {
+            let value = u64::from(stored.scope.unsigned_abs());
+            return Err(CodecError::BadValue {
                 field: "request.scope",
                 value,
             });
         }
     };
-    let done = match need(stored.done.as_ref(), "request.done")? {
-        Done::Nothing(_) => ControlDone::Nothing,
-        Done::Joined(node) => ControlDone::Joined {
+    let outcome = match required(stored.done.as_ref(), "request.done")? {
+        Done::Nothing(_) => ControlOutcome::Nothing,
+        Done::Joined(node) => ControlOutcome::Joined {
             node: NodeId(*node),
         },
-        Done::CellCreated(cell) => ControlDone::CellCreated {
+        Done::CellCreated(cell) => ControlOutcome::CellCreated {
             cell: CellId(*cell),
         },
-        Done::Layout(version) => ControlDone::Layout { version: *version },
-        Done::PlanApplied(applied) => ControlDone::PlanApplied {
-            version: PlanVersion(applied.version),
+        Done::Layout(version) => ControlOutcome::Layout { version: *version },
+        Done::ConfigApplied(applied) => ControlOutcome::RoutingConfigApplied {
+            version: RoutingConfigVersion(applied.version),
             unchanged: applied.unchanged,
         },
     };
-    let row = RequestRow {
+    let row = ControlRequestRecord {
         principal: stored.principal.clone(),
         request_id: request_id(stored.request_id.as_ref())?,
         fingerprint: stored.fingerprint,
-        at: CellTime(stored.at_ms),
-        done,
+        at: CellTimeChecker(stored.at_ms),
+        outcome,
     };
-    Ok((place, row))
+    Ok((scope, row))
 }

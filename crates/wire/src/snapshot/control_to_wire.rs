@@ -5,85 +5,85 @@
 //! `control_from_wire`.
 
 use ::pb::store::v1::{self as pb, control_record::Record as Body};
-use domain::control::given_up::GivenUp;
-use domain::control::home::Seat;
-use domain::control::reply::RequestPlace;
-use domain::control::requests::RequestRow;
-use domain::control::sites::Lost;
-use domain::control::state::{Cell, Drained, Leaving, Node};
-use domain::control::{ControlDone, ControlParts};
+use domain::control::abandon::AbandonedCell;
+use domain::control::home::AgentPlacement;
+use domain::control::reply::RequestScope;
+use domain::control::idempotency::ControlRequestRecord;
+use domain::control::sites::SiteFailover;
+use domain::control::state::{CellRecord, DrainRecord, DecommissionRecord, NodeRecord};
+use domain::control::{ControlOutcome, ControlState};
 use domain::ids::{AgentId, CellId, NodeId};
 
 use super::CONTROL_FORMAT;
-use crate::control::to_wire::{addresses, away, layout, members, profile, site_state};
-use crate::error::machine_to_wire;
+use crate::control::to_wire::{addresses, site_rtts, layout, members, profile, site_state};
+use crate::error::machine_version_to_wire;
 use crate::ids::request_id_to_wire;
 
 pub(super) type Record = pb::ControlRecord;
 
-pub(super) fn records(parts: &ControlParts) -> Vec<Record> {
-    let head = std::iter::once(Body::Head(head(parts)));
-    let sites = parts.sites.iter().map(|(id, site)| {
+pub(super) fn records(control_state: &ControlState) -> Vec<Record> {
+    let head = std::iter::once(Body::Head(head(control_state)));
+    let sites = control_state.sites.iter().map(|(id, site)| {
         Body::Site(pb::ControlSite {
             site: id.to_string(),
             time_zone: site.time_zone.clone(),
             state: site_state(site.state).into(),
             since_wall_ms: site.since_wall_ms,
             since_ms: site.since.0,
-            lost: lost(site.lost).into(),
+            failover: site_failover(site.failover).into(),
             drained: site.drained.as_ref().map(drained),
-            away: away(&site.away_ms),
+            rtts: site_rtts(&site.rtt_ms),
         })
     });
-    let nodes = parts
+    let nodes = control_state
         .nodes
         .iter()
-        .map(|(id, found)| Body::Node(node(*id, found)));
-    let cells = parts.cells.iter().map(|(id, found)| {
-        let left = parts.left_behind.get(id).into_iter().flatten();
+        .map(|(id, value)| Body::Node(node(*id, value)));
+    let cells = control_state.cells.iter().map(|(id, value)| {
+        let stranded = control_state.residual_accounts.get(id).into_iter().flatten();
         Body::Cell(pb::ControlCell {
-            left_behind: left.map(ToString::to_string).collect(),
-            ..cell(*id, found)
+            former_accounts: stranded.map(ToString::to_string).collect(),
+            ..cell(*id, value)
         })
     });
-    let gone = parts.given_up.iter();
-    let gone = gone.map(|(id, gone)| Body::GivenUp(given_up(*id, gone)));
-    let buckets = parts.buckets.regions.iter().map(|(region, cells)| {
-        let descent = parts.descents.get(region).cloned().unwrap_or_default();
+    let abandoned = control_state.abandoned_cells.iter();
+    let abandoned = abandoned.map(|(id, abandoned)| Body::AbandonedCell(abandoned_cell(*id, abandoned)));
+    let buckets = control_state.buckets.regions.iter().map(|(region, cells)| {
+        let lineage = control_state.lineages.get(region).cloned().unwrap_or_default();
         Body::Buckets(pb::ControlBuckets {
             region: region.to_string(),
             runs: runs(cells),
-            heir: descent.heir.map(|cell| cell.0),
-            earlier: descent.earlier.into_iter().map(|cell| cell.0).collect(),
+            successor: lineage.successor.map(|cell| cell.0),
+            former_cells: lineage.previous_cells.into_iter().map(|cell| cell.0).collect(),
         })
     });
-    let seats = parts.seats.iter();
-    let seats = seats.map(|(agent, found)| Body::Seat(seat(agent, found)));
-    let plans = parts.plans.iter().map(|stored| {
-        Body::Plan(pb::ControlPlan {
+    let placements = control_state.agent_placements.iter();
+    let placements = placements.map(|(agent, value)| Body::AgentPlacement(placement(agent, value)));
+    let plans = control_state.routing_configs.iter().map(|stored| {
+        Body::RoutingConfig(pb::ControlRoutingConfig {
             version: stored.version.0,
             wall_ms: stored.wall_ms,
             by: stored.by.to_string(),
-            plan: Some(crate::plan::plan_to_wire(&stored.plan)),
+            config: Some(crate::routing_config::plan_to_wire(&stored.plan)),
         })
     });
-    let layouts = &parts.layouts;
+    let layouts = &control_state.layouts;
     let staged = layouts
         .staged
         .iter()
         .map(|it| Body::StagedLayout(layout(it)));
     let layouts = layouts.applied.iter().map(|it| Body::Layout(layout(it)));
-    let requests = parts.requests.iter().flat_map(|(place, requests)| {
-        let rows = requests.rows.iter();
-        rows.map(|row| Body::Request(request(*place, row)))
+    let requests = control_state.requests.iter().flat_map(|(scope, requests)| {
+        let rows = requests.records.iter();
+        rows.map(|row| Body::Request(request(*scope, row)))
     });
     let bodies = head
         .chain(sites)
         .chain(nodes)
         .chain(cells)
-        .chain(gone)
+        .chain(abandoned)
         .chain(buckets)
-        .chain(seats)
+        .chain(placements)
         .chain(plans)
         .chain(layouts)
         .chain(staged)
@@ -91,11 +91,11 @@ pub(super) fn records(parts: &ControlParts) -> Vec<Record> {
     bodies.map(|body| Record { record: Some(body) }).collect()
 }
 
-fn seat(agent: &AgentId, seat: &Seat) -> pb::ControlSeat {
-    pb::ControlSeat {
+fn placement(agent: &AgentId, placement: &AgentPlacement) -> pb::ControlAgentPlacement {
+    pb::ControlAgentPlacement {
         agent: agent.to_string(),
-        cell: seat.cell.0,
-        since: seat.since.0,
+        cell: placement.cell.0,
+        since: placement.since.0,
     }
 }
 
@@ -105,13 +105,13 @@ pub(super) fn tail(records: u64) -> Record {
     }
 }
 
-fn head(parts: &ControlParts) -> pb::ControlHead {
-    let cluster = parts.cluster.as_ref();
+fn head(control_state: &ControlState) -> pb::ControlHead {
+    let cluster = control_state.cluster.as_ref();
     pb::ControlHead {
         format: CONTROL_FORMAT,
-        applied: parts.applied.0,
-        now_ms: parts.now.0,
-        wall_ms: parts.wall_ms,
+        applied: control_state.applied.0,
+        now_ms: control_state.now.0,
+        wall_ms: control_state.wall_ms,
         cluster: cluster.map(|cluster| cluster.id.to_string()),
         cluster_name: cluster
             .map(|cluster| cluster.name.clone())
@@ -119,41 +119,41 @@ fn head(parts: &ControlParts) -> pb::ControlHead {
         profile: cluster
             .map_or(pb::Profile::Unspecified, |cluster| profile(cluster.profile))
             .into(),
-        next_node: parts.next_node.0,
-        next_cell: parts.next_cell.0,
-        first_cell: parts.buckets.first.map(|cell| cell.0),
+        next_node: control_state.next_node.0,
+        next_cell: control_state.next_cell.0,
+        first_cell: control_state.buckets.default_cell.map(|cell| cell.0),
         one_cell: cluster.is_some_and(|cluster| cluster.one_cell),
-        layout_version: parts.layouts.last,
+        layout_version: control_state.layouts.last_version,
     }
 }
 
-fn node(id: NodeId, node: &Node) -> pb::ControlNode {
+fn node(id: NodeId, node: &NodeRecord) -> pb::ControlNode {
     pb::ControlNode {
         id: id.0,
         name: node.name.to_string(),
         site: node.site.to_string(),
         addresses: Some(addresses(&node.addresses)),
-        program: node.program.clone(),
-        machine_version: machine_to_wire(node.machine),
+        software_version: node.software_version.clone(),
+        machine_version: machine_version_to_wire(node.machine_version),
         request_id: node.request_id.as_ref().map(request_id_to_wire),
         fingerprint: node.fingerprint,
         joined_wall_ms: node.joined_wall_ms,
-        leaving: node.leaving.as_ref().map(leaving),
+        decommissioning: node.decommissioning.as_ref().map(decommission_record),
         drained: node.drained.as_ref().map(drained),
         absent: node.absent,
         removed_wall_ms: node.removed_wall_ms,
     }
 }
 
-fn lost(lost: Lost) -> pb::Lost {
-    match lost {
-        Lost::Nothing => pb::Lost::Unspecified,
-        Lost::Lead => pb::Lost::Lead,
-        Lost::Votes => pb::Lost::Votes,
+fn site_failover(site_failover: SiteFailover) -> pb::SiteFailover {
+    match site_failover {
+        SiteFailover::Inactive => pb::SiteFailover::Unspecified,
+        SiteFailover::Leadership => pb::SiteFailover::Leadership,
+        SiteFailover::Votes => pb::SiteFailover::Voters,
     }
 }
 
-fn drained(drained: &Drained) -> pb::Drained {
+fn drained(drained: &DrainRecord) -> pb::Drained {
     pb::Drained {
         wall_ms: drained.wall_ms,
         by: drained.by.to_string(),
@@ -162,33 +162,33 @@ fn drained(drained: &Drained) -> pb::Drained {
     }
 }
 
-fn leaving(leaving: &Leaving) -> pb::Leaving {
-    pb::Leaving {
-        wall_ms: leaving.wall_ms,
-        by: leaving.by.to_string(),
-        successor: leaving.successor.map(|node| node.0),
+fn decommission_record(decommission_record: &DecommissionRecord) -> pb::Decommissioning {
+    pb::Decommissioning {
+        wall_ms: decommission_record.wall_ms,
+        by: decommission_record.by.to_string(),
+        successor: decommission_record.successor.map(|node| node.0),
     }
 }
 
-fn cell(id: CellId, cell: &Cell) -> pb::ControlCell {
+fn cell(id: CellId, cell: &CellRecord) -> pb::ControlCell {
     pb::ControlCell {
         id: id.0,
         name: cell.name.clone(),
         home: cell.home.to_string(),
         members: members(&cell.members),
         running: cell.running,
-        left_behind: Vec::new(),
-        deputies: members(&cell.deputies),
+        former_accounts: Vec::new(),
+        secondary_voters: members(&cell.secondary_voters),
     }
 }
 
-fn given_up(id: CellId, gone: &GivenUp) -> pb::ControlGivenUp {
-    pb::ControlGivenUp {
+fn abandoned_cell(id: CellId, abandoned: &AbandonedCell) -> pb::ControlAbandonedCell {
+    pb::ControlAbandonedCell {
         id: id.0,
-        name: gone.name.clone(),
-        home: gone.home.to_string(),
-        wall_ms: gone.wall_ms,
-        by: gone.by.as_ref().map(ToString::to_string),
+        name: abandoned.name.clone(),
+        home: abandoned.home.to_string(),
+        wall_ms: abandoned.wall_ms,
+        by: abandoned.by.as_ref().map(ToString::to_string),
     }
 }
 
@@ -208,25 +208,25 @@ fn runs(cells: &[CellId]) -> Vec<pb::BucketRun> {
     runs
 }
 
-fn request(place: RequestPlace, row: &RequestRow) -> pb::ControlRequest {
+fn request(scope: RequestScope, row: &ControlRequestRecord) -> pb::ControlRequest {
     use pb::control_request::Done;
-    let place = match place {
-        RequestPlace::Nodes => pb::RequestPlace::Nodes,
-        RequestPlace::Cells => pb::RequestPlace::Cells,
-        RequestPlace::Plan => pb::RequestPlace::Plan,
+    let scope = match scope {
+        RequestScope::Nodes => pb::RequestScope::Nodes,
+        RequestScope::Cells => pb::RequestScope::Cells,
+        RequestScope::RoutingConfig => pb::RequestScope::RoutingConfig,
     };
-    let done = match &row.done {
-        ControlDone::Nothing => Done::Nothing(pb::DoneNothing {}),
-        ControlDone::Joined { node } => Done::Joined(node.0),
-        ControlDone::CellCreated { cell } => Done::CellCreated(cell.0),
-        ControlDone::Layout { version } => Done::Layout(*version),
-        ControlDone::PlanApplied { version, unchanged } => Done::PlanApplied(pb::DonePlan {
+    let done = match &row.outcome {
+        ControlOutcome::Nothing => Done::Nothing(pb::DoneNothing {}),
+        ControlOutcome::Joined { node } => Done::Joined(node.0),
+        ControlOutcome::CellCreated { cell } => Done::CellCreated(cell.0),
+        ControlOutcome::Layout { version } => Done::Layout(*version),
+        ControlOutcome::RoutingConfigApplied { version, unchanged } => Done::ConfigApplied(pb::DoneConfigApplied {
             version: version.0,
             unchanged: *unchanged,
         }),
     };
     pb::ControlRequest {
-        place: place.into(),
+        scope: scope.into(),
         principal: row.principal.clone(),
         request_id: Some(request_id_to_wire(&row.request_id)),
         fingerprint: row.fingerprint,

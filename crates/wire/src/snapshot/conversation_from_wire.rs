@@ -7,28 +7,28 @@ use std::sync::Arc;
 
 use ::pb::store::v1 as pb;
 use domain::cell::conversation::{
-    Active, Closed, Conversation, Ending, Gone, Held, Offer, Offered, OnHold, PassedOver, Phase,
+    Active, Closed, Conversation, Ending, CustomerDisconnect, Exclusivity, Offer, Offered, OnHold, SkippedAgent, Phase,
     Rating, Waiting, WrapUp,
 };
 use domain::cell::items::Items;
-use domain::cell::receipts::{Found, Order, Receipt};
+use domain::cell::routing_decisions::{RoutingMethod, RoutingDirective, RoutingDecision};
 use domain::cell::transcript::{
     Author, HoldReason, Item, ItemKind, Message, NoticeKind, RemarkItem, RequeueReason,
 };
-use domain::ids::{CellId, CellTime, LogIndex, OwnerEpoch, PlanVersion, Sequence, Session};
-use domain::plan::{Requirement, Strategy};
-use mutants::{Mutant, planted};
+use domain::ids::{CellId, CellTimeChecker, LogIndex, OwnerEpoch, RoutingConfigVersion, Sequence, Session};
+use domain::routing_config::{Requirement, Strategy};
+use mutants::{Mutant, mutant_enabled};
 
-use super::cell_from_wire::{Read, outcome, remembered};
-use super::chunks::not_whole;
-use crate::cell::receipts::{choice, considered, excluded};
+use super::cell_from_wire::{DecodeResult, outcome, idempotency_record};
+use super::chunks::corrupt_snapshot;
+use crate::cell::routing_decision::{cell_selection, considered, excluded};
 use crate::ids::{
-    attributes, bad_enum, body, conversation as conversation_id, instance, name, need, offer,
-    optional_conversation, optional_name, request_id, small,
+    attributes, bad_enum, body, conversation as conversation_id, instance, name, required, offer,
+    optional_conversation, optional_name, request_id, narrow_u8,
 };
-use crate::plan::from_wire::{maybe_urgency, requirements, urgency, wrap_up};
+use crate::routing_config::from_wire::{optional_priority, requirements, priority, wrap_up};
 
-pub(crate) fn conversation(stored: &pb::Conversation) -> Read<Conversation> {
+pub(crate) fn conversation(stored: &pb::Conversation) -> DecodeResult<Conversation> {
     Ok(Conversation {
         id: conversation_id(stored.id.as_ref())?,
         tenant: name(&stored.tenant, "conversation.tenant")?,
@@ -44,99 +44,99 @@ pub(crate) fn conversation(stored: &pb::Conversation) -> Read<Conversation> {
             .map(|topic| Box::from(topic.as_str()))
             .collect(),
         attributes: attributes(&stored.attributes)?.into(),
-        unsorted: stored.unsorted,
+        unclassified: stored.unclassified,
         previous: optional_conversation(stored.previous.as_ref()),
         continued_to: optional_conversation(stored.continued_to.as_ref()),
-        created_at: CellTime(stored.created_at_ms),
+        created_at: CellTimeChecker(stored.created_at_ms),
         created_wall_ms: stored.created_wall_ms,
-        aged_from: CellTime(stored.aged_from_ms),
-        entered_at: CellTime(stored.entered_at_ms),
+        first_queued_at: CellTimeChecker(stored.aged_from_ms),
+        entered_at: CellTimeChecker(stored.entered_at_ms),
         queue: name(&stored.queue, "conversation.queue")?,
-        pinned: PlanVersion(stored.pinned),
-        classed_by: PlanVersion(stored.classed_by),
-        widened: small(stored.widened, "conversation.overflow_level")?,
-        let_in: let_in(&stored.let_in)?,
-        served_by: optional_name(stored.served_by.as_ref(), "conversation.last_agent")?,
-        urgency_asked: maybe_urgency(stored.urgency_asked)?,
-        urgency: urgency(stored.urgency)?,
+        pinned: RoutingConfigVersion(stored.pinned_config_version),
+        class_config_version: RoutingConfigVersion(stored.matching_config_version),
+        overflow_steps: narrow_u8(stored.overflow_level, "conversation.overflow_level")?,
+        carried_requirements: inherited_requirements(&stored.inherited_requirements)?,
+        last_agent: optional_name(stored.last_agent.as_ref(), "conversation.last_agent")?,
+        requested_priority: optional_priority(stored.requested_priority)?,
+        priority: priority(stored.priority)?,
         // Older snapshots stored only the capped boost, not the requested one.
-        boost_asked_ms: stored.boost_asked_ms.max(stored.boost_ms),
+        requested_boost_ms: stored.requested_boost_ms.max(stored.boost_ms),
         boost_ms: stored.boost_ms,
-        phase: phase(need(stored.phase.as_ref(), "conversation.phase")?)?,
+        phase: phase(required(stored.phase.as_ref(), "conversation.phase")?)?,
         owner_epoch: OwnerEpoch(stored.owner_epoch),
         quarantined: stored.quarantined.map(LogIndex),
-        gone: gone(stored),
-        returned_at: CellTime(stored.returned_at_ms),
+        disconnect: customer_disconnect(stored),
+        returned_at: CellTimeChecker(stored.returned_at_ms),
         attached_once: stored.attached_once,
         answered: stored.answered,
-        first_response_at: stored.first_response_at_ms.map(CellTime),
+        first_response_at: stored.first_response_at_ms.map(CellTimeChecker),
         handled_ms: stored.handled_ms,
-        passed_over: stored
-            .passed_over
+        skipped_agents: stored
+            .agent_cooldowns
             .iter()
-            .map(passed_over)
-            .collect::<Read<_>>()?,
+            .map(skipped_agent)
+            .collect::<DecodeResult<_>>()?,
         items: items(&stored.items)?,
-        remarks: remarks(&stored.remarks)?,
+        remarks: remarks(&stored.notes)?,
         messages: stored.messages,
         message_bytes: stored.message_bytes,
         requests: stored
             .requests
             .iter()
-            .filter(|_| !planted(Mutant::ForgetDedupAfterSnapshot))
-            .map(remembered)
-            .collect::<Read<_>>()?,
-        receipts: stored
-            .receipts
+            .filter(|_| !mutant_enabled(Mutant::ForgetDedupAfterSnapshot))
+            .map(idempotency_record)
+            .collect::<DecodeResult<_>>()?,
+        routing_decisions: stored
+            .routing_decisions
             .iter()
-            .map(|found| receipt(found).map(Arc::new))
-            .collect::<Read<_>>()?,
+            .map(|found| routing_decision(found).map(Arc::new))
+            .collect::<DecodeResult<_>>()?,
         rating: stored.rating.as_ref().map(rating),
-        deadline: stored.deadline_ms.map(CellTime),
+        deadline: stored.deadline_ms.map(CellTimeChecker),
     })
 }
 
-fn let_in(stored: &[pb::Requirement]) -> Read<Option<Arc<[Requirement]>>> {
-    let let_in = requirements(stored)?;
-    Ok((!let_in.is_empty()).then(|| let_in.into()))
+fn inherited_requirements(stored: &[pb::Requirement]) -> DecodeResult<Option<Arc<[Requirement]>>> {
+    let inherited_requirements = requirements(stored)?;
+    Ok((!inherited_requirements.is_empty()).then(|| inherited_requirements.into()))
 }
 
 fn rating(stored: &pb::Rating) -> Box<Rating> {
     Box::new(Rating {
         score: stored.score,
         comment: Box::from(stored.comment.as_str()),
-        at: CellTime(stored.at_ms),
+        at: CellTimeChecker(stored.at_ms),
     })
 }
 
-fn gone(stored: &pb::Conversation) -> Option<Gone> {
-    let our_fault = stored.gone_our_fault;
-    stored.gone_at_ms.map(|at| Gone {
-        at: CellTime(at),
+fn customer_disconnect(stored: &pb::Conversation) -> Option<CustomerDisconnect> {
+    let our_fault = stored.disconnected_by_outage;
+    stored.disconnected_at_ms.map(|at| CustomerDisconnect {
+        at: CellTimeChecker(at),
         our_fault,
     })
 }
 
-fn passed_over(stored: &pb::PassedOver) -> Read<PassedOver> {
-    Ok(PassedOver {
+fn skipped_agent(stored: &pb::AgentCooldown) -> DecodeResult<SkippedAgent> {
+    Ok(SkippedAgent {
         agent: name(&stored.agent, "agent_cooldowns.agent")?,
-        until: CellTime(stored.until_ms),
+        until: CellTimeChecker(stored.until_ms),
     })
 }
 
-fn phase(stored: &pb::conversation::Phase) -> Read<Phase> {
+fn phase(stored: &pb::conversation::Phase) -> DecodeResult<Phase> {
     use pb::conversation::Phase as Stored;
     Ok(match stored {
         Stored::Bot(_) => Phase::Bot,
         Stored::Queued(queued) => Phase::Queued(Waiting {
-            prefer: optional_name(queued.prefer.as_ref(), "queued.preferred_agent")?,
-            held: held(queued.held.as_ref()),
+            prefer: optional_name(queued.preferred_agent.as_ref(), "queued.preferred_agent")?,
+            exclusivity: exclusivity(queued.restriction.as_ref()),
         }),
         Stored::Offered(found) => Phase::Offered(offered(found)?),
         Stored::Active(found) => Phase::Active(active(found)?),
         Stored::OnHold(hold) => Phase::OnHold(OnHold {
             agent: name(&hold.agent, "on_hold.agent")?,
-            since: CellTime(hold.since_ms),
+            since: CellTimeChecker(hold.since_ms),
             reason: hold_reason(hold.reason)?,
             replied: hold.replied,
             first_reply_spent_ms: hold.first_reply_spent_ms,
@@ -144,7 +144,7 @@ fn phase(stored: &pb::conversation::Phase) -> Read<Phase> {
         }),
         Stored::WrapUp(found) => Phase::WrapUp(WrapUp {
             agent: name(&found.agent, "wrap_up.agent")?,
-            since: CellTime(found.since_ms),
+            since: CellTimeChecker(found.since_ms),
             units: found.units,
             mode: wrap_up(found.mode)?,
             limit_ms: found.limit_ms,
@@ -153,70 +153,70 @@ fn phase(stored: &pb::conversation::Phase) -> Read<Phase> {
     })
 }
 
-fn held(stored: Option<&pb::phase_queued::Held>) -> Held {
-    use pb::phase_queued::Held as Stored;
+fn exclusivity(stored: Option<&pb::phase_queued::Restriction>) -> Exclusivity {
+    use pb::phase_queued::Restriction as Stored;
     match stored {
-        None => Held::No,
-        Some(Stored::HeldFor(held)) => Held::For {
-            since: CellTime(held.since_ms),
-            ms: held.period_ms,
+        None => Exclusivity::No,
+        Some(Stored::PreferredWait(exclusivity)) => Exclusivity::For {
+            since: CellTimeChecker(exclusivity.since_ms),
+            ms: exclusivity.period_ms,
         },
-        Some(Stored::HeldOwnLine(_)) => Held::OwnLine,
+        Some(Stored::PersonalQueue(_)) => Exclusivity::PersonalQueue,
     }
 }
 
-fn offered(stored: &pb::PhaseOffered) -> Read<Offered> {
+fn offered(stored: &pb::PhaseOffered) -> DecodeResult<Offered> {
     let first = Offer {
         id: offer(stored.id.as_ref())?,
         agent: name(&stored.agent, "offered.agent")?,
         session: Session(stored.session),
-        shown_at: stored.shown_at_ms.map(CellTime),
+        shown_at: stored.shown_at_ms.map(CellTimeChecker),
         units: stored.units,
     };
-    let beside = stored.beside.iter().map(|stored| {
+    let additional = stored.additional_offers.iter().map(|stored| {
         Ok(Offer {
             id: offer(stored.id.as_ref())?,
             agent: name(&stored.agent, "offered.additional_offers.agent")?,
             session: Session(stored.session),
-            shown_at: stored.shown_at_ms.map(CellTime),
+            shown_at: stored.shown_at_ms.map(CellTimeChecker),
             units: stored.units,
         })
     });
     Ok(Offered {
-        made_at: CellTime(stored.made_at_ms),
+        made_at: CellTimeChecker(stored.made_at_ms),
         period_ms: stored.period_ms,
-        prefer: optional_name(stored.prefer.as_ref(), "offered.preferred_agent")?,
+        prefer: optional_name(stored.preferred_agent.as_ref(), "offered.preferred_agent")?,
         to: std::iter::once(Ok(first))
-            .chain(beside)
-            .collect::<Read<_>>()?,
+            .chain(additional)
+            .collect::<DecodeResult<_>>()?,
     })
 }
 
-fn active(stored: &pb::PhaseActive) -> Read<Active> {
+fn active(stored: &pb::PhaseActive) -> DecodeResult<Active> {
     Ok(Active {
         agent: name(&stored.agent, "active.agent")?,
-        since: CellTime(stored.since_ms),
+        since: CellTimeChecker(stored.since_ms),
         units: stored.units,
         replied: stored.replied,
-        awaiting_customer: stored.awaiting_customer_ms.map(CellTime),
+        awaiting_customer: stored.awaiting_customer_ms.map(CellTimeChecker),
         first_reply_spent_ms: stored.first_reply_spent_ms,
         first_reply_warned: stored.first_reply_warned,
-        silence_warned: stored.silence_warned,
+        silence_warned: stored.idle_warned,
         lost_handled: stored.lost_handled,
     })
 }
 
-fn closed(stored: &pb::PhaseClosed) -> Read<Closed> {
+fn closed(stored: &pb::PhaseClosed) -> DecodeResult<Closed> {
     let how = match stored.how() {
-        pb::Ending::Closed => Ending::Closed,
-        pb::Ending::Abandoned => Ending::Abandoned { short: false },
-        pb::Ending::AbandonedShort => Ending::Abandoned { short: true },
-        pb::Ending::HoldOver => Ending::HoldOver,
-        pb::Ending::Continued => Ending::Continued,
-        pb::Ending::Unspecified => return Err(bad_enum("closed.reason", stored.how)),
+        pb::EndReason::Closed => Ending::Closed,
+        pb::EndReason::Abandoned => Ending::Abandoned { short: false },
+        pb::EndReason::AbandonedShort => Ending::Abandoned { short: true },
+        pb::EndReason::HoldTimeout => Ending::HoldTimedOut,
+        pb::EndReason::Continued => Ending::Continued,
+        pb::EndReason::Unspecified => return Err(bad_enum("closed.reason", stored.reason)),
     };
     Ok(Closed {
-        at: CellTime(stored.at_ms),
+        at: CellTimeChecker(stored.at_ms),
         how,
         by: author(stored.by.as_ref())?,
         agent: optional_name(stored.agent.as_ref(), "closed.agent")?,
@@ -224,28 +224,28 @@ fn closed(stored: &pb::PhaseClosed) -> Read<Closed> {
     })
 }
 
-fn author(stored: Option<&pb::Principal>) -> Read<Author> {
-    use pb::principal::Who;
-    let who = need(stored.and_then(|found| found.who.as_ref()), "author")?;
+fn author(stored: Option<&pb::Principal>) -> DecodeResult<Author> {
+    use pb::principal::Kind;
+    let who = required(stored.and_then(|found| found.kind.as_ref()), "author")?;
     Ok(match who {
-        Who::Customer(_) => Author::Customer,
-        Who::Agent(agent) => Author::Agent(name(agent, "author.agent")?),
-        Who::Bot(_) => Author::Bot,
-        Who::Staff(staff) => Author::Staff(name(staff, "author.supervisor")?),
-        Who::Machine(_) => Author::Machine,
+        Kind::Customer(_) => Author::Customer,
+        Kind::Agent(agent) => Author::Agent(name(agent, "author.agent")?),
+        Kind::Bot(_) => Author::Bot,
+        Kind::Supervisor(staff) => Author::Supervisor(name(staff, "author.supervisor")?),
+        Kind::Machine(_) => Author::System,
     })
 }
 
-fn hold_reason(stored: i32) -> Read<HoldReason> {
+fn hold_reason(stored: i32) -> DecodeResult<HoldReason> {
     match pb::HoldReason::try_from(stored) {
         Ok(pb::HoldReason::ByAgent) => Ok(HoldReason::ByAgent),
-        Ok(pb::HoldReason::CustomerSilent) => Ok(HoldReason::CustomerSilent),
+        Ok(pb::HoldReason::CustomerIdle) => Ok(HoldReason::CustomerSilent),
         Ok(pb::HoldReason::AgentLost) => Ok(HoldReason::AgentLost),
         Ok(pb::HoldReason::Unspecified) | Err(_) => Err(bad_enum("hold.reason", stored)),
     }
 }
 
-fn requeue_reason(stored: i32) -> Read<RequeueReason> {
+fn requeue_reason(stored: i32) -> DecodeResult<RequeueReason> {
     match pb::RequeueReason::try_from(stored) {
         Ok(pb::RequeueReason::AgentLost) => Ok(RequeueReason::AgentLost),
         Ok(pb::RequeueReason::AgentLeft) => Ok(RequeueReason::AgentLeft),
@@ -259,20 +259,20 @@ fn requeue_reason(stored: i32) -> Read<RequeueReason> {
 
 /// Decodes the transcript. Items are looked up by position, so a gap in the sequence numbers is an
 /// error.
-fn items(stored: &[pb::Item]) -> Read<Items> {
+fn items(stored: &[pb::TranscriptItem]) -> DecodeResult<Items> {
     let gapless = stored
         .iter()
         .zip(1..)
-        .all(|(item, place)| item.sequence == place);
+        .all(|(item, position)| item.sequence == position);
     if !gapless {
-        return Err(not_whole("a transcript has a gap in its sequence numbers"));
+        return Err(corrupt_snapshot("a transcript has a gap in its sequence numbers"));
     }
     stored.iter().map(item).collect()
 }
 
-fn item(stored: &pb::Item) -> Read<Item> {
-    use pb::item::Kind;
-    let kind = match need(stored.kind.as_ref(), "item.kind")? {
+fn item(stored: &pb::TranscriptItem) -> DecodeResult<Item> {
+    use pb::transcript_item::Kind;
+    let kind = match required(stored.kind.as_ref(), "item.kind")? {
         Kind::Message(found) => ItemKind::Message(message(found)?),
         Kind::Joined(joined) => ItemKind::Joined {
             agent: name(&joined.agent, "joined.agent")?,
@@ -281,8 +281,8 @@ fn item(stored: &pb::Item) -> Read<Item> {
         Kind::Requeued(requeued) => ItemKind::Requeued {
             reason: requeue_reason(requeued.reason)?,
         },
-        Kind::Held(held) => ItemKind::Held {
-            reason: hold_reason(held.reason)?,
+        Kind::Held(exclusivity) => ItemKind::Held {
+            reason: hold_reason(exclusivity.reason)?,
         },
         Kind::Resumed(_) => ItemKind::Resumed,
         Kind::TransferredToQueue(queue) => ItemKind::TransferredToQueue {
@@ -297,7 +297,7 @@ fn item(stored: &pb::Item) -> Read<Item> {
         Kind::Notice(notice) => {
             let kind = match notice.kind() {
                 pb::NoticeKind::Greeting => NoticeKind::Greeting,
-                pb::NoticeKind::NobodyStaffed => NoticeKind::NobodyStaffed,
+                pb::NoticeKind::NoAgents => NoticeKind::NoAgents,
                 pb::NoticeKind::Unspecified => return Err(bad_enum("notice.kind", notice.kind)),
             };
             ItemKind::Notice {
@@ -312,90 +312,90 @@ fn item(stored: &pb::Item) -> Read<Item> {
     };
     Ok(Item {
         sequence: Sequence(stored.sequence),
-        at: CellTime(stored.at_ms),
+        at: CellTimeChecker(stored.at_ms),
         wall_ms: stored.wall_ms,
         kind,
     })
 }
 
-fn message(stored: &pb::ItemMessage) -> Read<Message> {
+fn message(stored: &pb::ItemMessage) -> DecodeResult<Message> {
     Ok(Message {
         id: request_id(stored.id.as_ref())?,
         author: author(stored.author.as_ref())?,
-        body: body(need(stored.body.as_ref(), "message.body")?),
+        body: body(required(stored.body.as_ref(), "message.body")?),
         sent_ms: stored.sent_ms,
         instance: instance(stored.instance.as_ref())?.map(Box::new),
     })
 }
 
-fn remarks(stored: &[pb::Remark]) -> Read<Vec<Arc<RemarkItem>>> {
+fn remarks(stored: &[pb::InternalNote]) -> DecodeResult<Vec<Arc<RemarkItem>>> {
     stored
         .iter()
         .map(|found| remark(found).map(Arc::new))
         .collect()
 }
 
-fn remark(stored: &pb::Remark) -> Read<RemarkItem> {
+fn remark(stored: &pb::InternalNote) -> DecodeResult<RemarkItem> {
     Ok(RemarkItem {
         number: stored.number,
         after: Sequence(stored.after),
-        at: CellTime(stored.at_ms),
+        at: CellTimeChecker(stored.at_ms),
         wall_ms: stored.wall_ms,
         author: author(stored.author.as_ref())?,
-        body: body(need(stored.body.as_ref(), "note.body")?),
+        body: body(required(stored.body.as_ref(), "note.body")?),
     })
 }
 
-fn receipt(stored: &pb::Receipt) -> Read<Receipt> {
-    let found = match stored.found() {
-        pb::FoundBy::LongestIdle => Found::ByStrategy(Strategy::LongestIdle),
-        pb::FoundBy::LeastLoad => Found::ByStrategy(Strategy::LeastLoad),
-        pb::FoundBy::RoundRobin => Found::ByStrategy(Strategy::RoundRobin),
-        pb::FoundBy::BestSkill => Found::ByStrategy(Strategy::BestSkill),
-        pb::FoundBy::TierOrder => Found::ByStrategy(Strategy::TierOrder),
-        pb::FoundBy::Weighted => Found::ByStrategy(Strategy::Weighted),
-        pb::FoundBy::Preferred => Found::Preferred,
-        pb::FoundBy::Named => Found::Named,
-        pb::FoundBy::Assigned => Found::Assigned,
-        pb::FoundBy::ToQueue => Found::ToQueue,
-        pb::FoundBy::ToOwnLine => Found::ToOwnLine,
-        pb::FoundBy::Requeued => Found::Requeued,
-        pb::FoundBy::Released => Found::Released,
-        pb::FoundBy::Ended => Found::Ended,
-        pb::FoundBy::FirstWords => Found::ByFirstWords,
-        pb::FoundBy::WithoutUnknown => Found::WithoutUnknown,
-        pb::FoundBy::InCell => Found::InCell(CellId(stored.in_cell)),
-        pb::FoundBy::Unspecified => return Err(bad_enum("routing_decision.rule", stored.found)),
+fn routing_decision(stored: &pb::RoutingDecision) -> DecodeResult<RoutingDecision> {
+    let method = match stored.found() {
+        pb::RoutingRule::LongestIdle => RoutingMethod::ByStrategy(Strategy::LongestIdle),
+        pb::RoutingRule::LeastLoad => RoutingMethod::ByStrategy(Strategy::LeastLoad),
+        pb::RoutingRule::RoundRobin => RoutingMethod::ByStrategy(Strategy::RoundRobin),
+        pb::RoutingRule::BestSkill => RoutingMethod::ByStrategy(Strategy::BestSkill),
+        pb::RoutingRule::TierOrder => RoutingMethod::ByStrategy(Strategy::TierOrder),
+        pb::RoutingRule::Weighted => RoutingMethod::ByStrategy(Strategy::Weighted),
+        pb::RoutingRule::Preferred => RoutingMethod::Preferred,
+        pb::RoutingRule::DirectTransfer => RoutingMethod::Named,
+        pb::RoutingRule::Assigned => RoutingMethod::Assigned,
+        pb::RoutingRule::ToQueue => RoutingMethod::ToQueue,
+        pb::RoutingRule::ToPersonalQueue => RoutingMethod::ToPersonalQueue,
+        pb::RoutingRule::Requeued => RoutingMethod::Requeued,
+        pb::RoutingRule::Unquarantined => RoutingMethod::Unquarantined,
+        pb::RoutingRule::Ended => RoutingMethod::Ended,
+        pb::RoutingRule::FirstMessage => RoutingMethod::ByFirstMessage,
+        pb::RoutingRule::UnknownAttributesDropped => RoutingMethod::UnknownDetailsDropped,
+        pb::RoutingRule::RemoteCell => RoutingMethod::RemoteCell(CellId(stored.remote_cell)),
+        pb::RoutingRule::Unspecified => return Err(bad_enum("routing_decision.rule", stored.rule)),
     };
-    let choice = stored.choice.as_ref().map(choice).transpose()?;
+    let choice = stored.choice.as_ref().map(cell_selection).transpose()?;
     let chosen = Some(&stored.chosen).filter(|chosen| !chosen.is_empty());
     let outcome = match stored.outcome {
         0 => None,
         how => Some(outcome(stored.outcome()).ok_or_else(|| bad_enum("routing_decision.outcome", how))?),
     };
-    Ok(Receipt {
+    Ok(RoutingDecision {
         index: LogIndex(stored.index),
-        at: CellTime(stored.at_ms),
-        plan: PlanVersion(stored.plan),
-        widened: small(stored.widened, "routing_decision.overflow_level")?,
+        at: CellTimeChecker(stored.at_ms),
+        config_version: RoutingConfigVersion(stored.config_version),
+        overflow_steps: narrow_u8(stored.overflow_level, "routing_decision.overflow_level")?,
         waited_ms: stored.waited_ms,
         candidates: stored.candidates,
         considered: considered(&stored.considered)?,
         chosen: optional_name(chosen, "routing_decision.chosen")?,
-        found,
+        method,
         excluded: excluded(&stored.excluded)?,
-        excluded_more: stored.excluded_more,
-        declined: stored.declined.as_deref().map(Box::from),
+        excluded_more: stored.excluded_omitted,
+        declined: stored.decline_reason.as_deref().map(Box::from),
         outcome,
-        ordered: stored.ordered.as_ref().map(order).transpose()?,
-        choice: choice.map(Arc::new),
+        directive: stored.manual.as_ref().map(routing_directive).transpose()?,
+        selection: choice.map(Arc::new),
     })
 }
 
-fn order(stored: &pb::Order) -> Read<Box<Order>> {
-    Ok(Box::new(Order {
+fn routing_directive(stored: &pb::ManualDecision) -> DecodeResult<Box<RoutingDirective>> {
+    Ok(Box::new(RoutingDirective {
         by: author(stored.by.as_ref())?,
-        why: stored.why.as_str().into(),
+        reason: stored.reason.as_str().into(),
         to: optional_name(stored.to_queue.as_ref(), "order.to_queue")?,
     }))
 }

@@ -5,78 +5,78 @@
 
 use ::pb::store::v1 as pb;
 use domain::cell::conversation::{
-    Active, Closed, Conversation, Ending, Held, Offer, Offered, Phase, Rating, WrapUp,
+    Active, Closed, Conversation, Ending, Exclusivity, Offer, Offered, Phase, Rating, WrapUp,
 };
-use domain::cell::receipts::{Found, Order, Receipt};
+use domain::cell::routing_decisions::{RoutingMethod, RoutingDirective, RoutingDecision};
 use domain::cell::transcript::{
     Author, HoldReason, Item, ItemKind, Message, NoticeKind, RemarkItem, RequeueReason,
 };
-use domain::plan::Strategy;
-use mutants::{Mutant, planted};
+use domain::routing_config::Strategy;
+use mutants::{Mutant, mutant_enabled};
 
-use super::cell_to_wire::{offer_outcome, remembered};
-use crate::cell::receipts::{choice_to_wire, considered_to_wire, excluded_to_wire};
+use super::cell_to_wire::{offer_outcome, idempotency_record};
+use crate::cell::routing_decision::{cell_selection_to_wire, considered_to_wire, excluded_to_wire};
 use crate::ids::{
     attributes_to_wire, body_to_wire, conversation_to_wire, instance_to_wire, offer_to_wire,
     request_id_to_wire,
 };
-use crate::plan::to_wire::{maybe_urgency, requirements, urgency, wrap_up};
+use crate::routing_config::to_wire::{optional_priority, requirements, priority, wrap_up};
 
-pub(crate) fn conversation(found: &Conversation) -> pb::Conversation {
-    let passed_over = found.passed_over.iter().map(|passed| pb::PassedOver {
-        agent: passed.agent.to_string(),
-        until_ms: passed.until.0,
+pub(crate) fn conversation(value: &Conversation) -> pb::Conversation {
+    let skipped_agents = value.skipped_agents.iter().map(|skipped| pb::AgentCooldown {
+        agent: skipped.agent.to_string(),
+        until_ms: skipped.until.0,
     });
     pb::Conversation {
-        id: Some(conversation_to_wire(found.id)),
-        tenant: found.tenant.to_string(),
-        account: found.account.to_string(),
-        customer: found.customer.to_string(),
-        display_name: found.display_name.to_string(),
-        channel: found.channel.to_string(),
-        site: found.site.to_string(),
-        language: found.language.as_ref().map(ToString::to_string),
-        topics: found.topics.iter().map(ToString::to_string).collect(),
-        attributes: attributes_to_wire(&found.attributes),
-        unsorted: found.unsorted,
-        previous: found.previous.map(conversation_to_wire),
-        continued_to: found.continued_to.map(conversation_to_wire),
-        created_at_ms: found.created_at.0,
-        created_wall_ms: found.created_wall_ms,
-        aged_from_ms: found.aged_from.0,
-        entered_at_ms: found.entered_at.0,
-        queue: found.queue.to_string(),
-        pinned: found.pinned.0,
-        classed_by: found.classed_by.0,
-        widened: found.widened.into(),
-        let_in: requirements(found.let_in.as_deref().unwrap_or_default()),
-        served_by: found.served_by.as_ref().map(ToString::to_string),
-        urgency_asked: maybe_urgency(found.urgency_asked).into(),
-        urgency: urgency(found.urgency).into(),
-        boost_ms: found.boost_ms,
-        phase: Some(phase(&found.phase)),
-        owner_epoch: found.owner_epoch.0,
-        quarantined: found.quarantined.map(|index| index.0),
-        gone_at_ms: found.gone.map(|gone| gone.at.0),
-        gone_our_fault: found.gone.is_some_and(|gone| gone.our_fault),
-        answered: found.answered,
-        first_response_at_ms: found.first_response_at.map(|at| at.0),
-        handled_ms: found.handled_ms,
-        passed_over: passed_over.collect(),
-        items: found.items.iter().map(|found| item(&found)).collect(),
-        remarks: found.remarks.iter().map(|found| remark(found)).collect(),
-        messages: found.messages,
-        message_bytes: found.message_bytes,
-        requests: match planted(Mutant::DropDedupFromSnapshot) {
+        id: Some(conversation_to_wire(value.id)),
+        tenant: value.tenant.to_string(),
+        account: value.account.to_string(),
+        customer: value.customer.to_string(),
+        display_name: value.display_name.to_string(),
+        channel: value.channel.to_string(),
+        site: value.site.to_string(),
+        language: value.language.as_ref().map(ToString::to_string),
+        topics: value.topics.iter().map(ToString::to_string).collect(),
+        attributes: attributes_to_wire(&value.attributes),
+        unclassified: value.unclassified,
+        previous: value.previous.map(conversation_to_wire),
+        continued_to: value.continued_to.map(conversation_to_wire),
+        created_at_ms: value.created_at.0,
+        created_wall_ms: value.created_wall_ms,
+        aged_from_ms: value.first_queued_at.0,
+        entered_at_ms: value.entered_at.0,
+        queue: value.queue.to_string(),
+        pinned_config_version: value.pinned.0,
+        matching_config_version: value.class_config_version.0,
+        overflow_level: value.overflow_steps.into(),
+        inherited_requirements: requirements(value.carried_requirements.as_deref().unwrap_or_default()),
+        last_agent: value.last_agent.as_ref().map(ToString::to_string),
+        requested_priority: optional_priority(value.requested_priority).into(),
+        priority: priority(value.priority).into(),
+        boost_ms: value.boost_ms,
+        phase: Some(phase(&value.phase)),
+        owner_epoch: value.owner_epoch.0,
+        quarantined: value.quarantined.map(|index| index.0),
+        disconnected_at_ms: value.disconnect.map(|gone| gone.at.0),
+        disconnected_by_outage: value.disconnect.is_some_and(|gone| gone.our_fault),
+        answered: value.answered,
+        first_response_at_ms: value.first_response_at.map(|at| at.0),
+        handled_ms: value.handled_ms,
+        agent_cooldowns: skipped_agents.collect(),
+        items: value.items.iter().map(|value| item(&value)).collect(),
+        notes: value.remarks.iter().map(|value| remark(value)).collect(),
+        messages: value.messages,
+        message_bytes: value.message_bytes,
+        requests: match mutant_enabled(Mutant::DropDedupFromSnapshot) {
             true => Vec::new(),
-            false => found.requests.iter().map(remembered).collect(),
+            false => value.requests.iter().map(idempotency_record).collect(),
         },
-        receipts: found.receipts.iter().map(|found| receipt(found)).collect(),
-        rating: found.rating.as_deref().map(rating),
-        deadline_ms: found.deadline.map(|deadline| deadline.0),
-        attached_once: found.attached_once,
-        boost_asked_ms: found.boost_asked_ms,
-        returned_at_ms: found.returned_at.0,
+        routing_decisions: value.routing_decisions.iter().map(|value| routing_decision(value)).collect(),
+        rating: value.rating.as_deref().map(rating),
+        deadline_ms: value.deadline.map(|deadline| deadline.0),
+        attached_once: value.attached_once,
+        requested_boost_ms: value.requested_boost_ms,
+        returned_at_ms: value.returned_at.0,
     }
 }
 
@@ -93,11 +93,11 @@ pub(crate) fn phase(phase: &Phase) -> pb::conversation::Phase {
     match phase {
         Phase::Bot => Stored::Bot(pb::PhaseBot {}),
         Phase::Queued(waiting) => Stored::Queued(pb::PhaseQueued {
-            prefer: waiting.prefer.as_ref().map(ToString::to_string),
-            held: held(waiting.held),
+            preferred_agent: waiting.prefer.as_ref().map(ToString::to_string),
+            restriction: exclusivity(waiting.exclusivity),
         }),
-        Phase::Offered(found) => Stored::Offered(offered(found)),
-        Phase::Active(found) => Stored::Active(active(found)),
+        Phase::Offered(value) => Stored::Offered(offered(value)),
+        Phase::Active(value) => Stored::Active(active(value)),
         Phase::OnHold(hold) => Stored::OnHold(pb::PhaseOnHold {
             agent: hold.agent.to_string(),
             since_ms: hold.since.0,
@@ -106,27 +106,27 @@ pub(crate) fn phase(phase: &Phase) -> pb::conversation::Phase {
             first_reply_spent_ms: hold.first_reply_spent_ms,
             first_reply_warned: hold.first_reply_warned,
         }),
-        Phase::WrapUp(found) => Stored::WrapUp(after_work(found)),
-        Phase::Closed(found) => Stored::Closed(closed(found)),
+        Phase::WrapUp(value) => Stored::WrapUp(wrap_up_phase(value)),
+        Phase::Closed(value) => Stored::Closed(closed(value)),
     }
 }
 
-fn held(held: Held) -> Option<pb::phase_queued::Held> {
-    use pb::phase_queued::Held as Stored;
-    match held {
-        Held::No => None,
-        Held::For { since, ms } => Some(Stored::HeldFor(pb::HeldFor {
+fn exclusivity(exclusivity: Exclusivity) -> Option<pb::phase_queued::Restriction> {
+    use pb::phase_queued::Restriction as Stored;
+    match exclusivity {
+        Exclusivity::No => None,
+        Exclusivity::For { since, ms } => Some(Stored::PreferredWait(pb::PreferredAgentWait {
             since_ms: since.0,
             period_ms: ms,
         })),
-        Held::OwnLine => Some(Stored::HeldOwnLine(pb::HeldOwnLine {})),
+        Exclusivity::PersonalQueue => Some(Stored::PersonalQueue(pb::PersonalQueue {})),
     }
 }
 
 /// Encodes the offered phase. The first offer is stored inline, and any simultaneous offers in a
 /// separate list.
 fn offered(offered: &Offered) -> pb::PhaseOffered {
-    let mut to = offered.to.iter().map(asked);
+    let mut to = offered.to.iter().map(offer_record);
     let first = to.next().unwrap_or_default();
     pb::PhaseOffered {
         id: first.id,
@@ -136,13 +136,13 @@ fn offered(offered: &Offered) -> pb::PhaseOffered {
         period_ms: offered.period_ms,
         shown_at_ms: first.shown_at_ms,
         units: first.units,
-        prefer: offered.prefer.as_ref().map(ToString::to_string),
-        beside: to.collect(),
+        preferred_agent: offered.prefer.as_ref().map(ToString::to_string),
+        additional_offers: to.collect(),
     }
 }
 
-fn asked(offer: &Offer) -> pb::Asked {
-    pb::Asked {
+fn offer_record(offer: &Offer) -> pb::AdditionalOffer {
+    pb::AdditionalOffer {
         id: Some(offer_to_wire(offer.id)),
         agent: offer.agent.to_string(),
         session: offer.session.0,
@@ -160,35 +160,35 @@ fn active(active: &Active) -> pb::PhaseActive {
         awaiting_customer_ms: active.awaiting_customer.map(|since| since.0),
         first_reply_spent_ms: active.first_reply_spent_ms,
         first_reply_warned: active.first_reply_warned,
-        silence_warned: active.silence_warned,
+        idle_warned: active.silence_warned,
         lost_handled: active.lost_handled,
     }
 }
 
-fn after_work(found: &WrapUp) -> pb::PhaseWrapUp {
+fn wrap_up_phase(value: &WrapUp) -> pb::PhaseWrapUp {
     pb::PhaseWrapUp {
-        agent: found.agent.to_string(),
-        since_ms: found.since.0,
-        units: found.units,
-        mode: wrap_up(found.mode).into(),
-        limit_ms: found.limit_ms,
+        agent: value.agent.to_string(),
+        since_ms: value.since.0,
+        units: value.units,
+        mode: wrap_up(value.mode).into(),
+        limit_ms: value.limit_ms,
     }
 }
 
-pub(crate) fn ending(how: Ending) -> pb::Ending {
+pub(crate) fn ending(how: Ending) -> pb::EndReason {
     match how {
-        Ending::Closed => pb::Ending::Closed,
-        Ending::Abandoned { short: false } => pb::Ending::Abandoned,
-        Ending::Abandoned { short: true } => pb::Ending::AbandonedShort,
-        Ending::HoldOver => pb::Ending::HoldOver,
-        Ending::Continued => pb::Ending::Continued,
+        Ending::Closed => pb::EndReason::Closed,
+        Ending::Abandoned { short: false } => pb::EndReason::Abandoned,
+        Ending::Abandoned { short: true } => pb::EndReason::AbandonedShort,
+        Ending::HoldTimedOut => pb::EndReason::HoldTimeout,
+        Ending::Continued => pb::EndReason::Continued,
     }
 }
 
 fn closed(closed: &Closed) -> pb::PhaseClosed {
     pb::PhaseClosed {
         at_ms: closed.at.0,
-        how: ending(closed.how).into(),
+        reason: ending(closed.how).into(),
         by: Some(author(&closed.by)),
         agent: closed.agent.as_ref().map(ToString::to_string),
         sealed: closed.sealed.map(|index| index.0),
@@ -196,21 +196,21 @@ fn closed(closed: &Closed) -> pb::PhaseClosed {
 }
 
 fn author(author: &Author) -> pb::Principal {
-    use pb::principal::Who;
+    use pb::principal::Kind;
     let who = match author {
-        Author::Customer => Who::Customer(pb::PrincipalCustomer {}),
-        Author::Agent(agent) => Who::Agent(agent.to_string()),
-        Author::Bot => Who::Bot(pb::PrincipalBot {}),
-        Author::Staff(staff) => Who::Staff(staff.to_string()),
-        Author::Machine => Who::Machine(pb::PrincipalMachine {}),
+        Author::Customer => Kind::Customer(pb::PrincipalCustomer {}),
+        Author::Agent(agent) => Kind::Agent(agent.to_string()),
+        Author::Bot => Kind::Bot(pb::PrincipalBot {}),
+        Author::Supervisor(staff) => Kind::Supervisor(staff.to_string()),
+        Author::System => Kind::Machine(pb::PrincipalMachine {}),
     };
-    pb::Principal { who: Some(who) }
+    pb::Principal { kind: Some(who) }
 }
 
 fn hold_reason(reason: HoldReason) -> pb::HoldReason {
     match reason {
         HoldReason::ByAgent => pb::HoldReason::ByAgent,
-        HoldReason::CustomerSilent => pb::HoldReason::CustomerSilent,
+        HoldReason::CustomerSilent => pb::HoldReason::CustomerIdle,
         HoldReason::AgentLost => pb::HoldReason::AgentLost,
     }
 }
@@ -226,10 +226,10 @@ fn requeue_reason(reason: RequeueReason) -> pb::RequeueReason {
     }
 }
 
-pub(crate) fn item(item: &Item) -> pb::Item {
-    use pb::item::Kind;
+pub(crate) fn item(item: &Item) -> pb::TranscriptItem {
+    use pb::transcript_item::Kind;
     let kind = match &item.kind {
-        ItemKind::Message(found) => Kind::Message(message(found)),
+        ItemKind::Message(value) => Kind::Message(message(value)),
         ItemKind::Joined {
             agent,
             display_name,
@@ -250,7 +250,7 @@ pub(crate) fn item(item: &Item) -> pb::Item {
         ItemKind::Notice { kind, text } => {
             let kind = match kind {
                 NoticeKind::Greeting => pb::NoticeKind::Greeting,
-                NoticeKind::NobodyStaffed => pb::NoticeKind::NobodyStaffed,
+                NoticeKind::NoAgents => pb::NoticeKind::NoAgents,
             };
             Kind::Notice(pb::ItemNotice {
                 kind: kind.into(),
@@ -263,7 +263,7 @@ pub(crate) fn item(item: &Item) -> pb::Item {
         ItemKind::Closed { reason, .. } => reason.as_deref().map(str::to_owned),
         _ => None,
     };
-    pb::Item {
+    pb::TranscriptItem {
         closed_reason,
         sequence: item.sequence.0,
         at_ms: item.at.0,
@@ -282,8 +282,8 @@ fn message(message: &Message) -> pb::ItemMessage {
     }
 }
 
-pub(crate) fn remark(remark: &RemarkItem) -> pb::Remark {
-    pb::Remark {
+pub(crate) fn remark(remark: &RemarkItem) -> pb::InternalNote {
+    pb::InternalNote {
         number: remark.number,
         after: remark.after.0,
         at_ms: remark.at.0,
@@ -293,63 +293,63 @@ pub(crate) fn remark(remark: &RemarkItem) -> pb::Remark {
     }
 }
 
-pub(crate) fn receipt(receipt: &Receipt) -> pb::Receipt {
-    let found = match receipt.found {
-        Found::ByStrategy(strategy) => by_strategy(strategy),
-        Found::Preferred => pb::FoundBy::Preferred,
-        Found::Named => pb::FoundBy::Named,
-        Found::Assigned => pb::FoundBy::Assigned,
-        Found::ToQueue => pb::FoundBy::ToQueue,
-        Found::ToOwnLine => pb::FoundBy::ToOwnLine,
-        Found::Requeued => pb::FoundBy::Requeued,
-        Found::Released => pb::FoundBy::Released,
-        Found::Ended => pb::FoundBy::Ended,
-        Found::ByFirstWords => pb::FoundBy::FirstWords,
-        Found::WithoutUnknown => pb::FoundBy::WithoutUnknown,
-        Found::InCell(_) => pb::FoundBy::InCell,
+pub(crate) fn routing_decision(routing_decision: &RoutingDecision) -> pb::RoutingDecision {
+    let value = match routing_decision.method {
+        RoutingMethod::ByStrategy(strategy) => by_strategy(strategy),
+        RoutingMethod::Preferred => pb::RoutingRule::Preferred,
+        RoutingMethod::Named => pb::RoutingRule::DirectTransfer,
+        RoutingMethod::Assigned => pb::RoutingRule::Assigned,
+        RoutingMethod::ToQueue => pb::RoutingRule::ToQueue,
+        RoutingMethod::ToPersonalQueue => pb::RoutingRule::ToPersonalQueue,
+        RoutingMethod::Requeued => pb::RoutingRule::Requeued,
+        RoutingMethod::Unquarantined => pb::RoutingRule::Unquarantined,
+        RoutingMethod::Ended => pb::RoutingRule::Ended,
+        RoutingMethod::ByFirstMessage => pb::RoutingRule::FirstMessage,
+        RoutingMethod::UnknownDetailsDropped => pb::RoutingRule::UnknownAttributesDropped,
+        RoutingMethod::RemoteCell(_) => pb::RoutingRule::RemoteCell,
     };
-    pb::Receipt {
-        index: receipt.index.0,
-        at_ms: receipt.at.0,
-        plan: receipt.plan.0,
-        widened: receipt.widened.into(),
-        waited_ms: receipt.waited_ms,
-        candidates: receipt.candidates,
-        considered: considered_to_wire(&receipt.considered),
-        chosen: receipt
+    pb::RoutingDecision {
+        index: routing_decision.index.0,
+        at_ms: routing_decision.at.0,
+        config_version: routing_decision.config_version.0,
+        overflow_level: routing_decision.overflow_steps.into(),
+        waited_ms: routing_decision.waited_ms,
+        candidates: routing_decision.candidates,
+        considered: considered_to_wire(&routing_decision.considered),
+        chosen: routing_decision
             .chosen
             .as_ref()
             .map(ToString::to_string)
             .unwrap_or_default(),
-        found: found.into(),
-        in_cell: match receipt.found {
-            Found::InCell(cell) => cell.0,
+        rule: value.into(),
+        remote_cell: match routing_decision.method {
+            RoutingMethod::RemoteCell(cell) => cell.0,
             _ => 0,
         },
-        excluded: excluded_to_wire(&receipt.excluded),
-        excluded_more: receipt.excluded_more,
-        declined: receipt.declined.as_deref().map(str::to_owned),
-        outcome: receipt.outcome.map_or(0, |how| offer_outcome(how).into()),
-        ordered: receipt.ordered.as_deref().map(order),
-        choice: receipt.choice.as_deref().map(choice_to_wire),
+        excluded: excluded_to_wire(&routing_decision.excluded),
+        excluded_omitted: routing_decision.excluded_more,
+        decline_reason: routing_decision.declined.as_deref().map(str::to_owned),
+        outcome: routing_decision.outcome.map_or(0, |how| offer_outcome(how).into()),
+        manual: routing_decision.directive.as_deref().map(routing_directive),
+        choice: routing_decision.selection.as_deref().map(cell_selection_to_wire),
     }
 }
 
-fn by_strategy(strategy: Strategy) -> pb::FoundBy {
+fn by_strategy(strategy: Strategy) -> pb::RoutingRule {
     match strategy {
-        Strategy::LongestIdle => pb::FoundBy::LongestIdle,
-        Strategy::LeastLoad => pb::FoundBy::LeastLoad,
-        Strategy::RoundRobin => pb::FoundBy::RoundRobin,
-        Strategy::BestSkill => pb::FoundBy::BestSkill,
-        Strategy::TierOrder => pb::FoundBy::TierOrder,
-        Strategy::Weighted => pb::FoundBy::Weighted,
+        Strategy::LongestIdle => pb::RoutingRule::LongestIdle,
+        Strategy::LeastLoad => pb::RoutingRule::LeastLoad,
+        Strategy::RoundRobin => pb::RoutingRule::RoundRobin,
+        Strategy::BestSkill => pb::RoutingRule::BestSkill,
+        Strategy::TierOrder => pb::RoutingRule::TierOrder,
+        Strategy::Weighted => pb::RoutingRule::Weighted,
     }
 }
 
-fn order(order: &Order) -> pb::Order {
-    pb::Order {
-        by: Some(author(&order.by)),
-        why: order.why.to_string(),
-        to_queue: order.to.as_ref().map(ToString::to_string),
+fn routing_directive(routing_directive: &RoutingDirective) -> pb::ManualDecision {
+    pb::ManualDecision {
+        by: Some(author(&routing_directive.by)),
+        reason: routing_directive.reason.to_string(),
+        to_queue: routing_directive.to.as_ref().map(ToString::to_string),
     }
 }

@@ -7,37 +7,37 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use domain::cell::Cell;
-use domain::cell::across::{ClaimAnswer, Needs, Place, SlotEnd, Stage, Who};
-use domain::cell::checkpoint::{Digest, Mark};
-use domain::cell::choice::{Choice, Sight, Wish};
+use domain::cell::cross_cell::{ReservationReply, RemoteAgentCriteria, RemoteQueuePriority, ReservationOutcome, RemoteRequestStage, AgentSelector};
+use domain::cell::checkpoint::{Digest, ChainHashes};
+use domain::cell::cell_selection::{CellSelection, CellLoadSample, AgentQuery};
 use domain::cell::command::{
-    Accept, Actor, AgentTarget, Assign, ClaimAnswered, Close, Command, CustomerPresence, Decline,
-    Entry, Group, HandOff, Instance, Intent, LeaderStarted, Lease, LeaseState, LogIn, Note,
-    OfferRef, Open, OwnerAct, QueueAct, Rate, Requeue, Reserve, Send, SetGroup, SetIntent, Settle,
-    StartClaim, Target, Transfer,
+    Accept, Actor, AgentTarget, Assign, RemoteRequestAnswered, Close, Command, CustomerPresence, Decline,
+    Entry, AgentAssignment, HandOff, ClientInstance, AgentStatus, LeaderStarted, Lease, LeaseState, LogIn, Note,
+    OfferRef, Open, OwnerAction, QueueAction, Rate, Requeue, Reserve, Send, ReassignAgent, SetStatus, ReleaseReservation,
+    RequestRemoteAgent, TransferTarget, Transfer,
 };
 use domain::cell::conversation::{Conversation, Phase};
-use domain::cell::homes::{BucketSet, HeldBuckets};
+use domain::cell::bucket_ownership::{BucketSet, OwnedBuckets};
 use domain::cell::version::NEWEST_VERSION;
 use domain::control::Bucket;
 use domain::ids::{
-    AgentId, Body, CellId, CellTime, ConversationId, LogIndex, OfferId, OwnerEpoch, PlanVersion,
+    AgentId, Body, CellId, CellTimeChecker, ConversationId, LogIndex, OfferId, OwnerEpoch, RoutingConfigVersion,
     RequestId, Session,
 };
-use domain::plan::{
-    AttributePlan, AttributeType, CustomerAttribute, FloorPlan, Level, Pool, Residency, Urgency,
-    VersionedPlan,
+use domain::routing_config::{
+    AttributeConfig, AttributeType, CustomerAttribute, RoutingConfig, Level, Pool, Residency, Priority,
+    VersionedRoutingConfig,
 };
 
-use crate::cell::Applier;
+use crate::cell::HashChainApplier;
 
 const AGENTS: [&str; 4] = ["li-wei", "wang-fang", "grace-miller", "anna-becker"];
 
 /// A cell and the state needed to apply further random commands to it.
 pub(super) struct History {
     pub(super) cell: Cell,
-    applier: Applier,
-    plan: Arc<FloorPlan>,
+    applier: HashChainApplier,
+    plan: Arc<RoutingConfig>,
     index: u64,
     now: u64,
 }
@@ -46,14 +46,14 @@ impl History {
     /// Creates a cell with a leader and the sample configuration, extended with a `level` customer
     /// attribute.
     pub(super) fn new() -> Self {
-        let mut plan = crate::floor::parse(crate::floor::SAMPLE).expect("the sample configuration is valid");
+        let mut plan = crate::routing_toml::parse(crate::routing_toml::SAMPLE).expect("the sample configuration is valid");
         let level = "level".parse().expect("well formed");
-        let text = AttributePlan::Any(AttributeType::Text);
+        let text = AttributeConfig::Any(AttributeType::Text);
         plan.attributes.insert(level, text);
         let cell = Cell::new(CellId(1));
         let mut history = Self {
             cell,
-            applier: Applier::default(),
+            applier: HashChainApplier::default(),
             plan: Arc::new(plan),
             index: 0,
             now: 1_000,
@@ -80,15 +80,15 @@ impl History {
             9 | 10 => self.log_in(agent),
             11..=14 => self.accept(pick),
             15 => self.decline(pick),
-            16 => self.owner_act(pick, Command::Hold),
-            17 => self.owner_act(pick, Command::Resume),
-            18 => self.owner_act(pick, Command::FinishWrapUp),
+            16 => self.owner_action(pick, Command::Hold),
+            17 => self.owner_action(pick, Command::Resume),
+            18 => self.owner_action(pick, Command::FinishWrapUp),
             19 => self.transfer(pick),
             20 | 21 => self.close(pick),
             22 => self.presence(pick),
             23 => self.rate(pick),
             24 => self.note(pick),
-            25 => self.intent(agent, pick),
+            25 => self.set_status(agent, pick),
             26 => self.lease(agent, pick),
             27 => self.hand_off(pick),
             28 if pick.is_multiple_of(7) => Some(Command::RaiseVersion(NEWEST_VERSION)),
@@ -96,7 +96,7 @@ impl History {
             28 if pick.is_multiple_of(3) => Some(self.checkpoint(pick)),
             28 => Some(Command::MatchMore),
             29 if pick.is_multiple_of(5) => return self.adopt(),
-            31 if pick.is_multiple_of(2) => self.share(agent, pick / 2),
+            31 if pick.is_multiple_of(2) => self.cross_cell_command(agent, pick / 2),
             30 => self.supervise(agent, pick),
             _ => Some(Command::tick()),
         };
@@ -108,7 +108,7 @@ impl History {
     fn apply(&mut self, command: Command) {
         self.index += 1;
         let entry = Entry {
-            at: CellTime(self.now),
+            at: CellTimeChecker(self.now),
             wall_ms: 1_700_000_000_000 + self.now,
             command,
         };
@@ -118,25 +118,25 @@ impl History {
 
     /// Generates a cross-cell command. Cell 2 supplies a remote agent, and cell 3 requests agents
     /// from this cell.
-    fn share(&self, agent: &str, pick: u64) -> Option<Command> {
+    fn cross_cell_command(&self, agent: &str, pick: u64) -> Option<Command> {
         let state = self.cell.state();
-        let claims = state.across().all_claims(CellId(1));
+        let claims = state.cross_cell().all_remote_requests(CellId(1));
         let claims: Vec<_> = claims
             .map(|(offer, claim)| (offer, claim.stage.clone()))
             .collect();
-        let of_claim = claims.get(pick as usize % claims.len().max(1));
-        match (pick % 5, of_claim) {
-            (0, Some((offer, Stage::Settling(_)))) => Some(Command::ClaimSettled(*offer)),
-            (0, Some((offer, _))) => Some(Command::AbandonClaim(*offer)),
-            (1 | 2, Some((offer, Stage::Asked { .. }))) => {
-                let answer = ClaimAnswer::Reserved {
+        let cross_cell_event = claims.get(pick as usize % claims.len().max(1));
+        match (pick % 5, cross_cell_event) {
+            (0, Some((offer, RemoteRequestStage::Releasing(_)))) => Some(Command::RemoteRequestReleased(*offer)),
+            (0, Some((offer, _))) => Some(Command::CancelRemoteRequest(*offer)),
+            (1 | 2, Some((offer, RemoteRequestStage::Pending { .. }))) => {
+                let reply = ReservationReply::Reserved {
                     agent: AgentId::new("elsewhere").expect("well formed"),
                     session: Session(pick % 3),
                     units: 25,
                     others: Arc::default(),
                 };
                 let offer = *offer;
-                Some(Command::ClaimAnswered(ClaimAnswered { offer, answer }))
+                Some(Command::RemoteRequestAnswered(RemoteRequestAnswered { offer, reply }))
             }
             (3, _) => {
                 let offer = OfferId {
@@ -144,59 +144,59 @@ impl History {
                     agent_cell: CellId(1),
                     n: pick / 5 % 16,
                 };
-                let end = SlotEnd::Answered { handled: true };
-                Some(Command::Settle(Settle { offer, end }))
+                let outcome = ReservationOutcome::Answered { handled: true };
+                Some(Command::ReleaseReservation(ReleaseReservation { offer, outcome }))
             }
             (4, _) => self.reserve(agent, pick),
             _ => {
-                let waiting = self.any(pick, |found| state.may_claim(found))?;
-                Some(Command::StartClaim(StartClaim {
+                let waiting = self.pick_conversation(pick, |found| state.may_request_remote_agent(found))?;
+                Some(Command::RequestRemoteAgent(RequestRemoteAgent {
                     conversation: waiting.id,
                     agent_cell: CellId(2),
-                    in_line: pick.is_multiple_of(2),
-                    choice: Some(Arc::new(choice(pick))),
+                    queued: pick.is_multiple_of(2),
+                    selection: Some(Arc::new(choice(pick))),
                 }))
             }
         }
     }
 
     fn reserve(&self, agent: &str, pick: u64) -> Option<Command> {
-        let found = self.any(pick, |_| true)?;
+        let found = self.pick_conversation(pick, |_| true)?;
         Some(Command::Reserve(Reserve {
             offer: OfferId {
                 cell: CellId(3),
                 agent_cell: CellId(1),
                 n: pick / 5 % 16,
             },
-            settled_below: pick / 5 % 16 / 4,
-            needs: Needs {
+            released_below: pick / 5 % 16 / 4,
+            criteria: RemoteAgentCriteria {
                 conversation: ConversationId {
                     cell: CellId(3),
                     index: LogIndex(pick),
                 },
                 queue: found.queue.clone(),
                 channel: found.channel.clone(),
-                plan: PlanVersion(0),
-                widened: 0,
+                config_version: RoutingConfigVersion(0),
+                overflow_steps: 0,
                 residency: Residency::default(),
-                who: match pick % 7 {
-                    0 => Who::Owner(AgentId::new(agent).expect("well formed")),
-                    1 => Who::Named(AgentId::new(agent).expect("well formed")),
-                    _ => Who::Anybody,
+                selector: match pick % 7 {
+                    0 => AgentSelector::Owner(AgentId::new(agent).expect("well formed")),
+                    1 => AgentSelector::Named(AgentId::new(agent).expect("well formed")),
+                    _ => AgentSelector::Any,
                 },
                 prefer: None,
-                passed_over: Vec::new(),
-                place: pick.is_multiple_of(3).then_some(Place {
-                    urgency: found.urgency,
+                skipped_agents: Vec::new(),
+                queue_priority: pick.is_multiple_of(3).then_some(RemoteQueuePriority {
+                    priority: found.priority,
                     waited_ms: pick,
                 }),
-                worth_ms: None,
+                max_cost_ms: None,
             },
         }))
     }
 
     fn checkpoint(&self, pick: u64) -> Command {
-        Command::Checkpoint(Mark {
+        Command::Checkpoint(ChainHashes {
             index: LogIndex(self.index),
             log: Digest([pick as u8; 16]),
             machine: self.cell.state().meta().chain,
@@ -204,8 +204,8 @@ impl History {
     }
 
     fn adopt(&mut self) {
-        let version = PlanVersion(self.index + 1);
-        self.apply(Command::AdoptPlan(VersionedPlan {
+        let version = RoutingConfigVersion(self.index + 1);
+        self.apply(Command::ActivateRoutingConfig(VersionedRoutingConfig {
             version,
             plan: self.plan.clone(),
         }));
@@ -216,12 +216,12 @@ impl History {
             .expect("well formed")
     }
 
-    fn any(&self, pick: u64, fits: impl Fn(&Conversation) -> bool) -> Option<Arc<Conversation>> {
+    fn pick_conversation(&self, pick: u64, predicate: impl Fn(&Conversation) -> bool) -> Option<Arc<Conversation>> {
         let found: Vec<_> = self
             .cell
             .state()
             .conversations()
-            .filter(|found| fits(found))
+            .filter(|found| predicate(found))
             .cloned()
             .collect();
         let at = pick.checked_rem(found.len() as u64)?;
@@ -254,7 +254,7 @@ impl History {
             }],
             boost_ms: pick % 100_000,
             bot_first: pick % 11 == 3,
-            body: (!pick.is_multiple_of(3)).then(|| Body::clear("你好")),
+            body: (!pick.is_multiple_of(3)).then(|| Body::plaintext("你好")),
             sent_ms: pick,
             ..Open::new(
                 self.request(),
@@ -268,7 +268,7 @@ impl History {
     }
 
     fn send(&self, pick: u64) -> Option<Command> {
-        let conversation = self.any(pick, |_| true)?;
+        let conversation = self.pick_conversation(pick, |_| true)?;
         let author = self
             .owner(&conversation)
             .filter(|_| pick.is_multiple_of(2))
@@ -277,9 +277,9 @@ impl History {
             conversation: conversation.id,
             request_id: self.request(),
             author,
-            body: Body::clear("hello"),
+            body: Body::plaintext("hello"),
             sent_ms: pick,
-            instance: Some(Instance {
+            instance: Some(ClientInstance {
                 device: "phone".parse().expect("well formed"),
                 counter: pick,
             }),
@@ -295,15 +295,15 @@ impl History {
                 .parse()
                 .expect("well formed"),
             session,
-            intent: Intent::Ready,
+            status: AgentStatus::Ready,
             site: "iad".parse().expect("well formed"),
             agent,
-            seat: LogIndex(0),
+            placement: LogIndex(0),
         }))
     }
 
     fn offered(&self, pick: u64) -> Option<(OfferRef, OwnerEpoch)> {
-        let conversation = self.any(pick, |found| matches!(found.phase, Phase::Offered(_)))?;
+        let conversation = self.pick_conversation(pick, |found| matches!(found.phase, Phase::Offered(_)))?;
         let Phase::Offered(offered) = &conversation.phase else {
             return None;
         };
@@ -319,7 +319,7 @@ impl History {
     fn accept(&self, pick: u64) -> Option<Command> {
         let (offer, owner_epoch) = self.offered(pick)?;
         if pick % 5 == 4 {
-            return Some(Command::OfferShown(offer));
+            return Some(Command::AckOffer(offer));
         }
         Some(Command::Accept(Accept {
             request_id: self.request(),
@@ -337,10 +337,10 @@ impl History {
         }))
     }
 
-    fn owner_act(&self, pick: u64, command: fn(OwnerAct) -> Command) -> Option<Command> {
-        let conversation = self.any(pick, |found| found.phase.owner().is_some())?;
+    fn owner_action(&self, pick: u64, command: fn(OwnerAction) -> Command) -> Option<Command> {
+        let conversation = self.pick_conversation(pick, |found| found.phase.owner().is_some())?;
         let by = self.owner(&conversation)?;
-        Some(command(OwnerAct {
+        Some(command(OwnerAction {
             conversation: conversation.id,
             request_id: self.request(),
             by,
@@ -348,10 +348,10 @@ impl History {
     }
 
     fn transfer(&self, pick: u64) -> Option<Command> {
-        let conversation = self.any(pick, |found| found.phase.owner().is_some())?;
+        let conversation = self.pick_conversation(pick, |found| found.phase.owner().is_some())?;
         let target = match pick % 3 {
-            0 => Target::Queue("travel-en".parse().expect("well formed")),
-            wait => Target::Agent(AgentTarget::new(
+            0 => TransferTarget::Queue("travel-en".parse().expect("well formed")),
+            wait => TransferTarget::Agent(AgentTarget::new(
                 "wang-fang".parse().expect("well formed"),
                 wait == 1,
             )),
@@ -361,12 +361,12 @@ impl History {
             request_id: self.request(),
             by: self.owner(&conversation)?,
             target,
-            note: Some(Body::clear("please go on")),
+            note: Some(Body::plaintext("please go on")),
         }))
     }
 
     fn close(&self, pick: u64) -> Option<Command> {
-        let conversation = self.any(pick, |_| true)?;
+        let conversation = self.pick_conversation(pick, |_| true)?;
         let by = self
             .owner(&conversation)
             .filter(|_| !pick.is_multiple_of(4))
@@ -381,7 +381,7 @@ impl History {
     }
 
     fn presence(&self, pick: u64) -> Option<Command> {
-        let conversation = self.any(pick, |_| true)?.id;
+        let conversation = self.pick_conversation(pick, |_| true)?.id;
         let (attached, our_fault) = (pick.is_multiple_of(3), pick.is_multiple_of(2));
         Some(Command::CustomerPresence(CustomerPresence {
             conversation,
@@ -391,7 +391,7 @@ impl History {
     }
 
     fn rate(&self, pick: u64) -> Option<Command> {
-        let conversation = self.any(pick, |found| found.phase.is_over())?.id;
+        let conversation = self.pick_conversation(pick, |found| found.phase.is_over())?.id;
         let (score, comment) = ((pick % 5) as u32 + 1, "谢谢".to_owned());
         Some(Command::Rate(Rate {
             conversation,
@@ -402,12 +402,12 @@ impl History {
     }
 
     fn note(&self, pick: u64) -> Option<Command> {
-        let conversation = self.any(pick, |_| true)?;
-        let staff = Actor::Staff {
+        let conversation = self.pick_conversation(pick, |_| true)?;
+        let staff = Actor::Supervisor {
             staff: "sue".parse().expect("well formed"),
         };
         let author = self.owner(&conversation).unwrap_or(staff);
-        let (conversation, body) = (conversation.id, Body::clear("a remark"));
+        let (conversation, body) = (conversation.id, Body::plaintext("a remark"));
         Some(Command::Note(Note {
             conversation,
             request_id: self.request(),
@@ -416,25 +416,25 @@ impl History {
         }))
     }
 
-    fn intent(&self, agent: &str, pick: u64) -> Option<Command> {
+    fn set_status(&self, agent: &str, pick: u64) -> Option<Command> {
         let agent: AgentId = agent.parse().expect("well formed");
         let session = Some(self.session(&agent)?);
-        let intent = match pick % 3 {
-            0 => Intent::NotReady {
+        let status = match pick % 3 {
+            0 => AgentStatus::NotReady {
                 reason: "lunch".to_owned(),
             },
-            _ => Intent::Ready,
+            _ => AgentStatus::Ready,
         };
-        let set = SetIntent {
+        let set = SetStatus {
             agent,
             request_id: self.request(),
             session,
-            staff: None,
-            intent,
-            why: String::new(),
+            supervisor: None,
+            status,
+            reason: String::new(),
         };
         Some(if pick.is_multiple_of(2) {
-            Command::SetIntent(set)
+            Command::SetStatus(set)
         } else {
             Command::SetNextStatus(set)
         })
@@ -442,56 +442,56 @@ impl History {
 
     fn supervise(&self, agent: &str, pick: u64) -> Option<Command> {
         let agent: AgentId = agent.parse().expect("well formed");
-        let (request_id, staff) = (self.request(), "mia".parse().expect("well formed"));
+        let (request_id, supervisor) = (self.request(), "mia".parse().expect("well formed"));
         let reason = "a second look".to_owned();
-        let queue_act = || QueueAct {
+        let queue_action = || QueueAction {
             queue: "travel-en".parse().expect("well formed"),
             request_id: self.request(),
-            staff: "mia".parse().expect("well formed"),
+            supervisor: "mia".parse().expect("well formed"),
             reason: "maintenance".to_owned(),
         };
-        let conversation = self.any(pick, |found| !found.phase.is_over())?.id;
+        let conversation = self.pick_conversation(pick, |found| !found.phase.is_over())?.id;
         Some(match pick % 6 {
             0 => Command::Requeue(Requeue {
                 conversation,
                 request_id,
-                staff,
+                supervisor,
                 reason,
             }),
             1 | 2 => Command::Assign(Assign {
                 conversation,
                 request_id,
-                staff,
+                supervisor,
                 to: AgentTarget::new(agent, pick.is_multiple_of(2)),
                 reason,
             }),
-            3 => Command::PauseQueue(queue_act()),
-            4 => Command::ResumeQueue(queue_act()),
-            _ if pick % 4 == 1 => Command::SetGroup(SetGroup {
+            3 => Command::PauseQueue(queue_action()),
+            4 => Command::ResumeQueue(queue_action()),
+            _ if pick % 4 == 1 => Command::ReassignAgent(ReassignAgent {
                 agent,
                 request_id,
-                staff,
+                supervisor,
                 // Usually clear the reassignment, because agents in the reserve pool receive few
                 // offers.
-                group: match pick % 3 {
-                    0 => Group {
+                assignment: match pick % 3 {
+                    0 => AgentAssignment {
                         team: "asia".to_owned(),
                         pool: Some(Pool::Reserve),
                         skills: [("travel".parse().expect("well formed"), Level(2))].into(),
                     },
-                    _ => Group::default(),
+                    _ => AgentAssignment::default(),
                 },
-                why: reason,
+                reason: reason,
             }),
-            _ => Command::SetIntent(SetIntent {
+            _ => Command::SetStatus(SetStatus {
                 agent,
                 request_id,
                 session: None,
-                staff: Some(staff),
-                intent: Intent::NotReady {
+                supervisor: Some(supervisor),
+                status: AgentStatus::NotReady {
                     reason: "tea".to_owned(),
                 },
-                why: reason,
+                reason: reason,
             }),
         })
     }
@@ -513,7 +513,7 @@ impl History {
     }
 
     fn hand_off(&self, pick: u64) -> Option<Command> {
-        let conversation = self.any(pick, |found| found.phase == Phase::Bot)?;
+        let conversation = self.pick_conversation(pick, |found| found.phase == Phase::Bot)?;
         let (owner_epoch, conversation) = (conversation.owner_epoch, conversation.id);
         Some(Command::HandOff(HandOff {
             conversation,
@@ -524,22 +524,22 @@ impl History {
 }
 
 /// Returns the recorded reason for requesting an agent from cell 2.
-fn choice(pick: u64) -> Choice {
-    let wish = Wish {
-        own: CellId(1),
-        in_line: pick.is_multiple_of(2),
-        urgency: Urgency::Normal,
-        worth_ms: pick,
+fn choice(pick: u64) -> CellSelection {
+    let query = AgentQuery {
+        own_cell: CellId(1),
+        queued: pick.is_multiple_of(2),
+        priority: Priority::Normal,
+        max_cost_ms: pick,
         waited_ms: pick,
     };
-    wish.choice(vec![Sight {
+    query.selection(vec![CellLoadSample {
         cell: CellId(2),
         age_ms: Some(pick % 5_000),
         idle: 1,
         cost_ms: 0,
-        rests: false,
-        outside: false,
-        line: None,
+        backing_off: false,
+        outside_residency: false,
+        queue: None,
     }])
 }
 
@@ -547,9 +547,9 @@ fn choice(pick: u64) -> Choice {
 fn hold_buckets(pick: u64) -> Command {
     let number = u16::try_from(pick % 1_024).expect("the bucket number is in range");
     let mut set = BucketSet::default();
-    set.add(Bucket::numbered(number).expect("the bucket number is in range"));
-    Command::HoldBuckets(Arc::new(HeldBuckets {
+    set.add(Bucket::from_number(number).expect("the bucket number is in range"));
+    Command::AssignBuckets(Arc::new(OwnedBuckets {
         regions: BTreeMap::from([("nowhere".parse().expect("well formed"), set)]),
-        others: true,
+        owns_unlisted_regions: true,
     }))
 }

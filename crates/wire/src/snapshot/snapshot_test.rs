@@ -4,30 +4,30 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use domain::cell::Cell;
-use domain::cell::across::Stage;
+use domain::cell::cross_cell::RemoteRequestStage;
 use domain::cell::command::{Command, Entry, Open};
 use domain::cell::conversation::Phase;
 use domain::cell::version::NEWEST_VERSION;
 use domain::control::command::{
-    Addresses, ApplyLayout, ApplyPlan, ClusterId, ControlCommand, CreateCell, Drain, Found, Join,
-    LayoutChange, Place, Profile, RemoveNode, RetireNode, SiteProfile, StageLayout,
+    NodeAddresses, ApplyLayout, ApplyRoutingConfig, ClusterId, ControlCommand, CreateCell, Drain, BootstrapCluster, Join,
+    LayoutChange, DrainTarget, TimingProfile, RemoveNode, DecommissionNode, SiteDescriptor, StageLayout,
 };
-use domain::control::given_up::GivenUp;
-use domain::control::heirs::Descent;
-use domain::control::home::Seat;
-use domain::control::placement::cell_members;
-use domain::control::{Control, ControlEntry, ControlParts, SiteState};
+use domain::control::abandon::AbandonedCell;
+use domain::control::lineage::RegionLineage;
+use domain::control::home::AgentPlacement;
+use domain::control::placement::candidate_members;
+use domain::control::{ControlStateMachine, ControlEntry, ControlState, SiteState};
 use domain::ids::{
-    AccountId, CellId, CellTime, CustomerKey, LogIndex, MachineVersion, NodeId, PlanVersion,
+    AccountId, CellId, CellTimeChecker, CustomerKey, LogIndex, MachineVersion, NodeId, RoutingConfigVersion,
     RequestId, SiteId, StaffId,
 };
-use domain::plan::{Residency, VersionedPlan};
+use domain::routing_config::{Residency, VersionedRoutingConfig};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::history::History;
 use super::{CHUNK_BYTES_MAX, CellChunks, ControlChunks, decode_cell, decode_control};
-use crate::error::WireError;
+use crate::error::CodecError;
 
 fn chunks(cell: &Cell) -> Vec<Vec<u8>> {
     CellChunks::new(cell.freeze()).collect()
@@ -71,13 +71,13 @@ proptest! {
         before in vec(any::<u64>(), 0..200),
         later in vec(any::<u64>(), 0..100),
     ) {
-        let mut stayed = after(&before);
+        let mut original = after(&before);
         let mut restored = after(&before);
         restored.cell = decode_cell(&chunks(&restored.cell)).expect("the snapshot decodes");
         for number in later {
-            stayed.step(number);
+            original.step(number);
             restored.step(number);
-            prop_assert!(stayed.cell == restored.cell);
+            prop_assert!(original.cell == restored.cell);
         }
     }
 
@@ -104,14 +104,14 @@ proptest! {
 #[test]
 fn residency_of_removed_account_round_trips() {
     let account = AccountId::new("web-de").unwrap();
-    let mut plan = crate::floor::parse(crate::floor::SAMPLE).unwrap();
-    let bound = Residency::at([SiteId::new("fra").unwrap()].into());
-    plan.accounts.get_mut(&account).unwrap().residency = bound;
+    let mut plan = crate::routing_toml::parse(crate::routing_toml::SAMPLE).unwrap();
+    let bound = Residency::restricted_to([SiteId::new("fra").unwrap()].into());
+    plan.channel_accounts.get_mut(&account).unwrap().residency = bound;
     let mut without = plan.clone();
-    without.accounts.remove(&account);
+    without.channel_accounts.remove(&account);
     let adopt = |version, plan| {
-        Command::AdoptPlan(VersionedPlan {
-            version: PlanVersion(version),
+        Command::ActivateRoutingConfig(VersionedRoutingConfig {
+            version: RoutingConfigVersion(version),
             plan: Arc::new(plan),
         })
     };
@@ -125,13 +125,13 @@ fn residency_of_removed_account_round_trips() {
     let commands = [adopt(1, plan), Command::Open(open), adopt(2, without)];
     for (command, index) in commands.into_iter().zip(1..) {
         let entry = Entry {
-            at: CellTime(0),
+            at: CellTimeChecker(0),
             wall_ms: 0,
             command,
         };
         cell.apply(LogIndex(index), &entry).reply.unwrap();
     }
-    assert_eq!(cell.state().meta().bounds.len(), 1);
+    assert_eq!(cell.state().meta().retained_residency.len(), 1);
     assert!(decode_cell(&chunks(&cell)).unwrap() == cell);
 }
 
@@ -149,33 +149,33 @@ fn random_histories_reach_every_phase() {
             .wrapping_mul(6_364_136_223_846_793_005)
             .wrapping_add(1_442_695_040_888_963_407);
         history.step(number >> 11);
-        let across = history.cell.state().across();
-        let claims = across.all_claims(CellId(1));
+        let across = history.cell.state().cross_cell();
+        let claims = across.all_remote_requests(CellId(1));
         for (_, claim) in claims {
-            shared[0] |= matches!(claim.stage, Stage::Asked { .. });
-            shared[1] |= claim.stage == Stage::Held;
-            shared[2] |= matches!(claim.stage, Stage::Settling(_));
+            shared[0] |= matches!(claim.stage, RemoteRequestStage::Pending { .. });
+            shared[1] |= claim.stage == RemoteRequestStage::Reserved;
+            shared[2] |= matches!(claim.stage, RemoteRequestStage::Releasing(_));
         }
-        shared[3] |= across.slots.values().any(|slots| !slots.live.is_empty());
-        shared[4] |= across.slots.values().any(|slots| slots.settled.len() > 1);
-        shared[5] |= !across.guests.is_empty();
+        shared[3] |= across.reservations.values().any(|slots| !slots.live.is_empty());
+        shared[4] |= across.reservations.values().any(|slots| slots.released.len() > 1);
+        shared[5] |= !across.remote_agents.is_empty();
         reached.extend(
             history
                 .cell
                 .state()
                 .conversations()
-                .map(|found| found.phase.word()),
+                .map(|found| found.phase.as_str()),
         );
         for found in history.cell.state().conversations() {
             attached |= found.attached_once;
-            capped |= found.boost_ms < found.boost_asked_ms;
-            returned |= found.returned_at > CellTime(0);
+            capped |= found.boost_ms < found.requested_boost_ms;
+            returned |= found.returned_at > CellTimeChecker(0);
             held_before_a_reply |= matches!(&found.phase, Phase::OnHold(hold) if !hold.replied);
         }
         let mut agents = history.cell.state().agents();
         missed |= agents.any(|agent| {
-            let mut pauses = agent.channels.iter();
-            pauses.any(|pause| pause.missed_at > CellTime(0))
+            let mut pauses = agent.backoffs.iter();
+            pauses.any(|pause| pause.missed_at > CellTimeChecker(0))
         });
     }
     assert!(
@@ -208,7 +208,7 @@ fn newer_snapshot_format_is_rejected() {
     bytes[4] = 9;
     assert_eq!(
         decode_cell(&[bytes]).err(),
-        Some(WireError::NewerFormat { found: 9, known: 1 })
+        Some(CodecError::NewerFormat { found: 9, known: 1 })
     );
 }
 
@@ -216,7 +216,7 @@ fn newer_snapshot_format_is_rejected() {
 fn newer_machine_version_is_rejected_and_reported() {
     let mut cell = Cell::new(CellId(1));
     let raise = |version| Entry {
-        at: CellTime(1),
+        at: CellTimeChecker(1),
         wall_ms: 1,
         command: Command::RaiseVersion(version),
     };
@@ -226,11 +226,11 @@ fn newer_machine_version_is_rejected_and_reported() {
     let newer = MachineVersion(NEWEST_VERSION.0 + 1);
     cell.apply(LogIndex(2), &raise(newer));
     let refused = decode_cell(&chunks(&cell)).expect_err("the version is too new");
-    assert!(refused.is_newer());
+    assert!(refused.requires_upgrade());
     let known = NEWEST_VERSION;
     assert_eq!(
         refused,
-        WireError::NewerMachine {
+        CodecError::NewerMachineVersion {
             found: newer,
             known
         }
@@ -242,11 +242,11 @@ fn snapshot_without_tail_is_rejected() {
     let empty: [&[u8]; 0] = [];
     assert!(matches!(
         decode_cell(&empty),
-        Err(WireError::NotWhole { .. })
+        Err(CodecError::CorruptSnapshot { .. })
     ));
     assert!(matches!(
         decode_control(&empty),
-        Err(WireError::NotWhole { .. })
+        Err(CodecError::CorruptSnapshot { .. })
     ));
 }
 
@@ -264,11 +264,11 @@ fn found() -> ControlCommand {
         site,
         addresses,
         profile,
-        program,
-        machine,
+        software_version,
+        machine_version,
         ..
     } = join("fra-n1", "fra");
-    ControlCommand::Found(Found {
+    ControlCommand::Found(BootstrapCluster {
         cluster: ClusterId::new("c-1").expect("well formed"),
         cluster_name: "demo".to_owned(),
         profile,
@@ -276,8 +276,8 @@ fn found() -> ControlCommand {
         node,
         site,
         addresses,
-        program,
-        machine,
+        software_version,
+        machine_version,
     })
 }
 
@@ -285,45 +285,45 @@ fn join(node: &str, site: &str) -> Join {
     Join {
         request_id: request(node),
         node: node.parse().expect("well formed"),
-        site: SiteProfile {
+        site: SiteDescriptor {
             site: site.parse().expect("well formed"),
             time_zone: "Europe/Berlin".to_owned(),
         },
-        addresses: Addresses {
+        addresses: NodeAddresses {
             peer: format!("{node}:1"),
             api: format!("{node}:2"),
         },
-        profile: Profile::Regional,
-        program: "0.1.0".to_owned(),
-        machine: MachineVersion(2),
+        profile: TimingProfile::Regional,
+        software_version: "0.1.0".to_owned(),
+        machine_version: MachineVersion(2),
     }
 }
 
-fn create_cell(control: &Control) -> ControlCommand {
+fn create_cell(control: &ControlStateMachine) -> ControlCommand {
     ControlCommand::CreateCell(CreateCell {
         request_id: request("k"),
         by: operator(),
         name: "main".to_owned(),
         home: "fra".parse().expect("well formed"),
-        members: cell_members(control.parts()),
+        members: candidate_members(control.state()),
     })
 }
 
-fn apply_plan(expected: u32) -> ControlCommand {
-    let mut plan = crate::floor::parse(crate::floor::SAMPLE).expect("the sample configuration is valid");
+fn apply_routing_config(expected: u32) -> ControlCommand {
+    let mut plan = crate::routing_toml::parse(crate::routing_toml::SAMPLE).expect("the sample configuration is valid");
     plan.policy.customer_commands_max = expected;
-    ControlCommand::ApplyPlan(ApplyPlan {
+    ControlCommand::ApplyPlan(ApplyRoutingConfig {
         request_id: request(&format!("p{expected}")),
         by: operator(),
-        expected: PlanVersion(u64::from(expected)),
+        expected: RoutingConfigVersion(u64::from(expected)),
         plan: std::sync::Arc::new(plan),
     })
 }
 
-fn ask(control: &mut Control, command: ControlCommand) {
-    let index = control.parts().applied.0 + 1;
+fn apply_command(control: &mut ControlStateMachine, command: ControlCommand) {
+    let index = control.state().applied.0 + 1;
     let entry = ControlEntry {
-        at: CellTime(index * 10),
+        at: CellTimeChecker(index * 10),
         wall_ms: 1_700_000_000_000 + index,
         command,
     };
@@ -334,7 +334,7 @@ fn ask(control: &mut Control, command: ControlCommand) {
 }
 
 /// Applies one layout and stages another.
-fn lay_out(control: &mut Control) {
+fn add_layouts(control: &mut ControlStateMachine) {
     for (id, names) in [("r5", &["fra", "iad", "sha"][..]), ("r7", &[])] {
         let sites = names.iter().map(|name| name.parse().expect("well formed"));
         let stage = StageLayout {
@@ -345,7 +345,7 @@ fn lay_out(control: &mut Control) {
                 sites: sites.collect(),
             },
         };
-        ask(control, ControlCommand::StageLayout(stage));
+        apply_command(control, ControlCommand::StageLayout(stage));
         if id == "r5" {
             let (request_id, by, version) = (request("r6"), operator(), 1);
             let apply = ApplyLayout {
@@ -353,18 +353,18 @@ fn lay_out(control: &mut Control) {
                 by,
                 version,
             };
-            ask(control, ControlCommand::ApplyLayout(apply));
+            apply_command(control, ControlCommand::ApplyLayout(apply));
         }
     }
 }
 
 /// Returns commands that mark a site as down, record a round-trip time and mark a node as absent.
-fn of_sites() -> [ControlCommand; 3] {
-    let declared = ControlCommand::DeclareSite {
+fn site_commands() -> [ControlCommand; 3] {
+    let declared = ControlCommand::SetSiteState {
         site: "iad".parse().expect("well formed"),
         state: SiteState::Down,
     };
-    let measured = ControlCommand::MeasureSite {
+    let measured = ControlCommand::RecordSiteRtts {
         site: "fra".parse().expect("well formed"),
         away_ms: [("sha".parse().expect("well formed"), 220)].into(),
     };
@@ -372,26 +372,26 @@ fn of_sites() -> [ControlCommand; 3] {
     [
         declared,
         measured,
-        ControlCommand::DeclareNode { node, absent },
+        ControlCommand::SetNodeAbsent { node, absent },
     ]
 }
 
 /// Builds a control state with three sites, a cell, several routing configurations, a removed node
 /// and a node being decommissioned.
-fn control() -> Control {
-    let mut control = Control::new();
-    ask(&mut control, found());
+fn control() -> ControlStateMachine {
+    let mut control = ControlStateMachine::new();
+    apply_command(&mut control, found());
     for (node, site) in [("sha-n1", "sha"), ("iad-n1", "iad"), ("iad-n2", "iad")] {
-        ask(&mut control, ControlCommand::Join(join(node, site)));
+        apply_command(&mut control, ControlCommand::Join(join(node, site)));
     }
     let create = create_cell(&control);
-    ask(&mut control, create);
-    ask(
+    apply_command(&mut control, create);
+    apply_command(
         &mut control,
         ControlCommand::CellRunning { cell: CellId(1) },
     );
     let (request_id, by, node) = (request("r"), operator(), NodeId(4));
-    ask(
+    apply_command(
         &mut control,
         ControlCommand::RemoveNode(RemoveNode {
             request_id,
@@ -399,83 +399,83 @@ fn control() -> Control {
             node,
         }),
     );
-    ask(&mut control, ControlCommand::Join(join("sha-n2", "sha")));
-    let retire = RetireNode {
+    apply_command(&mut control, ControlCommand::Join(join("sha-n2", "sha")));
+    let retire = DecommissionNode {
         request_id: request("r2"),
         by: operator(),
         node: NodeId(2),
         successor: Some(NodeId(5)),
     };
-    ask(&mut control, ControlCommand::RetireNode(retire));
-    for (id, place) in [
-        ("r3", Place::Node(NodeId(1))),
-        ("r4", Place::Site("sha".parse().expect("well formed"))),
+    apply_command(&mut control, ControlCommand::RetireNode(retire));
+    for (id, target) in [
+        ("r3", DrainTarget::Node(NodeId(1))),
+        ("r4", DrainTarget::Site("sha".parse().expect("well formed"))),
     ] {
         let drain = Drain {
             request_id: request(id),
             by: operator(),
-            place,
+            target,
             reason: "new disks".to_owned(),
             spread_ms: 60_000,
         };
-        ask(&mut control, ControlCommand::Drain(drain));
+        apply_command(&mut control, ControlCommand::Drain(drain));
     }
-    for said in of_sites() {
-        ask(&mut control, said);
+    for command in site_commands() {
+        apply_command(&mut control, command);
     }
-    lay_out(&mut control);
-    (0..3).for_each(|version| ask(&mut control, apply_plan(version)));
-    let mut parts = control.parts().clone();
-    let seat = Seat {
+    add_layouts(&mut control);
+    (0..3).for_each(|version| apply_command(&mut control, apply_routing_config(version)));
+    let mut parts = control.state().clone();
+    let placement = AgentPlacement {
         cell: CellId(1),
         since: LogIndex(7),
     };
     parts
-        .seats
-        .insert("ana".parse().expect("well formed"), seat);
+        .agent_placements
+        .insert("ana".parse().expect("well formed"), placement);
     let left = ["web-cn", "app-cn"].map(|account| account.parse().expect("well formed"));
-    parts.left_behind.insert(CellId(1), left.into());
+    parts.residual_accounts.insert(CellId(1), left.into());
     for (id, by) in [(2, None), (3, Some(operator()))] {
-        let gone = GivenUp {
+        let abandoned = AbandonedCell {
             name: format!("fra-c{id}"),
             home: "fra".parse().expect("well formed"),
             wall_ms: 5,
             by,
         };
-        parts.given_up.insert(CellId(id), gone);
+        parts.abandoned_cells.insert(CellId(id), abandoned);
     }
-    with_deputy(with_descent(parts))
+    with_second_voter(with_lineage(parts))
 }
 
 /// Adds a region that has both previous cells and a designated next cell.
-fn with_descent(mut parts: ControlParts) -> ControlParts {
-    let descent = Descent {
-        heir: Some(CellId(1)),
-        earlier: [CellId(4), CellId(5)].into(),
+fn with_lineage(mut parts: ControlState) -> ControlState {
+    let descent = RegionLineage {
+        successor: Some(CellId(1)),
+        previous_cells: [CellId(4), CellId(5)].into(),
     };
     let region = parts.buckets.regions.keys().next().cloned();
     let region = region.expect("there is at least one region");
-    parts.descents.insert(region, descent);
+    parts.lineages.insert(region, descent);
     parts
 }
 
 /// Adds a second voter at one site of the cell.
-fn with_deputy(mut parts: ControlParts) -> Control {
+fn with_second_voter(mut parts: ControlState) -> ControlStateMachine {
     let site = "iad".parse().expect("well formed");
     let cell = parts.cells.get_mut(&CellId(1)).expect("the cell exists");
-    cell.deputies.insert(site, NodeId(6));
-    Control::from_parts(parts)
+    cell.secondary_voters.insert(site, NodeId(6));
+    ControlStateMachine::from_state(parts)
 }
 
 #[test]
 fn control_snapshot_round_trips_with_identical_bytes() {
-    for control in [Control::new(), control()] {
-        let encoded: Vec<_> = ControlChunks::new(control.parts()).collect();
+    for control in [ControlStateMachine::new(), control()] {
+        let encoded: Vec<_> = ControlChunks::new(control.state()).collect();
         assert!(encoded.iter().all(|chunk| chunk.len() <= CHUNK_BYTES_MAX));
         let decoded = decode_control(&encoded).expect("the snapshot decodes");
         assert_eq!(decoded, control);
         assert_eq!(
-            ControlChunks::new(decoded.parts()).collect::<Vec<_>>(),
+            ControlChunks::new(decoded.state()).collect::<Vec<_>>(),
             encoded
         );
     }
@@ -483,7 +483,7 @@ fn control_snapshot_round_trips_with_identical_bytes() {
 
 #[test]
 fn decoding_corrupt_control_snapshot_does_not_panic() {
-    let bytes = ControlChunks::new(control().parts())
+    let bytes = ControlChunks::new(control().state())
         .collect::<Vec<_>>()
         .concat();
     for at in (0..bytes.len()).step_by(7) {
@@ -506,13 +506,13 @@ fn random_histories_reach_supervisor_actions() {
         history.step(number >> 11);
         let state = history.cell.state();
         for queue in state.queues() {
-            paused |= queue.aside_from.is_some();
-            resumed |= queue.steered.is_some() && queue.paused_by().is_none();
+            paused |= queue.parked_from.is_some();
+            resumed |= queue.supervisor_override.is_some() && queue.paused_by().is_none();
         }
-        set |= state.agents().any(|agent| agent.set_by.is_some());
+        set |= state.agents().any(|agent| agent.status_override.is_some());
         for found in state.conversations() {
-            ordered |= found.receipts.iter().any(|one| one.ordered.is_some());
-            declined |= found.receipts.iter().any(|one| one.outcome.is_some());
+            ordered |= found.routing_decisions.iter().any(|one| one.directive.is_some());
+            declined |= found.routing_decisions.iter().any(|one| one.outcome.is_some());
         }
     }
     assert!(paused && resumed && set && ordered && declined);

@@ -3,19 +3,19 @@
 //! Reports one finding per crate, rule and package. The parent module defines the rules, and
 //! `graph` loads the graph.
 
-use super::graph::{Graph, Kind, Package};
-use super::{NAMED_BY, ONLY, ORDER, PURE, Sections, WALLS};
+use super::graph::{Graph, DependencyKind, Package};
+use super::{CONFINED_PACKAGES, ALLOWED_IMPORTS, ORDER, PURE, Sections, FORBIDDEN_DEPS};
 use crate::finding::Finding;
 
 /// Returns a finding for every dependency that violates a rule.
 pub fn check(graph: &Graph) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for package in graph.ours() {
-        order(graph, package, &mut findings);
-        only(graph, package, &mut findings);
-        walls(graph, package, &mut findings);
-        named_by(graph, package, &mut findings);
-        pure(graph, package, &mut findings);
+    for package in graph.members() {
+        check_order(graph, package, &mut findings);
+        check_allowed_imports(graph, package, &mut findings);
+        check_forbidden_deps(graph, package, &mut findings);
+        check_confined_packages(graph, package, &mut findings);
+        check_purity(graph, package, &mut findings);
     }
     findings.sort();
     findings.dedup();
@@ -24,15 +24,15 @@ pub fn check(graph: &Graph) -> Vec<Finding> {
 
 fn add(findings: &mut Vec<Finding>, package: &Package, rule: &'static str, text: String) {
     let manifest = package.manifest.as_deref().unwrap_or(&package.name);
-    findings.push(Finding::whole(manifest, rule, text));
+    findings.push(Finding::for_file(manifest, rule, text));
 }
 
-fn place(name: &str) -> Option<usize> {
+fn layer_index(name: &str) -> Option<usize> {
     ORDER.iter().position(|listed| *listed == name)
 }
 
-fn order(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
-    let Some(own_place) = place(&package.name) else {
+fn check_order(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
+    let Some(own_index) = layer_index(&package.name) else {
         let text = format!(
             "`{}` is missing from the layer order: add it to ORDER in crates/xtask/src/layers.rs",
             package.name
@@ -44,7 +44,7 @@ fn order(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
         .direct(package)
         .filter(|(to, _)| to.manifest.is_some())
     {
-        if place(&to.name).is_some_and(|its_place| its_place >= own_place) {
+        if layer_index(&to.name).is_some_and(|its_index| its_index >= own_index) {
             let text = format!(
                 "`{}` depends on `{}`, which is not earlier in the layer order: move the shared \
                  code to an earlier crate, or invert the dependency",
@@ -55,11 +55,11 @@ fn order(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
     }
 }
 
-fn only(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
-    for rule in ONLY.iter().filter(|rule| rule.name == package.name) {
+fn check_allowed_imports(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
+    for rule in ALLOWED_IMPORTS.iter().filter(|rule| rule.name == package.name) {
         let product = graph
             .direct(package)
-            .filter(|(to, kind)| to.manifest.is_some() && *kind != Kind::Dev);
+            .filter(|(to, kind)| to.manifest.is_some() && *kind != DependencyKind::Dev);
         for (to, _) in product.filter(|(to, _)| !rule.imports.contains(&to.name.as_str())) {
             let text = format!(
                 "`{}` depends on `{}`, but its only allowed workspace dependencies are {:?}: {}",
@@ -70,18 +70,18 @@ fn only(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
     }
 }
 
-fn walls(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
-    for wall in WALLS
+fn check_forbidden_deps(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
+    for rule in FORBIDDEN_DEPS
         .iter()
-        .filter(|wall| wall.names.contains(&package.name.as_str()))
+        .filter(|rule| rule.crates.contains(&package.name.as_str()))
     {
         for (to, path) in graph.closure(package) {
-            if wall.refused.iter().any(|pattern| fits(pattern, &to.name)) {
+            if rule.forbidden.iter().any(|pattern| matches_pattern(pattern, &to.name)) {
                 let text = format!(
                     "must not depend on `{}` ({}): {}",
                     to.name,
                     path.join(" -> "),
-                    wall.reason
+                    rule.reason
                 );
                 add(findings, package, "layer-wall", text);
             }
@@ -89,26 +89,26 @@ fn walls(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
     }
 }
 
-fn named_by(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
-    for rule in NAMED_BY
+fn check_confined_packages(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
+    for rule in CONFINED_PACKAGES
         .iter()
-        .filter(|rule| !rule.by.contains(&package.name.as_str()))
+        .filter(|rule| !rule.allowed_in.contains(&package.name.as_str()))
     {
-        let in_section = |kind: Kind| rule.sections == Sections::All || kind != Kind::Dev;
-        let outside = graph
+        let in_section = |kind: DependencyKind| rule.sections == Sections::All || kind != DependencyKind::Dev;
+        let external = graph
             .direct(package)
             .filter(|(to, kind)| to.manifest.is_none() && in_section(*kind));
-        for (to, _) in outside.filter(|(to, _)| fits(rule.package, &to.name)) {
+        for (to, _) in external.filter(|(to, _)| matches_pattern(rule.package, &to.name)) {
             let text = format!(
                 "depends directly on `{}`, which is allowed only in {:?}: {}",
-                to.name, rule.by, rule.reason
+                to.name, rule.allowed_in, rule.reason
             );
             add(findings, package, "layer-named", text);
         }
     }
 }
 
-fn pure(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
+fn check_purity(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
     for rule in PURE.iter().filter(|rule| rule.name == package.name) {
         for (to, path) in graph.closure(package) {
             if !rule.allowed.contains(&to.name.as_str()) {
@@ -127,7 +127,7 @@ fn pure(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
 
 /// Returns true if `name` matches `pattern`. For example, `tonic*` matches `tonic` and `tonic-web`,
 /// while `sled` matches only itself.
-fn fits(pattern: &str, name: &str) -> bool {
+fn matches_pattern(pattern: &str, name: &str) -> bool {
     match pattern.strip_suffix('*') {
         Some(start) => {
             name == start
@@ -150,7 +150,7 @@ mod tests {
                 .trim_end_matches("/Cargo.toml")
                 .to_owned()
         };
-        check(&Graph::of(lines))
+        check(&Graph::from_lines(lines))
             .into_iter()
             .map(|finding| (name(&finding.file), finding.rule))
             .collect()
@@ -160,7 +160,7 @@ mod tests {
         vec![(name.to_owned(), rule)]
     }
 
-    const SOUND: &str = "
+    const VALID_WORKSPACE: &str = "
         pb: prost
         domain: thiserror, dev proptest
         wire: pb, domain, toml
@@ -179,8 +179,8 @@ mod tests {
 
     #[test]
     fn valid_workspace_has_no_findings() {
-        let sound = SOUND.replace(", dev cli", "");
-        assert_eq!(found(&sound), []);
+        let valid = VALID_WORKSPACE.replace(", dev cli", "");
+        assert_eq!(found(&valid), []);
     }
 
     #[test]
@@ -194,7 +194,7 @@ mod tests {
             found("ports: build raft\nraft:\n"),
             one("ports", "layer-order")
         );
-        assert_eq!(found(SOUND), one("client", "layer-order"));
+        assert_eq!(found(VALID_WORKSPACE), one("client", "layer-order"));
     }
 
     #[test]
@@ -237,12 +237,12 @@ mod tests {
         for name in ["conversation", "router", "channels", "api"] {
             for refused in ["raft", "store"] {
                 let lines = format!("ports: {refused}\n{refused}:\n{name}: ports\n");
-                let walls = found(&lines)
+                let check_forbidden_deps = found(&lines)
                     .into_iter()
                     .filter(|(_, rule)| *rule == "layer-wall")
                     .collect::<Vec<_>>();
                 assert_eq!(
-                    walls,
+                    check_forbidden_deps,
                     one(name, "layer-wall"),
                     "{name} to {refused} through ports"
                 );
@@ -305,7 +305,7 @@ mod tests {
 
     #[test]
     fn finding_includes_dependency_path_and_fix() {
-        let findings = check(&Graph::of("wire: toml\noutside toml: tokio\n"));
+        let findings = check(&Graph::from_lines("wire: toml\noutside toml: tokio\n"));
         let text = findings[0].to_string();
         assert!(
             text.starts_with("crates/wire/Cargo.toml: layer-pure: "),

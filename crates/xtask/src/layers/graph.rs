@@ -12,7 +12,7 @@ use serde_json::Value;
 
 /// The manifest section that declares a dependency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum DependencyKind {
     /// `[dependencies]`: linked into the product.
     Normal,
     /// `[build-dependencies]`: runs on the build host.
@@ -23,11 +23,11 @@ pub enum Kind {
 
 /// A dependency of one package on another.
 #[derive(Clone, Debug)]
-pub struct Edge {
+pub struct Dependency {
     /// The package ID of the dependency.
     pub to: String,
     /// The manifest section that declares it.
-    pub kind: Kind,
+    pub kind: DependencyKind,
 }
 
 /// A package in the dependency graph.
@@ -40,7 +40,7 @@ pub struct Package {
     /// True for a proc macro, whose own dependencies are not linked into its users.
     pub proc_macro: bool,
     /// The direct dependencies.
-    pub edges: Vec<Edge>,
+    pub edges: Vec<Dependency>,
 }
 
 /// All packages, keyed by package ID, which is unique per version.
@@ -91,21 +91,21 @@ impl Graph {
             );
         }
         for node in metadata["resolve"]["nodes"].as_array()? {
-            let edges = node["deps"].as_array()?.iter().flat_map(edges_of).collect();
+            let edges = node["deps"].as_array()?.iter().flat_map(parse_edges).collect();
             packages.get_mut(node["id"].as_str()?)?.edges = edges;
         }
         Some(Self { packages })
     }
 
     /// Returns the workspace members.
-    pub fn ours(&self) -> impl Iterator<Item = &Package> {
+    pub fn members(&self) -> impl Iterator<Item = &Package> {
         self.packages
             .values()
             .filter(|package| package.manifest.is_some())
     }
 
     /// Returns the direct dependencies of `package` as (package, kind).
-    pub fn direct<'a>(&'a self, package: &'a Package) -> impl Iterator<Item = (&'a Package, Kind)> {
+    pub fn direct<'a>(&'a self, package: &'a Package) -> impl Iterator<Item = (&'a Package, DependencyKind)> {
         package
             .edges
             .iter()
@@ -119,7 +119,7 @@ impl Graph {
         let mut reached: Vec<(&Package, Vec<String>)> = Vec::new();
         let mut next = vec![(package, vec![package.name.clone()])];
         while let Some((from, path)) = next.pop() {
-            for edge in from.edges.iter().filter(|edge| edge.kind == Kind::Normal) {
+            for edge in from.edges.iter().filter(|edge| edge.kind == DependencyKind::Normal) {
                 let Some(to) = self
                     .packages
                     .get(&edge.to)
@@ -140,7 +140,7 @@ impl Graph {
     /// Builds a test graph from one line per package: `name: dependency, build dependency, dev
     /// dependency`. Packages without a line are external, and `name!` marks a proc macro.
     #[cfg(test)]
-    pub fn of(lines: &str) -> Self {
+    pub fn from_lines(lines: &str) -> Self {
         let mut packages = BTreeMap::new();
         for line in lines.lines().map(str::trim).filter(|line| !line.is_empty()) {
             let (name, dependencies) = line.split_once(':').unwrap();
@@ -150,16 +150,16 @@ impl Graph {
             let (name, proc_macro) = name
                 .strip_suffix('!')
                 .map_or((name, false), |name| (name, true));
-            let edges: Vec<Edge> = dependencies
+            let edges: Vec<Dependency> = dependencies
                 .split(',')
                 .map(str::trim)
                 .filter(|text| !text.is_empty())
-                .map(made_edge)
+                .map(test_edge)
                 .collect();
             for edge in &edges {
                 packages
                     .entry(edge.to.clone())
-                    .or_insert_with(|| made_package(&edge.to));
+                    .or_insert_with(|| test_package(&edge.to));
             }
             let manifest = (!outside).then(|| format!("crates/{name}/Cargo.toml"));
             packages.insert(
@@ -168,7 +168,7 @@ impl Graph {
                     manifest,
                     proc_macro,
                     edges,
-                    ..made_package(name)
+                    ..test_package(name)
                 },
             );
         }
@@ -177,7 +177,7 @@ impl Graph {
 }
 
 #[cfg(test)]
-fn made_package(name: &str) -> Package {
+fn test_package(name: &str) -> Package {
     Package {
         name: name.to_owned(),
         manifest: None,
@@ -187,19 +187,19 @@ fn made_package(name: &str) -> Package {
 }
 
 #[cfg(test)]
-fn made_edge(text: &str) -> Edge {
+fn test_edge(text: &str) -> Dependency {
     match text.split_once(' ') {
-        Some(("build", name)) => Edge {
+        Some(("build", name)) => Dependency {
             to: name.to_owned(),
-            kind: Kind::Build,
+            kind: DependencyKind::Build,
         },
-        Some(("dev", name)) => Edge {
+        Some(("dev", name)) => Dependency {
             to: name.to_owned(),
-            kind: Kind::Dev,
+            kind: DependencyKind::Dev,
         },
-        _ => Edge {
+        _ => Dependency {
             to: text.to_owned(),
-            kind: Kind::Normal,
+            kind: DependencyKind::Normal,
         },
     }
 }
@@ -213,16 +213,16 @@ fn is_proc_macro(package: &Value) -> bool {
 }
 
 /// Returns one edge for each manifest section that lists the dependency.
-fn edges_of(dependency: &Value) -> Vec<Edge> {
+fn parse_edges(dependency: &Value) -> Vec<Dependency> {
     let to = dependency["pkg"].as_str().unwrap_or_default();
     let kinds = dependency["dep_kinds"].as_array().into_iter().flatten();
     let kind = |value: &Value| match value["kind"].as_str() {
-        Some("build") => Kind::Build,
-        Some("dev") => Kind::Dev,
-        _ => Kind::Normal,
+        Some("build") => DependencyKind::Build,
+        Some("dev") => DependencyKind::Dev,
+        _ => DependencyKind::Normal,
     };
-    let mut edges: Vec<Edge> = kinds
-        .map(|value| Edge {
+    let mut edges: Vec<Dependency> = kinds
+        .map(|value| Dependency {
             to: to.to_owned(),
             kind: kind(value),
         })
@@ -257,16 +257,16 @@ mod tests {
 
         let graph = Graph::parse(&metadata).unwrap();
 
-        let ours: Vec<&Package> = graph.ours().collect();
-        assert_eq!(ours.len(), 1);
-        assert_eq!(ours[0].manifest.as_deref(), Some("crates/a/Cargo.toml"));
-        let direct: Vec<(&str, Kind)> = graph
-            .direct(ours[0])
+        let members: Vec<&Package> = graph.members().collect();
+        assert_eq!(members.len(), 1);
+        assert_eq!(members[0].manifest.as_deref(), Some("crates/a/Cargo.toml"));
+        let direct: Vec<(&str, DependencyKind)> = graph
+            .direct(members[0])
             .map(|(to, kind)| (to.name.as_str(), kind))
             .collect();
-        assert_eq!(direct, [("m", Kind::Normal), ("t", Kind::Dev)]);
+        assert_eq!(direct, [("m", DependencyKind::Normal), ("t", DependencyKind::Dev)]);
         let closure: Vec<Vec<String>> = graph
-            .closure(ours[0])
+            .closure(members[0])
             .into_iter()
             .map(|(_, path)| path)
             .collect();

@@ -5,7 +5,7 @@
 //! banned by resolved path are listed in `clippy.toml` instead.
 
 use crate::finding::Finding;
-use crate::rust_code::{Clock, RustCode, Token, TokenKind};
+use crate::rust_code::{TestClock, RustCode, Token, TokenKind};
 use crate::tidy::is_test_file;
 use crate::tree::TextFile;
 
@@ -29,7 +29,7 @@ const IMPURE: &[&str] = &[
 const IMPURE_WIRE: &[&str] = &["Instant", "SystemTime", "async", "await"];
 
 /// Crates that test or lint the product and are not part of it.
-const BESIDE_PRODUCT: &[&str] = &[
+const NON_PRODUCT_CRATES: &[&str] = &[
     "crates/sim/",
     "crates/mutants/",
     "crates/fuzz/",
@@ -46,8 +46,8 @@ pub fn check(file: &TextFile, code: &RustCode, findings: &mut Vec<Finding>) {
     unbiased_selects(code, &mut found);
     sleeping_tests(file, code, &mut found);
     impurities(file, code, &mut found);
-    probes(file, code, &mut found);
-    simulated(file, code, &mut found);
+    environment_probes(file, code, &mut found);
+    simulation_references(file, code, &mut found);
     findings.extend(
         found
             .into_iter()
@@ -59,9 +59,9 @@ type Found = Vec<(usize, &'static str, String)>;
 
 fn ignored_tests(code: &RustCode, found: &mut Found) {
     let text = "ignored tests are not allowed: fix or delete this test";
-    let plain = code.lines_of(&["#", "[", "ignore"]);
+    let plain = code.find_sequence(&["#", "[", "ignore"]);
     let conditional = code
-        .lines_of(&["cfg_attr", "("])
+        .find_sequence(&["cfg_attr", "("])
         .into_iter()
         .filter(|line| {
             code.tokens
@@ -80,7 +80,7 @@ fn unfinished(code: &RustCode, found: &mut Found) {
     for name in UNFINISHED {
         let text = format!("`{name}!` would panic in production: finish the code or remove it");
         found.extend(
-            code.lines_of(&[name, "!"])
+            code.find_sequence(&[name, "!"])
                 .into_iter()
                 .map(|line| (line, "unfinished", text.clone())),
         );
@@ -109,8 +109,8 @@ fn sleeping_tests(file: &TextFile, code: &RustCode, found: &mut Found) {
         if !in_test || !is_sleep_call(&code.tokens, at) {
             continue;
         }
-        let paused = code.clock_at(token.line) == Clock::Paused;
-        if !paused || names_thread(&code.tokens, at) {
+        let paused = code.clock_at(token.line) == TestClock::Paused;
+        if !paused || is_thread_sleep(&code.tokens, at) {
             let text = "a test that sleeps is slow or flaky: wait for the event, or use `start_paused = true`";
             found.push((token.line, "sleep", text.to_owned()));
         }
@@ -124,24 +124,24 @@ fn is_sleep_call(tokens: &[Token], at: usize) -> bool {
     name && called && !defined
 }
 
-fn names_thread(tokens: &[Token], at: usize) -> bool {
+fn is_thread_sleep(tokens: &[Token], at: usize) -> bool {
     at >= 3 && tokens[at - 3].text == "thread"
 }
 
 fn impurities(file: &TextFile, code: &RustCode, found: &mut Found) {
-    let (refused, place) = match &file.path {
+    let (forbidden, location) = match &file.path {
         path if path.starts_with("crates/domain/src/") => (IMPURE, "domain"),
         path if path.starts_with("crates/wire/src/") => (IMPURE_WIRE, "wire"),
         _ => return,
     };
     for (at, token) in code.tokens.iter().enumerate() {
-        let word = token.kind == TokenKind::Word && refused.contains(&token.text.as_str());
-        let float = place == "domain" && is_float_literal(&code.tokens, at);
+        let word = token.kind == TokenKind::Ident && forbidden.contains(&token.text.as_str());
+        let float = location == "domain" && is_float_literal(&code.tokens, at);
         if word || float {
             let in_test = is_test_file(&file.path) || code.in_test_module(token.line);
             let rule = if in_test { "test-purity" } else { "purity" };
             let text = format!(
-                "`{}` is not allowed in {place}: it could make replicas of the same log diverge",
+                "`{}` is not allowed in {location}: it could make replicas of the same log diverge",
                 token.text
             );
             found.push((token.line, rule, text));
@@ -151,24 +151,24 @@ fn impurities(file: &TextFile, code: &RustCode, found: &mut Found) {
 
 /// Reports `(&self) -> bool` methods on platform traits. A node must not be able to detect whether
 /// its environment is real, or it could behave differently in the simulation.
-fn probes(file: &TextFile, code: &RustCode, found: &mut Found) {
+fn environment_probes(file: &TextFile, code: &RustCode, found: &mut Found) {
     if !file.path.starts_with("crates/runtime/src/") {
         return;
     }
-    let answer = ["(", "&", "self", ")", "-", ">", "bool"];
-    let (mut depth, mut seam) = (0_usize, None);
+    let signature = ["(", "&", "self", ")", "-", ">", "bool"];
+    let (mut depth, mut trait_depth) = (0_usize, None);
     for (at, token) in code.tokens.iter().enumerate() {
         match token.kind {
             TokenKind::Open => depth += 1,
             TokenKind::Close => depth = depth.saturating_sub(1),
-            _ if token.text == "trait" => seam = Some(depth),
+            _ if token.text == "trait" => trait_depth = Some(depth),
             _ => {}
         }
-        if token.text == "}" && seam == Some(depth) {
-            seam = None;
+        if token.text == "}" && trait_depth == Some(depth) {
+            trait_depth = None;
         }
         let next = code.tokens[at..].iter().map(|next| next.text.as_str());
-        if seam.is_some() && next.take(answer.len()).eq(answer) {
+        if trait_depth.is_some() && next.take(signature.len()).eq(signature) {
             let text = "a boolean query on a platform trait lets a node detect the simulation: inject the \
              behavior that differs instead";
             found.push((token.line, "probe", text.to_owned()));
@@ -178,24 +178,24 @@ fn probes(file: &TextFile, code: &RustCode, found: &mut Found) {
 
 /// Reports identifiers and Cargo features in production code that refer to the simulation. Such
 /// code could differ from the code that the simulation verified.
-fn simulated(file: &TextFile, code: &RustCode, found: &mut Found) {
+fn simulation_references(file: &TextFile, code: &RustCode, found: &mut Found) {
     let in_product = file.path.starts_with("crates/")
-        && !BESIDE_PRODUCT
+        && !NON_PRODUCT_CRATES
             .iter()
-            .any(|place| file.path.starts_with(*place));
+            .any(|location| file.path.starts_with(*location));
     if !in_product {
         return;
     }
     for (at, token) in code.tokens.iter().enumerate() {
-        let of_build = at >= 2 && code.tokens[at - 2].text == "feature";
-        let speaks = match token.kind {
-            TokenKind::Word => token.text.to_lowercase().contains(SIMULATED),
-            TokenKind::Literal if of_build => {
+        let is_feature_name = at >= 2 && code.tokens[at - 2].text == "feature";
+        let mentions_sim = match token.kind {
+            TokenKind::Ident => token.text.to_lowercase().contains(SIMULATED),
+            TokenKind::Literal if is_feature_name => {
                 token.text == "\"sim\"" || token.text.contains(SIMULATED)
             }
             _ => false,
         };
-        if speaks {
+        if mentions_sim {
             let text = "production code must not know whether it runs in the simulation: inject the \
              behavior that differs instead";
             found.push((token.line, "probe", text.to_owned()));

@@ -10,7 +10,7 @@ use crate::tree::{TextFile, Tree, extension_of};
 pub fn check(tree: &Tree, file: &TextFile, findings: &mut Vec<Finding>) {
     for (line, text) in prose(&file.text) {
         for target in targets(&text) {
-            if let Some(fault) = fault(tree, file, &target) {
+            if let Some(fault) = link_error(tree, file, &target) {
                 findings.push(Finding::at(
                     &file.path,
                     line,
@@ -55,7 +55,7 @@ fn targets(line: &str) -> Vec<String> {
         .collect()
 }
 
-fn fault(tree: &Tree, file: &TextFile, target: &str) -> Option<String> {
+fn link_error(tree: &Tree, file: &TextFile, target: &str) -> Option<String> {
     let (path, heading) = target.split_once('#').unwrap_or((target, ""));
     let folder = file.path.rsplit_once('/').map_or("", |(folder, _)| folder);
     let path = if path.is_empty() {
@@ -66,7 +66,7 @@ fn fault(tree: &Tree, file: &TextFile, target: &str) -> Option<String> {
     let Some(path) = path else {
         return Some("the link points outside the repository".to_owned());
     };
-    if !tree.holds(&path) {
+    if !tree.contains(&path) {
         return Some(format!("{path} does not exist"));
     }
     let document = tree
@@ -121,7 +121,7 @@ mod tests {
     use crate::tree::Tree;
 
     fn found(markdown: &str) -> Vec<(usize, &'static str)> {
-        let tree = Tree::of(&[
+        let tree = Tree::from_pairs(&[
             ("docs/a.md", markdown),
             ("docs/b.md", "# The `one` house\n"),
             ("proto/x.proto", ""),

@@ -31,7 +31,7 @@ fn check_manifest(file: &TextFile, findings: &mut Vec<Finding>) {
     let manifest: Table = match file.text.parse() {
         Ok(manifest) => manifest,
         Err(error) => {
-            findings.push(Finding::whole(
+            findings.push(Finding::for_file(
                 &file.path,
                 "manifest",
                 format!("invalid TOML: {error}"),
@@ -40,7 +40,7 @@ fn check_manifest(file: &TextFile, findings: &mut Vec<Finding>) {
         }
     };
     if !from_workspace(manifest.get("lints")) {
-        findings.push(Finding::whole(
+        findings.push(Finding::for_file(
             &file.path,
             "manifest",
             "add `[lints]` with `workspace = true`",
@@ -49,7 +49,7 @@ fn check_manifest(file: &TextFile, findings: &mut Vec<Finding>) {
     let package = manifest.get("package");
     for field in SHARED_FIELDS {
         if !from_workspace(package.and_then(|package| package.get(field))) {
-            findings.push(Finding::whole(
+            findings.push(Finding::for_file(
                 &file.path,
                 "manifest",
                 format!("set `{field}.workspace = true`"),

@@ -8,7 +8,7 @@ use crate::finding::Finding;
 use crate::tree::TextFile;
 
 /// Prefixes of lines that do not declare a documented element.
-const SILENT: &[&str] = &[
+const NON_DECLARATIONS: &[&str] = &[
     "syntax",
     "package",
     "import",
@@ -47,7 +47,7 @@ pub fn check(file: &TextFile, findings: &mut Vec<Finding>) {
 }
 
 fn declares(line: &str) -> bool {
-    !line.is_empty() && !SILENT.iter().any(|start| line.starts_with(start))
+    !line.is_empty() && !NON_DECLARATIONS.iter().any(|start| line.starts_with(start))
 }
 
 /// Returns true if `line` ends a statement. A field or RPC may span several lines.

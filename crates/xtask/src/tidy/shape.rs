@@ -15,9 +15,9 @@ const FILE_LINES_MAX: usize = 600;
 const TEST_MODULE_LINES_MAX: usize = 200;
 
 /// Vague words that are not allowed in type names.
-const EMPTY_TYPE_WORDS: &[&str] = &["Manager", "Helper", "Util", "Utils"];
+const VAGUE_TYPE_WORDS: &[&str] = &["Manager", "Helper", "Util", "Utils"];
 /// Vague words that are not allowed in module and file names.
-const EMPTY_MODULE_WORDS: &[&str] = &["manager", "managers", "helper", "helpers", "util", "utils"];
+const VAGUE_MODULE_WORDS: &[&str] = &["manager", "managers", "helper", "helpers", "util", "utils"];
 
 /// Checks the header and length of a Rust file.
 pub fn check_text(file: &TextFile, findings: &mut Vec<Finding>) {
@@ -47,7 +47,7 @@ pub fn check_text(file: &TextFile, findings: &mut Vec<Finding>) {
     let lines = file.text.lines().count();
     if lines > FILE_LINES_MAX {
         let text = format!("the file has {lines} lines and the limit is {FILE_LINES_MAX}: split it by subject");
-        findings.push(Finding::whole(path, "file-length", text));
+        findings.push(Finding::for_file(path, "file-length", text));
     }
 }
 
@@ -81,12 +81,12 @@ pub fn check_code(file: &TextFile, code: &RustCode, findings: &mut Vec<Finding>)
         }
     }
     for named in &code.names {
-        if let Some(word) = empty_word(&named.name) {
+        if let Some(word) = find_vague_word(&named.name) {
             findings.push(Finding::at(
                 path,
                 named.line,
                 "name",
-                empty_name(&named.name, word),
+                vague_name_message(&named.name, word),
             ));
         }
     }
@@ -103,29 +103,29 @@ pub fn file_names(tree: &Tree) -> Vec<Finding> {
             .path
             .rsplit_once('/')
             .map_or("", |(folders, _)| folders);
-        let word = folders.split('/').chain([stem]).find_map(empty_word);
+        let word = folders.split('/').chain([stem]).find_map(find_vague_word);
         if let Some(word) = word {
-            findings.push(Finding::whole(
+            findings.push(Finding::for_file(
                 &file.path,
                 "name",
-                empty_name(&file.path, word),
+                vague_name_message(&file.path, word),
             ));
         }
     }
     findings
 }
 
-fn empty_name(name: &str, word: &str) -> String {
+fn vague_name_message(name: &str, word: &str) -> String {
     format!("`{name}`: `{word}` is too vague; use a specific domain term")
 }
 
-fn empty_word(name: &str) -> Option<&'static str> {
-    let in_type = EMPTY_TYPE_WORDS
+fn find_vague_word(name: &str) -> Option<&'static str> {
+    let in_type = VAGUE_TYPE_WORDS
         .iter()
         .find(|word| camel_parts(name).any(|part| part == **word));
     in_type
         .or_else(|| {
-            EMPTY_MODULE_WORDS
+            VAGUE_MODULE_WORDS
                 .iter()
                 .find(|word| name.split('_').any(|part| part == **word))
         })

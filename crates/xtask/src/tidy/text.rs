@@ -9,14 +9,14 @@ use crate::finding::Finding;
 use crate::tree::{TextFile, extension_of};
 
 /// Markers for deferred work, which belongs in the issue tracker.
-const LATER: &[&str] = &[
+const DEFERRED_WORK_MARKERS: &[&str] = &[
     concat!("TO", "DO"),
     concat!("FIX", "ME"),
     concat!("X", "XX"),
 ];
 
 /// Words that describe how a text was produced instead of describing the product.
-const ABOUT_THE_WRITING: &[&str] = &[
+const AUTHORING_WORDS: &[&str] = &[
     concat!("Cla", "ude"),
     concat!("L", "LM"),
     concat!("sub", "agent"),
@@ -54,12 +54,12 @@ pub fn check(file: &TextFile, findings: &mut Vec<Finding>) {
     }
     let rust = extension_of(&file.path) == "rs";
     for (at, line) in file.text.split('\n').enumerate() {
-        for (rule, text) in faults(line, rust) {
+        for (rule, text) in violations(line, rust) {
             findings.push(Finding::at(&file.path, at + 1, rule, text));
         }
     }
     if !file.text.is_empty() && !file.text.ends_with('\n') {
-        findings.push(Finding::whole(
+        findings.push(Finding::for_file(
             &file.path,
             "last-line",
             "add a newline at the end of the file",
@@ -67,9 +67,9 @@ pub fn check(file: &TextFile, findings: &mut Vec<Finding>) {
     }
 }
 
-fn faults(line: &str, rust: bool) -> Vec<(&'static str, String)> {
-    let mut faults = Vec::new();
-    let mut add = |rule, text: String| faults.push((rule, text));
+fn violations(line: &str, rust: bool) -> Vec<(&'static str, String)> {
+    let mut violations = Vec::new();
+    let mut add = |rule, text: String| violations.push((rule, text));
     let content = line.strip_suffix('\r').unwrap_or(line);
     if content.len() < line.len() {
         add("line-ending", "use LF line endings instead of CRLF".to_owned());
@@ -80,15 +80,15 @@ fn faults(line: &str, rust: bool) -> Vec<(&'static str, String)> {
     if rust && content.contains('\t') {
         add("tab", "indent with spaces, and use \\t in strings".to_owned());
     }
-    if let Some(mark) = LATER.iter().find(|mark| holds_word(content, mark)) {
+    if let Some(mark) = DEFERRED_WORK_MARKERS.iter().find(|mark| contains_word(content, mark)) {
         add(
             "later",
             format!("`{mark}`: do the work now, or record it in the issue tracker"),
         );
     }
-    if let Some(word) = ABOUT_THE_WRITING
+    if let Some(word) = AUTHORING_WORDS
         .iter()
-        .find(|word| holds_word(content, word))
+        .find(|word| contains_word(content, word))
     {
         add(
             "word",
@@ -97,7 +97,7 @@ fn faults(line: &str, rust: bool) -> Vec<(&'static str, String)> {
     }
     if let Some(folder) = MACHINE_FOLDERS
         .iter()
-        .find(|folder| holds_folder(content, folder))
+        .find(|folder| contains_folder(content, folder))
     {
         add(
             "machine-path",
@@ -110,22 +110,22 @@ fn faults(line: &str, rust: bool) -> Vec<(&'static str, String)> {
             format!("`{host}`: refer to the package by name, without the registry host"),
         );
     }
-    faults
+    violations
 }
 
 /// Returns true if `line` contains `word` as a whole word.
-fn holds_word(line: &str, word: &str) -> bool {
+fn contains_word(line: &str, word: &str) -> bool {
     let ends_in_letter = word.ends_with(|c: char| c.is_ascii_alphanumeric());
     line.match_indices(word).any(|(at, _)| {
         let after = &line[at + word.len()..];
-        let goes_on = ends_in_letter && after.starts_with(is_word_part);
-        !goes_on && !follows_word(&line[..at])
+        let continues = ends_in_letter && after.starts_with(is_word_part);
+        !continues && !follows_word(&line[..at])
     })
 }
 
 /// Returns true if a path in `line` starts with `folder`. A match in the middle of a path does not
 /// count.
-fn holds_folder(line: &str, folder: &str) -> bool {
+fn contains_folder(line: &str, folder: &str) -> bool {
     line.match_indices(folder).any(|(at, _)| {
         let before = line[..at].ends_with(|c: char| is_word_part(c) || "./-}*)".contains(c));
         let after = line[at + folder.len()..].starts_with(|c: char| is_word_part(c) || c == '-');
@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn deferred_work_markers_are_reported() {
-        for mark in LATER {
+        for mark in DEFERRED_WORK_MARKERS {
             assert_eq!(
                 found_in_prose(&format!("{mark}: fix this")),
                 [(2, "later")],
@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn authoring_words_are_reported() {
-        for word in ABOUT_THE_WRITING {
+        for word in AUTHORING_WORDS {
             assert_eq!(
                 found_in_prose(
                     &format!("as {word}1 said")

@@ -22,12 +22,12 @@ struct Waiver {
 /// Removes waived findings and adds a finding for each invalid or unused waiver.
 pub fn apply(file: &TextFile, findings: Vec<Finding>) -> Vec<Finding> {
     let mut waivers = read(&file.text);
-    let mut left: Vec<Finding> = findings
+    let mut remaining: Vec<Finding> = findings
         .into_iter()
         .filter(|finding| !waived(&mut waivers, finding))
         .collect();
-    left.extend(waivers.iter().filter_map(|waiver| fault(file, waiver)));
-    left
+    remaining.extend(waivers.iter().filter_map(|waiver| waiver_finding(file, waiver)));
+    remaining
 }
 
 fn read(text: &str) -> Vec<Waiver> {
@@ -55,7 +55,7 @@ fn waived(waivers: &mut [Waiver], finding: &Finding) -> bool {
         .filter(near)
         .find(|waiver| waiver.rule == finding.rule);
     match matching {
-        Some(waiver) if is_sound(waiver) => {
+        Some(waiver) if is_valid(waiver) => {
             waiver.used = true;
             true
         }
@@ -63,11 +63,11 @@ fn waived(waivers: &mut [Waiver], finding: &Finding) -> bool {
     }
 }
 
-fn is_sound(waiver: &Waiver) -> bool {
+fn is_valid(waiver: &Waiver) -> bool {
     WAIVABLE.contains(&waiver.rule.as_str()) && !waiver.reason.is_empty()
 }
 
-fn fault(file: &TextFile, waiver: &Waiver) -> Option<Finding> {
+fn waiver_finding(file: &TextFile, waiver: &Waiver) -> Option<Finding> {
     let text = if !WAIVABLE.contains(&waiver.rule.as_str()) {
         format!("`{}` cannot be waived", waiver.rule)
     } else if waiver.reason.is_empty() {
@@ -89,9 +89,9 @@ mod tests {
     #[test]
     fn waiver_covers_its_own_line_and_the_next() {
         let above = format!("{MARK}(test-purity) the oracle is in floats\ntype A = f64;\n");
-        let beside = format!("type A = f64; {MARK}(test-purity) the oracle is in floats\n");
+        let same_line = format!("type A = f64; {MARK}(test-purity) the oracle is in floats\n");
         assert_eq!(found_in_code("crates/domain/src/a_test.rs", &above), []);
-        assert_eq!(found_in_code("crates/domain/src/a_test.rs", &beside), []);
+        assert_eq!(found_in_code("crates/domain/src/a_test.rs", &same_line), []);
         let far = format!("{MARK}(test-purity) the oracle is in floats\n\ntype A = f64;\n");
         assert_eq!(
             found_in_code("crates/domain/src/a_test.rs", &far),

@@ -5,27 +5,27 @@
 
 /// The speaker of a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Side {
+pub enum DemoSpeaker {
     Customer,
     Agent,
 }
 
 /// A scripted conversation between a customer and an agent.
-pub struct Dialogue {
+pub struct DemoDialogue {
     pub account: &'static str,
     pub name: &'static str,
     pub language: &'static str,
     pub topic: &'static str,
     /// The customer's first message.
     pub opening: &'static str,
-    pub turns: &'static [(Side, &'static str)],
+    pub turns: &'static [(DemoSpeaker, &'static str)],
 }
 
-use Side::{Agent, Customer};
+use DemoSpeaker::{Agent, Customer};
 
 /// The dialogues that the demo cycles through.
-pub const DIALOGUES: &[Dialogue] = &[
-    Dialogue {
+pub const DIALOGUES: &[DemoDialogue] = &[
+    DemoDialogue {
         account: "web-cn",
         name: "王小姐",
         language: "zh",
@@ -38,7 +38,7 @@ pub const DIALOGUES: &[Dialogue] = &[
             (Customer, "太好了，谢谢！"),
         ],
     },
-    Dialogue {
+    DemoDialogue {
         account: "web-us",
         name: "Dana",
         language: "en",
@@ -58,7 +58,7 @@ pub const DIALOGUES: &[Dialogue] = &[
             (Agent, "Done. Your new boarding pass is in the app."),
         ],
     },
-    Dialogue {
+    DemoDialogue {
         account: "web-de",
         name: "Herr Brandt",
         language: "de",
@@ -74,7 +74,7 @@ pub const DIALOGUES: &[Dialogue] = &[
             (Customer, "Vielen Dank."),
         ],
     },
-    Dialogue {
+    DemoDialogue {
         account: "web-cn",
         name: "李先生",
         language: "zh",
@@ -87,7 +87,7 @@ pub const DIALOGUES: &[Dialogue] = &[
             (Customer, "可以，麻烦你了。"),
         ],
     },
-    Dialogue {
+    DemoDialogue {
         account: "web-us",
         name: "Sam",
         language: "en",
@@ -103,7 +103,7 @@ pub const DIALOGUES: &[Dialogue] = &[
             (Agent, "Changed. Enjoy the film!"),
         ],
     },
-    Dialogue {
+    DemoDialogue {
         account: "web-de",
         name: "Frau Yıldız",
         language: "de",

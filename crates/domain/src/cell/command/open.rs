@@ -5,12 +5,12 @@
 
 use std::fmt;
 
-use super::Instance;
+use super::ClientInstance;
 use crate::ids::{
-    AccountId, AgentId, Body, CellId, ConversationId, CustomerKey, LanguageId, PlanVersion,
+    AccountId, AgentId, Body, CellId, ConversationId, CustomerKey, LanguageId, RoutingConfigVersion,
     QueueId, RequestId, SiteId,
 };
-use crate::plan::{CustomerAttribute, Urgency};
+use crate::routing_config::{CustomerAttribute, Priority};
 
 /// The command that opens a conversation.
 #[derive(Clone, PartialEq, Eq)]
@@ -43,21 +43,21 @@ pub struct Open {
     /// When the message was written according to the client, in Unix milliseconds, or 0 if unknown.
     pub sent_ms: u64,
     /// The client device that sent the message.
-    pub instance: Option<Instance>,
+    pub instance: Option<ClientInstance>,
     /// The customer's last conversation according to the archive, for a customer who has no record
     /// in the state.
     pub previous: Option<ConversationId>,
     /// The customer's previous cell, if it has confirmed that the customer has no open conversation
     /// there.
-    pub free_in: Option<CellId>,
+    pub cleared_by_cell: Option<CellId>,
     /// Set if the target queue is outside its opening hours according to the leader's clock.
     pub closed: Option<Box<OutOfHours>>,
     /// The intake rules that the first message matches, as classified by the leader.
-    pub says: Option<Box<Says>>,
+    pub intake_matches: Option<Box<IntakeMatches>>,
     /// The result of the external routing hook, if one was called.
-    pub decided: Option<Box<Decided>>,
+    pub hook_result: Option<Box<RoutingHookResult>>,
     /// The customer's last agent, if the queue uses last-agent routing for returning customers.
-    pub served_by: Option<AgentId>,
+    pub last_agent: Option<AgentId>,
     /// Whether an eligible agent is on duty in another cell. The leader checks this only if none is
     /// on duty in this cell.
     pub staffed_elsewhere: bool,
@@ -87,11 +87,11 @@ impl Open {
             sent_ms: 0,
             instance: None,
             previous: None,
-            free_in: None,
+            cleared_by_cell: None,
             closed: None,
-            says: None,
-            decided: None,
-            served_by: None,
+            intake_matches: None,
+            hook_result: None,
+            last_agent: None,
             staffed_elsewhere: false,
         }
     }
@@ -99,7 +99,7 @@ impl Open {
 
 /// The command that routes a conversation by its first message, if it was opened without one.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Sort {
+pub struct Classify {
     /// The ID of the conversation.
     pub conversation: ConversationId,
     /// The `Open` command as it would be built now, with the leader's routing inputs. It omits the
@@ -109,21 +109,21 @@ pub struct Sort {
 
 /// The rules of an intake table that a first message matches.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Says {
+pub struct IntakeMatches {
     /// The routing configuration version that the table belongs to. The matches do not apply to any
     /// other version.
-    pub plan: PlanVersion,
+    pub config_version: RoutingConfigVersion,
     /// The zero-based indexes of the matching rows, in ascending order.
     pub rows: Vec<u32>,
 }
 
 /// The queue and priority that the company's external routing hook chose for a new conversation.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Decided {
+pub struct RoutingHookResult {
     /// The queue, which overrides any requested queue. `None` leaves the queue unchanged.
     pub queue: Option<QueueId>,
     /// The priority class. `None` leaves it unchanged.
-    pub urgency: Option<Urgency>,
+    pub priority: Option<Priority>,
     /// A queue boost in milliseconds, added to all other boosts.
     pub boost_ms: u64,
 }

@@ -15,5 +15,5 @@ pub struct SetShift {
     pub shift: Shift,
     /// Queues whose conversations would probably not finish before the shift ends, although those
     /// of other queues would.
-    pub too_long: Vec<QueueId>,
+    pub no_time_queues: Vec<QueueId>,
 }

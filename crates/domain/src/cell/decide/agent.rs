@@ -3,27 +3,27 @@
 //! Invariants: reconnecting never changes a not-ready status to ready, and a device with a stale
 //! session is refused. Agent leases are handled in `lease`.
 
-use super::lease::{come_back, leave, let_go, rescind_offers};
-use super::{RETRY_MS, check_length, check_session, heal};
-use crate::cell::agent::{DEVICES_MAX, Moved, SetBy};
+use super::lease::{mark_alive, end_session, release_waiting, rescind_offers};
+use super::{RETRY_MS, check_length, check_session, clear_missed_offers};
+use crate::cell::agent::{DEVICES_MAX, AssignmentOverride, StatusOverride};
 use crate::cell::command::{
-    GROUP_SKILLS_MAX, Group, Intent, LeaseState, LogIn, LogOut, SetGroup, SetIntent,
+    ASSIGNMENT_SKILLS_MAX, AgentAssignment, AgentStatus, LeaseState, LogIn, LogOut, ReassignAgent, SetStatus,
 };
-use crate::cell::draft::{Draft, Request};
-use crate::cell::event::Object;
-use crate::cell::fingerprint::{Fingerprint, of_group};
+use crate::cell::event_batch::{EventBatch, IdempotentRequest};
+use crate::cell::event::IdempotencyScope;
+use crate::cell::fingerprint::{Fingerprint, hash_reassign};
 use crate::cell::refusal::Refusal;
-use crate::cell::reply::{Done, LoggedIn};
-use crate::cell::requests::{Principal, Remembered, recall};
+use crate::cell::reply::{CommandResult, LoggedIn};
+use crate::cell::idempotency::{Principal, IdempotencyRecord, find_reply};
 use crate::cell::state::State;
 use crate::control::suggest::nearest;
-use crate::ids::{AgentId, CellTime, RequestId, Session, SkillId};
-use crate::plan::Pool;
+use crate::ids::{AgentId, CellTimeChecker, RequestId, Session, SkillId};
+use crate::routing_config::Pool;
 
 /// Maximum length in bytes of a not-ready reason or a team name.
 const REASON_BYTES_MAX: usize = 128;
 
-fn rows<'s>(state: &'s State, agent: &AgentId) -> Result<&'s [Remembered], Refusal> {
+fn idempotency_records<'s>(state: &'s State, agent: &AgentId) -> Result<&'s [IdempotencyRecord], Refusal> {
     let record = state
         .agents
         .get(agent)
@@ -34,43 +34,43 @@ fn rows<'s>(state: &'s State, agent: &AgentId) -> Result<&'s [Remembered], Refus
 }
 
 fn request<'r>(
-    rows: &'r [Remembered],
+    idempotency_records: &'r [IdempotencyRecord],
     agent: &AgentId,
     principal: Principal,
     id: &'r RequestId,
     payload_hash: u64,
-) -> Request<'r> {
-    Request {
-        object: Object::Agent(agent.clone()),
-        rows,
+) -> IdempotentRequest<'r> {
+    IdempotentRequest {
+        object: IdempotencyScope::Agent(agent.clone()),
+        rows: idempotency_records,
         principal,
         id,
         payload_hash,
     }
 }
 
-fn check_intent(intent: &Intent) -> Result<(), Refusal> {
+fn validate_status(intent: &AgentStatus) -> Result<(), Refusal> {
     match intent {
-        Intent::Ready => Ok(()),
-        Intent::NotReady { reason } => check_length("reason", reason.len(), REASON_BYTES_MAX),
+        AgentStatus::Ready => Ok(()),
+        AgentStatus::NotReady { reason } => check_length("reason", reason.len(), REASON_BYTES_MAX),
     }
 }
 
-pub(super) fn log_in(draft: &mut Draft<'_>, log_in: &LogIn) -> Result<Done, Refusal> {
+pub(super) fn log_in(batch: &mut EventBatch<'_>, log_in: &LogIn) -> Result<CommandResult, Refusal> {
     let name = &log_in.agent;
-    let rows = rows(draft.state, name)?;
+    let rows = idempotency_records(batch.state, name)?;
     let principal = Principal::Agent(name.clone());
-    let hash = Fingerprint::of("login")
+    let hash = Fingerprint::new("login")
         .text(log_in.device.as_str())
         .number(log_in.session.map_or(0, |session| session.0))
-        .intent(&log_in.intent)
+        .status(&log_in.status)
         .hash();
-    if let Some(done) = recall(rows, &principal, &log_in.request_id, hash)? {
+    if let Some(done) = find_reply(rows, &principal, &log_in.request_id, hash)? {
         return Ok(done);
     }
-    check_intent(&log_in.intent)?;
-    let record = draft
-        .agent_now(name)
+    validate_status(&log_in.status)?;
+    let record = batch
+        .pending_agent(name)
         .ok_or_else(|| Refusal::AgentNotFound {
             agent: name.clone(),
         })?;
@@ -90,25 +90,25 @@ pub(super) fn log_in(draft: &mut Draft<'_>, log_in: &LogIn) -> Result<Done, Refu
             current,
         });
     }
-    if current.is_none() && record.left_seat.is_some_and(|left| log_in.seat <= left) {
-        return Err(Refusal::BucketElsewhere {
+    if current.is_none() && record.departed_placement.is_some_and(|left| log_in.placement <= left) {
+        return Err(Refusal::WrongCell {
             retry_after_ms: RETRY_MS,
         });
     }
-    let session = current.unwrap_or(Session(draft.index().0));
+    let session = current.unwrap_or(Session(batch.index().0));
     if current.is_none() {
-        begin_session(draft, log_in, session);
+        begin_session(batch, log_in, session);
     }
-    join_session(draft, log_in);
-    come_back(draft, name);
-    let done = Done::LoggedIn(LoggedIn {
+    join_session(batch, log_in);
+    mark_alive(batch, name);
+    let done = CommandResult::LoggedIn(LoggedIn {
         session,
         resumed: current.is_some(),
     });
     // Resuming a session is naturally idempotent, and a retry after the session has ended is
     // refused. Reconnects therefore need no entry in the idempotency table.
     if log_in.session.is_none() {
-        draft.remember(
+        batch.record_reply(
             request(rows, name, principal, &log_in.request_id, hash),
             &done,
         )?;
@@ -116,91 +116,91 @@ pub(super) fn log_in(draft: &mut Draft<'_>, log_in: &LogIn) -> Result<Done, Refu
     Ok(done)
 }
 
-fn begin_session(draft: &mut Draft<'_>, log_in: &LogIn, session: Session) {
-    let now = draft.now();
-    let ramps = draft
+fn begin_session(batch: &mut EventBatch<'_>, log_in: &LogIn, session: Session) {
+    let now = batch.now();
+    let ramps = batch
         .state
-        .plan()
-        .is_some_and(|plan| plan.policy.ramp_ms > 0);
-    if let Some(agent) = draft.agent(&log_in.agent) {
+        .routing_config()
+        .is_some_and(|plan| plan.policy.login_ramp_up_ms > 0);
+    if let Some(agent) = batch.agent_mut(&log_in.agent) {
         agent.session = Some(session);
         agent.session_since = now;
         agent.devices.clear();
-        agent.intent_since = now;
-        agent.choose(log_in.intent.clone(), None, now);
-        if agent.idle_since == CellTime(0) {
+        agent.status_since = now;
+        agent.set_status(log_in.status.clone(), None, now);
+        if agent.idle_since == CellTimeChecker(0) {
             agent.idle_since = now;
         }
         agent.lease = LeaseState::Alive;
         agent.lease_since = now;
         agent.silent_since = now;
-        agent.ramp = ramps.then_some(CellTime(0));
+        agent.ramp = ramps.then_some(CellTimeChecker(0));
     }
 }
 
-fn join_session(draft: &mut Draft<'_>, log_in: &LogIn) {
-    if let Some(agent) = draft.agent(&log_in.agent) {
+fn join_session(batch: &mut EventBatch<'_>, log_in: &LogIn) {
+    if let Some(agent) = batch.agent_mut(&log_in.agent) {
         agent.devices.retain(|device| *device != log_in.device);
         if agent.devices.len() >= DEVICES_MAX {
             agent.devices.remove(0);
         }
         agent.devices.push(log_in.device.clone());
         agent.site = log_in.site.clone();
-        agent.channels.clear();
+        agent.backoffs.clear();
     }
 }
 
-pub(super) fn log_out(draft: &mut Draft<'_>, log_out: &LogOut) -> Result<Done, Refusal> {
+pub(super) fn log_out(batch: &mut EventBatch<'_>, log_out: &LogOut) -> Result<CommandResult, Refusal> {
     let name = &log_out.agent;
-    let rows = rows(draft.state, name)?;
+    let rows = idempotency_records(batch.state, name)?;
     let principal = Principal::Agent(name.clone());
-    let hash = Fingerprint::of("logout")
-        .maybe(log_out.device.as_ref().map(|device| device.as_str()))
+    let hash = Fingerprint::new("logout")
+        .optional_text(log_out.device.as_ref().map(|device| device.as_str()))
         .hash();
-    if let Some(done) = recall(rows, &principal, &log_out.request_id, hash)? {
+    if let Some(done) = find_reply(rows, &principal, &log_out.request_id, hash)? {
         return Ok(done);
     }
-    check_session(draft.state, name, log_out.session)?;
+    check_session(batch.state, name, log_out.session)?;
     match &log_out.device {
         // The agent's other devices stay logged in. When the last one leaves, the lease expires.
         Some(device) => {
-            if let Some(agent) = draft.agent(name) {
+            if let Some(agent) = batch.agent_mut(name) {
                 agent.devices.retain(|have| have != device);
             }
         }
-        None => leave(draft, name),
+        None => end_session(batch, name),
     }
-    let done = Done::Nothing;
-    draft.remember(
+    let done = CommandResult::Nothing;
+    batch.record_reply(
         request(rows, name, principal, &log_out.request_id, hash),
         &done,
     )?;
     Ok(done)
 }
 
-fn principal_of(set: &SetIntent) -> Principal {
-    match &set.staff {
-        Some(staff) => Principal::Staff(staff.clone()),
+fn principal_of(set: &SetStatus) -> Principal {
+    match &set.supervisor {
+        Some(staff) => Principal::Supervisor(staff.clone()),
         None => Principal::Agent(set.agent.clone()),
     }
 }
 
 /// Validates a status change and its caller. Returns the original result if the request is a retry.
-fn check_set(draft: &Draft<'_>, set: &SetIntent, hash: u64) -> Result<Option<Done>, Refusal> {
-    let rows = rows(draft.state, &set.agent)?;
-    if let Some(done) = recall(rows, &principal_of(set), &set.request_id, hash)? {
+fn validate_status_change(batch: &EventBatch<'_>, set: &SetStatus, hash: u64) -> Result<Option<CommandResult>, Refusal> {
+    let rows = idempotency_records(batch.state, &set.agent)?;
+    if let Some(done) = find_reply(rows, &principal_of(set), &set.request_id, hash)? {
         return Ok(Some(done));
     }
-    check_intent(&set.intent)?;
-    match (set.session, &set.staff) {
-        (Some(session), _) => check_session(draft.state, &set.agent, session)?,
+    validate_status(&set.status)?;
+    match (set.session, &set.supervisor) {
+        (Some(session), _) => check_session(batch.state, &set.agent, session)?,
         (None, None) => {
             return Err(Refusal::AgentNotLoggedIn {
                 agent: set.agent.clone(),
             });
         }
         (None, Some(_)) => {
-            let agent = draft.agent_now(&set.agent);
+            let agent = batch.pending_agent(&set.agent);
             if agent.is_none_or(|agent| agent.session.is_none()) {
                 return Err(Refusal::AgentNotLoggedIn {
                     agent: set.agent.clone(),
@@ -216,98 +216,98 @@ fn check_set(draft: &Draft<'_>, set: &SetIntent, hash: u64) -> Result<Option<Don
 ///
 /// A supervisor may undo other overrides, but cannot set an agent to ready if the agent chose a
 /// not-ready status.
-fn set_by(draft: &Draft<'_>, set: &SetIntent) -> Result<Option<Box<SetBy>>, Refusal> {
-    let (Some(staff), Some(agent)) = (&set.staff, draft.agent_now(&set.agent)) else {
+fn supervisor_override(batch: &EventBatch<'_>, set: &SetStatus) -> Result<Option<Box<StatusOverride>>, Refusal> {
+    let (Some(staff), Some(agent)) = (&set.supervisor, batch.pending_agent(&set.agent)) else {
         return Ok(None);
     };
-    check_length("reason", set.why.len(), super::staff::WHY_BYTES_MAX)?;
-    let before = agent.set_by.as_deref();
-    let chosen = before.map_or(&agent.intent, |set_by| &set_by.chosen);
+    check_length("reason", set.reason.len(), super::supervisor::SUPERVISOR_REASON_BYTES_MAX)?;
+    let before = agent.status_override.as_deref();
+    let chosen = before.map_or(&agent.status, |supervisor_override| &supervisor_override.chosen);
     // Keep the next status that the agent chose most recently, including one saved by an earlier
     // override.
-    let beneath = before.and_then(|set_by| set_by.next.as_ref());
-    let next = agent.next.as_ref().or(beneath);
-    let leaves = chosen != &Intent::Ready || matches!(agent.next, Some(Intent::NotReady { .. }));
-    if set.intent == Intent::Ready && leaves {
+    let saved_next = before.and_then(|supervisor_override| supervisor_override.next_status.as_ref());
+    let next = agent.next_status.as_ref().or(saved_next);
+    let chose_not_ready = chosen != &AgentStatus::Ready || matches!(agent.next_status, Some(AgentStatus::NotReady { .. }));
+    if set.status == AgentStatus::Ready && chose_not_ready {
         return Err(Refusal::NotAllowed {
             actor: "supervisor",
             act: "make an agent ready who has chosen not to be",
         });
     }
-    Ok(Some(Box::new(SetBy {
-        staff: staff.clone(),
-        why: set.why.as_str().into(),
+    Ok(Some(Box::new(StatusOverride {
+        supervisor: staff.clone(),
+        reason: set.reason.as_str().into(),
         chosen: chosen.clone(),
-        next: next.cloned(),
+        next_status: next.cloned(),
     })))
 }
 
 /// Returns the idempotency fingerprint of a status change. It includes the reason if a supervisor
 /// made the change.
-fn hash_of(kind: &str, set: &SetIntent) -> u64 {
-    let print = Fingerprint::of(kind).intent(&set.intent);
-    match &set.staff {
-        Some(_) => print.text(&set.why).hash(),
+fn status_fingerprint(kind: &str, set: &SetStatus) -> u64 {
+    let print = Fingerprint::new(kind).status(&set.status);
+    match &set.supervisor {
+        Some(_) => print.text(&set.reason).hash(),
         None => print.hash(),
     }
 }
 
-pub(super) fn set_intent(draft: &mut Draft<'_>, set: &SetIntent) -> Result<Done, Refusal> {
-    let hash = hash_of("intent", set);
-    if let Some(done) = check_set(draft, set, hash)? {
+pub(super) fn set_status(batch: &mut EventBatch<'_>, set: &SetStatus) -> Result<CommandResult, Refusal> {
+    let hash = status_fingerprint("intent", set);
+    if let Some(done) = validate_status_change(batch, set, hash)? {
         return Ok(done);
     }
-    let set_by = set_by(draft, set)?;
-    if set.staff.is_none() {
-        heal(draft, &set.agent);
+    let set_by = supervisor_override(batch, set)?;
+    if set.supervisor.is_none() {
+        clear_missed_offers(batch, &set.agent);
     }
-    apply_intent(draft, &set.agent, &set.intent, set_by);
-    let done = Done::Nothing;
-    let rows = rows(draft.state, &set.agent)?;
-    draft.remember(
+    apply_status(batch, &set.agent, &set.status, set_by);
+    let done = CommandResult::Nothing;
+    let rows = idempotency_records(batch.state, &set.agent)?;
+    batch.record_reply(
         request(rows, &set.agent, principal_of(set), &set.request_id, hash),
         &done,
     )?;
     Ok(done)
 }
 
-fn apply_intent(
-    draft: &mut Draft<'_>,
+fn apply_status(
+    batch: &mut EventBatch<'_>,
     name: &AgentId,
-    intent: &Intent,
-    set_by: Option<Box<SetBy>>,
+    intent: &AgentStatus,
+    supervisor_override: Option<Box<StatusOverride>>,
 ) {
-    let now = draft.now();
-    if let Some(agent) = draft.agent(name) {
-        agent.choose(intent.clone(), set_by, now);
+    let now = batch.now();
+    if let Some(agent) = batch.agent_mut(name) {
+        agent.set_status(intent.clone(), supervisor_override, now);
     }
-    if *intent != Intent::Ready {
-        rescind_offers(draft, &[name]);
-        let_go(draft, name, super::lease::LetGo::HeldForAWhile);
+    if *intent != AgentStatus::Ready {
+        rescind_offers(batch, &[name]);
+        release_waiting(batch, name, super::lease::ReleaseScope::TimeLimited);
     }
 }
 
-pub(super) fn set_next(draft: &mut Draft<'_>, set: &SetIntent) -> Result<Done, Refusal> {
-    let hash = hash_of("next", set);
-    if let Some(done) = check_set(draft, set, hash)? {
+pub(super) fn set_next_status(batch: &mut EventBatch<'_>, set: &SetStatus) -> Result<CommandResult, Refusal> {
+    let hash = status_fingerprint("next", set);
+    if let Some(done) = validate_status_change(batch, set, hash)? {
         return Ok(done);
     }
-    let set_by = set_by(draft, set)?;
-    if set.staff.is_none() {
-        heal(draft, &set.agent);
+    let set_by = supervisor_override(batch, set)?;
+    if set.supervisor.is_none() {
+        clear_missed_offers(batch, &set.agent);
     }
-    if draft.load(&set.agent).count == 0 {
-        apply_intent(draft, &set.agent, &set.intent, set_by);
-    } else if let Some(agent) = draft.agent(&set.agent) {
+    if batch.load(&set.agent).count == 0 {
+        apply_status(batch, &set.agent, &set.status, set_by);
+    } else if let Some(agent) = batch.agent_mut(&set.agent) {
         // Choosing the current status cancels a pending next status.
-        agent.next = (set.intent != agent.intent).then(|| set.intent.clone());
-        if let Some(set_by) = &mut agent.set_by {
-            set_by.next = None;
+        agent.next_status = (set.status != agent.status).then(|| set.status.clone());
+        if let Some(set_by) = &mut agent.status_override {
+            set_by.next_status = None;
         }
     }
-    let done = Done::Nothing;
-    let rows = rows(draft.state, &set.agent)?;
-    draft.remember(
+    let done = CommandResult::Nothing;
+    let rows = idempotency_records(batch.state, &set.agent)?;
+    batch.record_reply(
         request(rows, &set.agent, principal_of(set), &set.request_id, hash),
         &done,
     )?;
@@ -316,25 +316,25 @@ pub(super) fn set_next(draft: &mut Draft<'_>, set: &SetIntent) -> Result<Done, R
 
 /// Returns the agent's assignment after a reassignment. Omitted fields keep their values from the
 /// previous override, and an empty assignment clears the override.
-fn group_after(draft: &Draft<'_>, act: &SetGroup) -> Group {
-    let agent = draft.agent_now(&act.agent);
-    let moved = agent.and_then(|agent| agent.moved.as_deref());
+fn merged_assignment(batch: &EventBatch<'_>, action: &ReassignAgent) -> AgentAssignment {
+    let agent = batch.pending_agent(&action.agent);
+    let moved = agent.and_then(|agent| agent.assignment_override.as_deref());
     match moved {
-        Some(moved) if act.group != Group::default() => act.group.clone().after(&moved.group),
-        _ => act.group.clone(),
+        Some(moved) if action.assignment != AgentAssignment::default() => action.assignment.clone().merged_over(&moved.assignment),
+        _ => action.assignment.clone(),
     }
 }
 
 /// Refuses a skill or team name that is not in the routing configuration, and suggests the closest
 /// match. No queue could match such a name, so a typo would go unnoticed.
-fn check_known<'p>(
+fn check_name_exists<'p>(
     (kind, name): (&'static str, &str),
     known: impl Iterator<Item = &'p str> + Clone,
 ) -> Result<(), Refusal> {
     if known.clone().any(|known| known == name) {
         return Ok(());
     }
-    Err(Refusal::GroupUnknown {
+    Err(Refusal::TeamOrSkillNotFound {
         kind,
         name: name.to_owned(),
         meant: nearest(name, known).map(str::to_owned),
@@ -343,12 +343,12 @@ fn check_known<'p>(
 
 /// Validates a reassignment: the agent must be logged in, and the team and skills must exist in the
 /// routing configuration.
-fn check_group(draft: &Draft<'_>, act: &SetGroup, group: &Group) -> Result<(), Refusal> {
-    let name = &act.agent;
-    check_length("reason", act.why.len(), super::staff::WHY_BYTES_MAX)?;
-    check_length("team", act.group.team.len(), REASON_BYTES_MAX)?;
-    check_length("skills", group.skills.len(), GROUP_SKILLS_MAX)?;
-    let plan = draft.state.plan();
+fn validate_assignment(batch: &EventBatch<'_>, action: &ReassignAgent, group: &AgentAssignment) -> Result<(), Refusal> {
+    let name = &action.agent;
+    check_length("reason", action.reason.len(), super::supervisor::SUPERVISOR_REASON_BYTES_MAX)?;
+    check_length("team", action.assignment.team.len(), REASON_BYTES_MAX)?;
+    check_length("skills", group.skills.len(), ASSIGNMENT_SKILLS_MAX)?;
+    let plan = batch.state.routing_config();
     let planned = plan.and_then(|plan| Some((plan, plan.agents.get(name)?)));
     let Some((plan, planned)) = planned else {
         return Err(Refusal::AgentNotFound {
@@ -356,26 +356,26 @@ fn check_group(draft: &Draft<'_>, act: &SetGroup, group: &Group) -> Result<(), R
         });
     };
     // Moving agents into or out of the outsourcer pool would bypass contract limits.
-    let is_ours = |pool: Pool| pool != Pool::Outsourcer;
+    let is_in_test_trace = |pool: Pool| pool != Pool::Outsourcer;
     let pool = group.pool.unwrap_or(planned.pool);
-    if is_ours(pool) != is_ours(planned.pool) {
+    if is_in_test_trace(pool) != is_in_test_trace(planned.pool) {
         return Err(Refusal::NotAllowed {
             actor: "supervisor",
             act: "move an agent between an outsourcer and the company's own pools",
         });
     }
-    for skill in act.group.skills.keys() {
+    for skill in action.assignment.skills.keys() {
         let known = plan.skills.keys().map(SkillId::as_str);
-        check_known(("skill", skill.as_str()), known)?;
+        check_name_exists(("skill", skill.as_str()), known)?;
     }
-    if !act.group.team.is_empty() {
+    if !action.assignment.team.is_empty() {
         let teams = plan.agents.values().map(|agent| agent.team.as_str());
-        check_known(
-            ("team", act.group.team.as_str()),
+        check_name_exists(
+            ("team", action.assignment.team.as_str()),
             teams.filter(|team| !team.is_empty()),
         )?;
     }
-    let agent = draft.agent_now(name);
+    let agent = batch.pending_agent(name);
     if agent.is_none_or(|agent| agent.session.is_none()) {
         return Err(Refusal::AgentNotLoggedIn {
             agent: name.clone(),
@@ -384,28 +384,28 @@ fn check_group(draft: &Draft<'_>, act: &SetGroup, group: &Group) -> Result<(), R
     Ok(())
 }
 
-pub(super) fn set_group(draft: &mut Draft<'_>, act: &SetGroup) -> Result<Done, Refusal> {
-    let name = &act.agent;
-    let rows = rows(draft.state, name)?;
-    let principal = Principal::Staff(act.staff.clone());
-    let hash = of_group(act);
-    if let Some(done) = recall(rows, &principal, &act.request_id, hash)? {
+pub(super) fn reassign_agent(batch: &mut EventBatch<'_>, action: &ReassignAgent) -> Result<CommandResult, Refusal> {
+    let name = &action.agent;
+    let rows = idempotency_records(batch.state, name)?;
+    let principal = Principal::Supervisor(action.supervisor.clone());
+    let hash = hash_reassign(action);
+    if let Some(done) = find_reply(rows, &principal, &action.request_id, hash)? {
         return Ok(done);
     }
-    let group = group_after(draft, act);
-    check_group(draft, act, &group)?;
-    let plan = draft.state.meta.plan;
-    if let Some(agent) = draft.agent(name) {
-        agent.moved = (group != Group::default()).then(|| {
-            Box::new(Moved {
-                plan,
-                group,
-                staff: act.staff.clone(),
-                why: act.why.as_str().into(),
+    let assignment = merged_assignment(batch, action);
+    validate_assignment(batch, action, &assignment)?;
+    let config_version = batch.state.meta.config_version;
+    if let Some(agent) = batch.agent_mut(name) {
+        agent.assignment_override = (assignment != AgentAssignment::default()).then(|| {
+            Box::new(AssignmentOverride {
+                config_version,
+                assignment,
+                supervisor: action.supervisor.clone(),
+                reason: action.reason.as_str().into(),
             })
         });
     }
-    let done = Done::Nothing;
-    draft.remember(request(rows, name, principal, &act.request_id, hash), &done)?;
+    let done = CommandResult::Nothing;
+    batch.record_reply(request(rows, name, principal, &action.request_id, hash), &done)?;
     Ok(done)
 }

@@ -7,18 +7,18 @@
 //! in `intake`.
 
 use super::check_length;
-use super::intake::is_tagged;
+use super::intake::matches_language;
 use crate::cell::command::Open;
 use crate::cell::conversation::Conversation;
-use crate::cell::draft::Draft;
-use crate::cell::receipts::{Found, Order};
+use crate::cell::event_batch::EventBatch;
+use crate::cell::routing_decisions::{RoutingMethod, RoutingDirective};
 use crate::cell::refusal::Refusal;
 use crate::cell::transcript::Author;
 use crate::expression::Subject;
 use crate::ids::{AttributeId, LanguageId, NAME_BYTES_MAX};
-use crate::plan::{
-    ATTRIBUTES_MAX, AccountPlan, AttributePlan, ContactAttribute, CustomerAttribute, FloorPlan,
-    WordRule,
+use crate::routing_config::{
+    ATTRIBUTES_MAX, ChannelAccountConfig, AttributeConfig, ContactAttribute, CustomerAttribute, RoutingConfig,
+    IntakeCriteria,
 };
 
 /// Maximum number of unknown attributes listed in one routing decision. Together with their values
@@ -26,10 +26,10 @@ use crate::plan::{
 const NAMED_MAX: usize = 3;
 
 /// Refuses an `Open` command with too many attributes or an attribute value that is too long.
-pub(super) fn check(open: &Open) -> Result<(), Refusal> {
+pub(super) fn validate(open: &Open) -> Result<(), Refusal> {
     check_length("attributes", open.attributes.len(), ATTRIBUTES_MAX)?;
-    for said in &open.attributes {
-        check_length("attributes", said.value.len(), NAME_BYTES_MAX)?;
+    for provided in &open.attributes {
+        check_length("attributes", provided.value.len(), NAME_BYTES_MAX)?;
     }
     Ok(())
 }
@@ -39,18 +39,18 @@ pub(super) fn check(open: &Open) -> Result<(), Refusal> {
 ///
 /// This happens at most once per conversation, because a client sends the same attributes with
 /// every `Open`.
-pub(super) fn note_unknown(draft: &mut Draft<'_>, conversation: &Conversation, open: &Open) {
-    let state = draft.state;
-    let Some(plan) = state.plan() else {
+pub(super) fn record_unknown(batch: &mut EventBatch<'_>, conversation: &Conversation, open: &Open) {
+    let state = batch.state;
+    let Some(plan) = state.routing_config() else {
         return;
     };
     let unknown = open.attributes.iter();
-    let unknown = unknown.filter(|said| plan.check_attribute(said).is_err());
+    let unknown = unknown.filter(|provided| plan.check_attribute(provided).is_err());
     let unknown: Vec<String> = unknown
-        .map(|said| format!("{} = {}", said.name, said.value))
+        .map(|provided| format!("{} = {}", provided.name, provided.value))
         .collect();
-    let mut receipts = conversation.receipts.iter();
-    if unknown.is_empty() || receipts.any(|receipt| receipt.found == Found::WithoutUnknown) {
+    let mut receipts = conversation.routing_decisions.iter();
+    if unknown.is_empty() || receipts.any(|receipt| receipt.method == RoutingMethod::UnknownDetailsDropped) {
         return;
     }
     let more = match unknown.len().saturating_sub(NAMED_MAX) {
@@ -58,24 +58,24 @@ pub(super) fn note_unknown(draft: &mut Draft<'_>, conversation: &Conversation, o
         more => format!(" and {more} more"),
     };
     let named: Vec<String> = unknown.into_iter().take(NAMED_MAX).collect();
-    let noted = Order {
-        by: Author::Machine,
-        why: format!("{}{more}", named.join(", ")).into(),
+    let noted = RoutingDirective {
+        by: Author::System,
+        reason: format!("{}{more}", named.join(", ")).into(),
         to: None,
     };
-    draft.decided(conversation, Found::WithoutUnknown, None, Box::new(noted));
+    batch.record_decision(conversation, RoutingMethod::UnknownDetailsDropped, None, Box::new(noted));
 }
 
 /// Returns the attributes to store on a conversation: those that the routing configuration
 /// declares. Names share the configuration's allocation.
-pub(super) fn kept(plan: &FloorPlan, open: &Open) -> Box<[CustomerAttribute]> {
-    let said = open.attributes.iter();
-    let said = said.filter(|said| plan.check_attribute(said).is_ok());
-    said.map(|said| {
-        let known = plan.attributes.get_key_value(&said.name);
+pub(super) fn declared_only(plan: &RoutingConfig, open: &Open) -> Box<[CustomerAttribute]> {
+    let provided = open.attributes.iter();
+    let provided = provided.filter(|provided| plan.check_attribute(provided).is_ok());
+    provided.map(|provided| {
+        let known = plan.attributes.get_key_value(&provided.name);
         CustomerAttribute {
-            name: known.map_or(&said.name, |(name, _)| name).clone(),
-            value: said.value.clone(),
+            name: known.map_or(&provided.name, |(name, _)| name).clone(),
+            value: provided.value.clone(),
         }
     })
     .collect()
@@ -83,74 +83,74 @@ pub(super) fn kept(plan: &FloorPlan, open: &Open) -> Box<[CustomerAttribute]> {
 
 /// Merges stored attributes with those of a later `Open` command. For each name, the newer values
 /// replace the older ones.
-pub(super) fn joined(
-    plan: &FloorPlan,
+pub(super) fn merge(
+    plan: &RoutingConfig,
     known: &[CustomerAttribute],
     open: &Open,
 ) -> Box<[CustomerAttribute]> {
-    let said = kept(plan, open);
+    let provided = declared_only(plan, open);
     let still = known.iter();
-    let still = still.filter(|known| said.iter().all(|said| said.name != known.name));
-    let room = ATTRIBUTES_MAX.saturating_sub(said.len());
-    still.take(room).chain(said.iter()).cloned().collect()
+    let still = still.filter(|known| provided.iter().all(|provided| provided.name != known.name));
+    let room = ATTRIBUTES_MAX.saturating_sub(provided.len());
+    still.take(room).chain(provided.iter()).cloned().collect()
 }
 
 /// Returns true if every attribute that the intake rule requires has one of the accepted values,
 /// and the rule's condition is true.
-pub(super) fn suit(
-    plan: &FloorPlan,
-    (account, open): (&AccountPlan, &Open),
-    asked: &WordRule,
+pub(super) fn match_rule(
+    plan: &RoutingConfig,
+    (account, open): (&ChannelAccountConfig, &Open),
+    rule: &IntakeCriteria,
 ) -> bool {
     let is_known = |(name, values): (&String, &Vec<String>)| {
         let one_of = |known: &str| values.iter().any(|value| value == known);
         match name.as_str() {
             "region" => one_of(account.site.as_str()),
             "site" => one_of(open.site.as_str()),
-            name => open.attributes.iter().any(|said| {
-                let declared = plan.attributes.get(&said.name);
-                let fits = |declared: &AttributePlan| {
+            name => open.attributes.iter().any(|provided| {
+                let declared = plan.attributes.get(&provided.name);
+                let fits = |declared: &AttributeConfig| {
                     let mut values = values.iter();
-                    values.any(|value| declared.fits(&said.value, value))
+                    values.any(|value| declared.matches(&provided.value, value))
                 };
-                said.name.as_str() == name && declared.is_some_and(fits)
+                provided.name.as_str() == name && declared.is_some_and(fits)
             }),
         }
     };
-    let contact = Contact {
+    let contact = IntakeContact {
         plan,
         account,
         open,
     };
-    let condition = asked.condition.as_ref();
-    asked.attributes.iter().all(is_known) && condition.is_none_or(|asked| asked.holds(&contact))
+    let condition = rule.condition.as_ref();
+    rule.attributes.iter().all(is_known) && condition.is_none_or(|rule| rule.evaluate(&contact))
 }
 
 /// A new conversation, as input for evaluating intake conditions.
-struct Contact<'a> {
-    plan: &'a FloorPlan,
-    account: &'a AccountPlan,
+struct IntakeContact<'a> {
+    plan: &'a RoutingConfig,
+    account: &'a ChannelAccountConfig,
     open: &'a Open,
 }
 
-impl Contact<'_> {
+impl IntakeContact<'_> {
     /// Returns the values that the client sent for an attribute, skipping those that the routing
     /// configuration does not allow.
-    fn known(&self, name: &AttributeId) -> impl Iterator<Item = &str> {
-        let said = self.open.attributes.iter();
-        let said = said.filter(move |said| said.name == *name);
-        let known = said.filter(move |said| self.plan.check_attribute(said).is_ok());
-        known.map(|said| &*said.value)
+    fn declared_values(&self, name: &AttributeId) -> impl Iterator<Item = &str> {
+        let provided = self.open.attributes.iter();
+        let provided = provided.filter(move |provided| provided.name == *name);
+        let known = provided.filter(move |provided| self.plan.check_attribute(provided).is_ok());
+        known.map(|provided| &*provided.value)
     }
 }
 
-impl Subject<ContactAttribute> for Contact<'_> {
+impl Subject<ContactAttribute> for IntakeContact<'_> {
     fn number(&self, attribute: &ContactAttribute) -> u64 {
         let ContactAttribute::Number(name) = attribute else {
             return 0;
         };
         let numbers = self
-            .known(name)
+            .declared_values(name)
             .filter_map(|value| value.parse::<u64>().ok());
         numbers.max().unwrap_or(0)
     }
@@ -160,7 +160,7 @@ impl Subject<ContactAttribute> for Contact<'_> {
             ContactAttribute::Language => {
                 let tag = self.open.language.as_ref().map_or("", LanguageId::as_str);
                 let known = self.plan.languages.keys().map(LanguageId::as_str);
-                let known = known.filter(|known| is_tagged(tag, known));
+                let known = known.filter(|known| matches_language(tag, known));
                 known.max_by_key(|known| known.len()).unwrap_or("")
             }
             ContactAttribute::Channel => self.account.channel.as_str(),
@@ -173,7 +173,7 @@ impl Subject<ContactAttribute> for Contact<'_> {
     fn has(&self, attribute: &ContactAttribute, text: &str) -> bool {
         match attribute {
             ContactAttribute::Topics => self.open.topics.iter().any(|topic| topic == text),
-            ContactAttribute::Customer(name) => self.known(name).any(|value| value == text),
+            ContactAttribute::Customer(name) => self.declared_values(name).any(|value| value == text),
             _ => false,
         }
     }

@@ -4,17 +4,17 @@
 //! entry that has not been applied yet. The `actors` crate compares checkpoints with the replica's
 //! own state.
 
-use crate::cell::checkpoint::Mark;
-use crate::cell::draft::Draft;
+use crate::cell::checkpoint::ChainHashes;
+use crate::cell::event_batch::EventBatch;
 use crate::cell::event::Event;
-use crate::cell::reply::Done;
+use crate::cell::reply::CommandResult;
 
 /// Records a checkpoint, unless it is stale or refers to an entry that has not been applied yet.
-pub(super) fn checkpoint(draft: &mut Draft<'_>, mark: Mark) -> Done {
-    let last = draft.state.meta.checkpoint;
-    let is_later = last.is_none_or(|last| mark.index > last.mark.index);
-    if is_later && mark.index < draft.index() {
-        draft.push(Event::Checkpointed { mark });
+pub(super) fn checkpoint(batch: &mut EventBatch<'_>, mark: ChainHashes) -> CommandResult {
+    let last = batch.state.meta.checkpoint;
+    let is_later = last.is_none_or(|last| mark.index > last.hashes.index);
+    if is_later && mark.index < batch.index() {
+        batch.push(Event::Checkpointed { mark });
     }
-    Done::Nothing
+    CommandResult::Nothing
 }

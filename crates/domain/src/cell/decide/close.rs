@@ -3,68 +3,68 @@
 //! Invariant: ending a conversation leaves no open offer, reserved capacity or owner behind,
 //! regardless of its phase and of who ends it. Wrap-up is completed in `handling`.
 
-use mutants::{Mutant, planted};
+use mutants::{Mutant, mutant_enabled};
 
 use super::{
-    author_of, check_length, check_sound, check_unsealed, check_voice, copy_of, find_last, heal,
-    request, staff, wrong_state,
+    author_of, check_length, check_not_quarantined, check_unsealed, check_ownership, cached_result, find_latest, clear_missed_offers,
+    request, supervisor, wrong_state,
 };
 use crate::cell::command::{Actor, Close, Rate};
 use crate::cell::conversation::{
     Active, Closed, Conversation, Ending, OnHold, Phase, Rating, WrapUp,
 };
-use crate::cell::draft::{Draft, next_epoch};
-use crate::cell::event::{Event, Tally};
+use crate::cell::event_batch::{EventBatch, next_epoch};
+use crate::cell::event::{Event, CounterDelta};
 use crate::cell::fingerprint;
-use crate::cell::floor::OfferOutcome;
-use crate::cell::receipts::Found;
+use crate::cell::queue_stats::OfferOutcome;
+use crate::cell::routing_decisions::RoutingMethod;
 use crate::cell::refusal::Refusal;
-use crate::cell::reply::Done;
+use crate::cell::reply::CommandResult;
 use crate::cell::transcript::{Author, ItemKind};
-use crate::ids::CellTime;
-use crate::plan::WrapUpMode;
+use crate::ids::CellTimeChecker;
+use crate::routing_config::WrapUpMode;
 
 /// Maximum length in bytes of a close reason.
 const REASON_BYTES_MAX: usize = 1_024;
 /// Maximum length in bytes of a rating comment.
 const COMMENT_BYTES_MAX: usize = 4_096;
 
-pub(super) fn close(draft: &mut Draft<'_>, close: &Close) -> Result<Done, Refusal> {
-    let conversation = find_last(draft.state, close.conversation)?;
-    let hash = fingerprint::of_close(close);
-    if let Some(done) = copy_of(conversation, &close.by, &close.request_id, hash)? {
+pub(super) fn close(batch: &mut EventBatch<'_>, close: &Close) -> Result<CommandResult, Refusal> {
+    let conversation = find_latest(batch.state, close.conversation)?;
+    let hash = fingerprint::hash_close(close);
+    if let Some(done) = cached_result(conversation, &close.by, &close.request_id, hash)? {
         return Ok(done);
     }
     if conversation.phase.is_over() {
         return Err(wrong_state(conversation));
     }
-    if !matches!(close.by, Actor::Staff { .. }) {
-        check_sound(conversation)?;
+    if !matches!(close.by, Actor::Supervisor { .. }) {
+        check_not_quarantined(conversation)?;
     }
-    check_voice(draft.state, conversation, &close.by)?;
+    check_ownership(batch.state, conversation, &close.by)?;
     check_length("reason", close.reason.len(), REASON_BYTES_MAX)?;
     if let Actor::Agent { agent, .. } = &close.by {
-        heal(draft, agent);
+        clear_missed_offers(batch, agent);
     }
     let by = author_of(&close.by);
     let reason = Some(close.reason.as_str()).filter(|reason| !reason.is_empty());
     match &conversation.phase {
         Phase::Queued(_) | Phase::Offered(_) if by == Author::Customer => {
-            let left_at = conversation.gone.map_or(draft.now(), |gone| gone.at);
-            abandon_saying(draft, conversation, left_at, reason);
+            let abandoned_at = conversation.disconnect.map_or(batch.now(), |gone| gone.at);
+            abandon_with_reason(batch, conversation, abandoned_at, reason);
         }
         Phase::Active(active) => {
-            let asked = close.wrap_up && !matches!(close.by, Actor::Customer);
-            end_active(draft, conversation, active, (by, reason), asked)?;
+            let wrap_up_requested = close.wrap_up && !matches!(close.by, Actor::Customer);
+            end_active(batch, conversation, active, (by, reason), wrap_up_requested)?;
         }
-        _ => end_saying(draft, conversation, Ending::Closed, (by, reason)),
+        _ => end_with_reason(batch, conversation, Ending::Closed, (by, reason)),
     }
-    if let Actor::Staff { staff } = &close.by {
-        let ordered = staff::order(staff, &close.reason, None);
-        draft.decided(conversation, Found::Ended, None, ordered);
+    if let Actor::Supervisor { supervisor } = &close.by {
+        let ordered = supervisor::supervisor_order(supervisor, &close.reason, None);
+        batch.record_decision(conversation, RoutingMethod::Ended, None, ordered);
     }
-    let done = Done::Nothing;
-    draft.remember(
+    let done = CommandResult::Nothing;
+    batch.record_reply(
         request(conversation, &close.by, &close.request_id, hash),
         &done,
     )?;
@@ -74,41 +74,41 @@ pub(super) fn close(draft: &mut Draft<'_>, close: &Close) -> Result<Done, Refusa
 /// Ends a waiting conversation as abandoned and counts it in the queue's statistics, with short
 /// abandons counted separately.
 ///
-/// If the customer disconnected without closing, `left_at` is the time of the disconnect, not the
+/// If the customer disconnected without closing, `abandoned_at` is the time of the disconnect, not the
 /// time at which the timeout expired.
-pub(super) fn abandon(draft: &mut Draft<'_>, conversation: &Conversation, left_at: CellTime) {
-    abandon_saying(draft, conversation, left_at, None);
+pub(super) fn abandon(batch: &mut EventBatch<'_>, conversation: &Conversation, abandoned_at: CellTimeChecker) {
+    abandon_with_reason(batch, conversation, abandoned_at, None);
 }
 
-fn abandon_saying(
-    draft: &mut Draft<'_>,
+fn abandon_with_reason(
+    batch: &mut EventBatch<'_>,
     conversation: &Conversation,
-    left_at: CellTime,
+    abandoned_at: CellTimeChecker,
     reason: Option<&str>,
 ) {
-    let plan = draft
+    let plan = batch
         .state
-        .plan_at(conversation.pinned)
+        .routing_config_at(conversation.pinned)
         .and_then(|plan| plan.channels.get(&conversation.channel));
-    let channel = plan.unwrap_or_else(|| draft.state.channel(&conversation.channel));
-    let wait_ms = left_at.since_ms(conversation.entered_at);
-    let short = left_at.since_ms(conversation.aged_from) < channel.short_abandon_ms;
-    let threshold_ms = draft
+    let channel = plan.unwrap_or_else(|| batch.state.channel(&conversation.channel));
+    let wait_ms = abandoned_at.since_ms(conversation.entered_at);
+    let short = abandoned_at.since_ms(conversation.first_queued_at) < channel.short_abandon_ms;
+    let threshold_ms = batch
         .state
         .rules(conversation)
         .map_or(0, |rules| rules.service_level.threshold_ms);
     if !conversation.answered {
-        draft.count(
+        batch.count(
             conversation,
-            Tally::Abandoned {
+            CounterDelta::Abandoned {
                 wait_ms,
                 within: wait_ms <= threshold_ms,
                 short,
             },
         );
     }
-    end_saying(
-        draft,
+    end_with_reason(
+        batch,
         conversation,
         Ending::Abandoned { short },
         (Author::Customer, reason),
@@ -116,8 +116,8 @@ fn abandon_saying(
 }
 
 /// Ends a conversation without wrap-up.
-pub(super) fn end(draft: &mut Draft<'_>, conversation: &Conversation, how: Ending, by: Author) {
-    end_saying(draft, conversation, how, (by, None));
+pub(super) fn end(batch: &mut EventBatch<'_>, conversation: &Conversation, how: Ending, by: Author) {
+    end_with_reason(batch, conversation, how, (by, None));
 }
 
 /// Builds the transcript item that records who closed a conversation and why.
@@ -128,8 +128,8 @@ fn closed_item(by: Author, reason: Option<&str>) -> ItemKind {
     }
 }
 
-fn end_saying(
-    draft: &mut Draft<'_>,
+fn end_with_reason(
+    batch: &mut EventBatch<'_>,
     conversation: &Conversation,
     how: Ending,
     (by, reason): (Author, Option<&str>),
@@ -142,33 +142,33 @@ fn end_saying(
         } else {
             OfferOutcome::Rescinded
         };
-        draft.end_offers(conversation, offered, outcome);
+        batch.end_offers(conversation, offered, outcome);
     }
-    draft.end_work(conversation);
-    draft.item(conversation, closed_item(by.clone(), reason));
+    batch.end_work(conversation);
+    batch.push_item(conversation, closed_item(by.clone(), reason));
     let agent = conversation.phase.owner().cloned();
     let by_owner = matches!((&by, &agent), (Author::Agent(by), Some(owner)) if by == owner);
     let closed = Closed {
-        at: draft.now(),
+        at: batch.now(),
         how,
         by,
         agent: agent.clone(),
         sealed: None,
     };
-    draft.phase(conversation, Phase::Closed(closed), epoch);
+    batch.set_phase(conversation, Phase::Closed(closed), epoch);
     if agent.is_some() {
-        draft.owner(conversation, None, epoch);
-        draft.count(conversation, Tally::Handled);
+        batch.set_owner(conversation, None, epoch);
+        batch.count(conversation, CounterDelta::Handled);
     }
     match &conversation.phase {
-        Phase::Active(active) => draft.agent_done(conversation, &active.agent, true),
+        Phase::Active(active) => batch.agent_done(conversation, &active.agent, true),
         // A conversation on hold has no reservation of its remote agent, so there is nothing to
         // report to that cell.
-        Phase::OnHold(_) if draft.state.guest_of(conversation).is_some() => {}
-        Phase::OnHold(hold) => handled_on_hold(draft, hold, by_owner),
+        Phase::OnHold(_) if batch.state.remote_agent_of(conversation).is_some() => {}
+        Phase::OnHold(hold) => count_handled_on_hold(batch, hold, by_owner),
         _ => {}
     }
-    draft.push(Event::Ended {
+    batch.push(Event::Ended {
         conversation: conversation.id,
         how,
     });
@@ -180,10 +180,10 @@ fn end_saying(
 /// If the agent ends it, their idle time starts now. If another party or the hold timeout ends it
 /// and the agent had replied, their idle time starts at the beginning of the hold, unless they have
 /// handled other work since.
-fn handled_on_hold(draft: &mut Draft<'_>, hold: &OnHold, by_owner: bool) {
-    let now = draft.now();
-    let by_hour = draft.state.is_counted_by_hour(&hold.agent);
-    if let Some(agent) = draft.agent(&hold.agent) {
+fn count_handled_on_hold(batch: &mut EventBatch<'_>, hold: &OnHold, by_owner: bool) {
+    let now = batch.now();
+    let by_hour = batch.state.has_hourly_limit(&hold.agent);
+    if let Some(agent) = batch.agent_mut(&hold.agent) {
         if by_owner {
             agent.idle_since = now;
         } else if hold.replied {
@@ -191,7 +191,7 @@ fn handled_on_hold(draft: &mut Draft<'_>, hold: &OnHold, by_owner: bool) {
         }
         agent.handled += 1;
         if by_hour {
-            agent.count_lately(now);
+            agent.record_hourly_usage(now);
         }
     }
 }
@@ -199,49 +199,49 @@ fn handled_on_hold(draft: &mut Draft<'_>, hold: &OnHold, by_owner: bool) {
 /// Ends an active conversation. It closes for the customer, and the agent enters wrap-up if the
 /// queue's wrap-up mode calls for it.
 fn end_active(
-    draft: &mut Draft<'_>,
+    batch: &mut EventBatch<'_>,
     conversation: &Conversation,
     active: &Active,
     (by, reason): (Author, Option<&str>),
-    asked: bool,
+    wrap_up_requested: bool,
 ) -> Result<(), Refusal> {
-    let rules = draft.rules(conversation)?;
+    let rules = batch.rules(conversation)?;
     let wanted = match rules.wrap_up {
-        WrapUpMode::OnRequest => asked,
+        WrapUpMode::OnRequest => wrap_up_requested,
         WrapUpMode::Mandatory => true,
         _ => rules.timers.wrap_up_ms > 0,
     };
     // An agent who is logged out skips wrap-up.
-    let there = draft.state.held_claim(conversation).is_some()
-        || draft
-            .agent_now(&active.agent)
+    let is_logged_in = batch.state.reserved_request(conversation).is_some()
+        || batch
+            .pending_agent(&active.agent)
             .is_some_and(|agent| agent.session.is_some());
-    if !wanted || !there {
-        end_saying(draft, conversation, Ending::Closed, (by, reason));
+    if !wanted || !is_logged_in {
+        end_with_reason(batch, conversation, Ending::Closed, (by, reason));
         return Ok(());
     }
     let epoch = next_epoch(conversation.owner_epoch);
-    draft.end_work(conversation);
-    draft.item(conversation, closed_item(by, reason));
+    batch.end_work(conversation);
+    batch.push_item(conversation, closed_item(by, reason));
     let wrap_up = WrapUp {
         agent: active.agent.clone(),
-        since: draft.now(),
-        units: match planted(Mutant::WrapUpWithoutUnits) {
+        since: batch.now(),
+        units: match mutant_enabled(Mutant::WrapUpWithoutUnits) {
             true => 0,
             false => active.units,
         },
         mode: rules.wrap_up,
         limit_ms: rules.timers.wrap_up_ms,
     };
-    draft.phase(conversation, Phase::WrapUp(wrap_up), epoch);
-    draft.owner(conversation, Some(active.agent.clone()), epoch);
+    batch.set_phase(conversation, Phase::WrapUp(wrap_up), epoch);
+    batch.set_owner(conversation, Some(active.agent.clone()), epoch);
     Ok(())
 }
 
-pub(super) fn rate(draft: &mut Draft<'_>, rate: &Rate) -> Result<Done, Refusal> {
-    let conversation = find_last(draft.state, rate.conversation)?;
-    let hash = fingerprint::of_rate(rate);
-    if let Some(done) = copy_of(conversation, &Actor::Customer, &rate.request_id, hash)? {
+pub(super) fn rate(batch: &mut EventBatch<'_>, rate: &Rate) -> Result<CommandResult, Refusal> {
+    let conversation = find_latest(batch.state, rate.conversation)?;
+    let hash = fingerprint::hash_rate(rate);
+    if let Some(done) = cached_result(conversation, &Actor::Customer, &rate.request_id, hash)? {
         return Ok(done);
     }
     if !(1..=5).contains(&rate.score) {
@@ -261,15 +261,15 @@ pub(super) fn rate(draft: &mut Draft<'_>, rate: &Rate) -> Result<Done, Refusal> 
     let rating = Rating {
         score: rate.score,
         comment: rate.comment.as_str().into(),
-        at: draft.now(),
+        at: batch.now(),
     };
-    draft.push(Event::Rated {
+    batch.push(Event::Rated {
         conversation: conversation.id,
         rating: Box::new(rating),
     });
-    draft.count(conversation, Tally::Rated { score: rate.score });
-    let done = Done::Nothing;
-    draft.remember(
+    batch.count(conversation, CounterDelta::Rated { score: rate.score });
+    let done = CommandResult::Nothing;
+    batch.record_reply(
         request(conversation, &Actor::Customer, &rate.request_id, hash),
         &done,
     )?;

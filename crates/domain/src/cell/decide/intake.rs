@@ -6,34 +6,34 @@
 
 use std::sync::Arc;
 
-use mutants::{Mutant, planted};
+use mutants::{Mutant, mutant_enabled};
 
-use super::send::store;
+use super::send::store_message;
 use super::{
-    RETRY_MS, attributes, check_body, check_length, check_sound, check_voice, copy_of, find_last,
-    request, sort, wrong_state,
+    RETRY_MS, attributes, check_body, check_length, check_not_quarantined, check_ownership, cached_result, find_latest,
+    request, classify, wrong_state,
 };
 use crate::cell::agent::Shift;
 use crate::cell::capacity::{can_take, is_eligible};
-use crate::cell::command::{Actor, HandOff, Instance, Open};
-use crate::cell::conversation::{Conversation, Held, Phase, Waiting};
+use crate::cell::command::{Actor, HandOff, ClientInstance, Open};
+use crate::cell::conversation::{Conversation, Exclusivity, Phase, Waiting};
 use crate::cell::defects;
-use crate::cell::draft::{Draft, Request, next_epoch};
-use crate::cell::event::{Event, Object, Tally};
-use crate::cell::fingerprint::{Fingerprint, of_open};
-use crate::cell::floor::CustomerRecord;
+use crate::cell::event_batch::{EventBatch, IdempotentRequest, next_epoch};
+use crate::cell::event::{Event, IdempotencyScope, CounterDelta};
+use crate::cell::fingerprint::{Fingerprint, hash_open};
+use crate::cell::queue_stats::CustomerRecord;
 use crate::cell::items::Items;
-use crate::cell::left::opened_before;
+use crate::cell::archived::replay_archived_open;
 use crate::cell::refusal::Refusal;
-use crate::cell::reply::{Done, Opened};
-use crate::cell::requests::{Principal, recall};
+use crate::cell::reply::{CommandResult, Opened};
+use crate::cell::idempotency::{Principal, find_reply};
 use crate::cell::state::{CONVERSATIONS_MAX, State};
 use crate::cell::transcript::{Author, ItemKind, Message, NoticeKind};
 use crate::ids::{
-    AccountId, AgentId, Body, CellTime, ChannelId, ConversationId, CustomerKey, LanguageId,
-    OwnerEpoch, PlanVersion, QueueId, SiteId,
+    AccountId, AgentId, Body, CellTimeChecker, ChannelId, ConversationId, CustomerKey, LanguageId,
+    OwnerEpoch, RoutingConfigVersion, QueueId, SiteId,
 };
-use crate::plan::{AccountPlan, FloorPlan, IntakeRule, QueuePlan, StickyIf, Urgency};
+use crate::routing_config::{ChannelAccountConfig, RoutingConfig, IntakeRule, QueueConfig, StickyCondition, Priority};
 
 /// Maximum number of topics per conversation.
 const TOPICS_MAX: usize = 16;
@@ -45,63 +45,63 @@ const EPISODES_MAX: usize = 256;
 /// Retry delay in milliseconds for a refusal caused by a full queue.
 const FULL_RETRY_MS: u64 = 5_000;
 
-pub(super) fn open(draft: &mut Draft<'_>, open: &Open) -> Result<Done, Refusal> {
-    let state = draft.state;
-    defects::trip(defects::Spot::Decide, open.display_name.as_bytes());
+pub(super) fn open(batch: &mut EventBatch<'_>, open: &Open) -> Result<CommandResult, Refusal> {
+    let state = batch.state;
+    defects::trip(defects::InjectionPoint::Decide, open.display_name.as_bytes());
     let record = state.customer(&open.account, &open.customer);
     let rows = record.map_or(&[][..], |record| &record.requests);
-    let hash = of_open(open);
-    if let Some(done) = recall(rows, &Principal::Customer, &open.request_id, hash)? {
+    let hash = hash_open(open);
+    if let Some(done) = find_reply(rows, &Principal::Customer, &open.request_id, hash)? {
         return Ok(done);
     }
-    if let Some(done) = known_message(state, record.map(|record| &**record), open)? {
+    if let Some(done) = find_retried_message(state, record.map(|record| &**record), open)? {
         return Ok(done);
     }
-    check_fields(open)?;
+    validate_fields(open)?;
     let opened = match record
         .and_then(|record| record.open)
         .and_then(|id| state.conversation(id))
-        .filter(|_| !planted(Mutant::OpenTwice))
+        .filter(|_| !mutant_enabled(Mutant::OpenTwice))
     {
-        Some(conversation) => join(draft, conversation, open)?,
-        None => begin(draft, record.map(|record| &**record), open)?,
+        Some(conversation) => join_conversation(batch, conversation, open)?,
+        None => create_conversation(batch, record.map(|record| &**record), open)?,
     };
-    let done = Done::Opened(opened);
-    let remembered = Request {
-        object: Object::Customer(open.account.clone(), open.customer.clone()),
+    let done = CommandResult::Opened(opened);
+    let remembered = IdempotentRequest {
+        object: IdempotencyScope::Customer(open.account.clone(), open.customer.clone()),
         rows,
         principal: Principal::Customer,
         id: &open.request_id,
         payload_hash: hash,
     };
-    draft.remember(remembered, &done)?;
+    batch.record_reply(remembered, &done)?;
     Ok(done)
 }
 
-fn check_fields(open: &Open) -> Result<(), Refusal> {
+fn validate_fields(open: &Open) -> Result<(), Refusal> {
     check_length("display_name", open.display_name.len(), TEXT_BYTES_MAX)?;
     check_length("topics", open.topics.len(), TOPICS_MAX)?;
     for topic in &open.topics {
         check_length("topic", topic.len(), TEXT_BYTES_MAX)?;
     }
-    attributes::check(open)?;
+    attributes::validate(open)?;
     open.body.as_ref().map_or(Ok(()), check_body)
 }
 
 /// Returns the original result if an earlier `Open` already stored this message. Retries are
 /// recognized for as long as that conversation is in the state.
-fn known_message(
+fn find_retried_message(
     state: &State,
     record: Option<&CustomerRecord>,
     open: &Open,
-) -> Result<Option<Done>, Refusal> {
+) -> Result<Option<CommandResult>, Refusal> {
     let mut next = record.and_then(|record| record.last);
     for _ in 0..EPISODES_MAX {
         let Some(conversation) = next.and_then(|id| state.conversation(id)) else {
             break;
         };
         next = conversation.previous;
-        if let Some(done) = opened_before(conversation, open)? {
+        if let Some(done) = replay_archived_open(conversation, open)? {
             return Ok(Some(done));
         }
     }
@@ -109,18 +109,18 @@ fn known_message(
 }
 
 /// Adds the message to the customer's open conversation.
-fn join(
-    draft: &mut Draft<'_>,
+fn join_conversation(
+    batch: &mut EventBatch<'_>,
     conversation: &Conversation,
     open: &Open,
 ) -> Result<Opened, Refusal> {
-    check_sound(conversation)?;
-    let described = sort::describe(draft, conversation, open);
+    check_not_quarantined(conversation)?;
+    let described = classify::update_customer_details(batch, conversation, open);
     let conversation = described.as_deref().unwrap_or(conversation);
     let sent = open
         .body
         .as_ref()
-        .map(|body| store(draft, conversation, first_message(open, body)));
+        .map(|body| store_message(batch, conversation, first_message(open, body)));
     Ok(Opened {
         conversation: sent.map_or(conversation.id, |sent| sent.conversation),
         queue: conversation.queue.clone(),
@@ -132,7 +132,7 @@ fn join(
 
 fn first_message(open: &Open, body: &Body) -> Message {
     let instance = open.instance.as_ref().map(|given| {
-        Box::new(Instance {
+        Box::new(ClientInstance {
             device: given.device.clone(),
             counter: given.counter,
         })
@@ -148,49 +148,49 @@ fn first_message(open: &Open, body: &Body) -> Message {
 }
 
 /// Creates a conversation.
-fn begin(
-    draft: &mut Draft<'_>,
+fn create_conversation(
+    batch: &mut EventBatch<'_>,
     record: Option<&CustomerRecord>,
     open: &Open,
 ) -> Result<Opened, Refusal> {
-    let state = draft.state;
+    let state = batch.state;
     if state.meta.conversations >= CONVERSATIONS_MAX {
         return Err(Refusal::CellFull {
             limit: CONVERSATIONS_MAX,
             retry_after_ms: RETRY_MS,
         });
     }
-    state.check_room_for_ended()?;
-    let plan = state.plan().ok_or(Refusal::PlanBehind {
-        version: state.meta.plan.0,
+    state.check_archive_backlog()?;
+    let plan = state.routing_config().ok_or(Refusal::RoutingConfigBehind {
+        version: state.meta.config_version.0,
         retry_after_ms: RETRY_MS,
     })?;
     let account = plan
-        .accounts
+        .channel_accounts
         .get(&open.account)
         .ok_or_else(|| Refusal::AccountNotFound {
             account: open.account.to_string(),
         })?;
-    check_home(state, record, open)?;
-    let place = place_of((state.meta.plan, plan), account, open);
-    let queue = place.queue.clone();
+    check_home_cell(state, record, open)?;
+    let route = choose_route((state.meta.config_version, plan), account, open);
+    let queue = route.queue.clone();
     let rules = check_queue(state, plan, &queue)?;
     check_hours(open, &queue, rules)?;
     let conversation =
-        new_conversation(draft, record, open, plan, &account.channel, (&place, rules));
+        new_conversation(batch, record, open, plan, &account.channel, (&route, rules));
     let conversation = Arc::new(conversation);
-    draft.push(Event::Opened {
+    batch.push(Event::Opened {
         conversation: conversation.clone(),
     });
-    attributes::note_unknown(draft, &conversation, open);
+    attributes::record_unknown(batch, &conversation, open);
     let sent = open
         .body
         .as_ref()
-        .map(|body| store(draft, &conversation, first_message(open, body)));
+        .map(|body| store_message(batch, &conversation, first_message(open, body)));
     let mut text = Arc::default();
     if !open.bot_first {
-        draft.count(&conversation, Tally::Entered);
-        text = welcome(draft, &conversation, rules, open.staffed_elsewhere);
+        batch.count(&conversation, CounterDelta::Entered);
+        text = add_greeting(batch, &conversation, rules, open.staffed_elsewhere);
     }
     let sequence = sent.map(|sent| sent.sequence);
     Ok(Opened {
@@ -205,20 +205,20 @@ fn begin(
 /// Refuses a customer whose bucket belongs to another cell, provided that this cell knows its
 /// buckets. Also refuses a customer who may still have an open conversation in the bucket's
 /// previous cell.
-fn check_home(state: &State, record: Option<&CustomerRecord>, open: &Open) -> Result<(), Refusal> {
-    let begins_here = state.begins_here(&open.account, &open.customer);
-    let busy_in = record.and_then(|record| record.busy_in);
-    if begins_here && (busy_in.is_none() || busy_in == open.free_in) {
+fn check_home_cell(state: &State, record: Option<&CustomerRecord>, open: &Open) -> Result<(), Refusal> {
+    let is_home_cell_of = state.is_home_cell_of(&open.account, &open.customer);
+    let busy_in = record.and_then(|record| record.previous_cell);
+    if is_home_cell_of && (busy_in.is_none() || busy_in == open.cleared_by_cell) {
         return Ok(());
     }
-    Err(Refusal::BucketElsewhere {
+    Err(Refusal::WrongCell {
         retry_after_ms: RETRY_MS,
     })
 }
 
 /// Refuses a new conversation outside its queue's opening hours. Conversations that start with a
 /// bot are accepted at any time.
-pub(super) fn check_hours(open: &Open, queue: &QueueId, rules: &QueuePlan) -> Result<(), Refusal> {
+pub(super) fn check_hours(open: &Open, queue: &QueueId, rules: &QueueConfig) -> Result<(), Refusal> {
     let closed = open.closed.as_ref();
     match closed.filter(|closed| closed.queue == *queue && !open.bot_first) {
         None => Ok(()),
@@ -234,24 +234,24 @@ impl State {
     /// Returns the queue for a new conversation under the active routing configuration, or `None`
     /// if the channel account is unknown.
     pub fn queue_for(&self, open: &Open) -> Option<QueueId> {
-        self.plan()?.queue_for(self.meta.plan, open)
+        self.routing_config()?.queue_for(self.meta.config_version, open)
     }
 }
 
-impl FloorPlan {
+impl RoutingConfig {
     /// Returns the queue for a new conversation, or `None` if the channel account is unknown.
     /// `version` is the version of this routing configuration.
-    pub fn queue_for(&self, version: PlanVersion, open: &Open) -> Option<QueueId> {
-        let account = self.accounts.get(&open.account)?;
-        Some(place_of((version, self), account, open).queue.clone())
+    pub fn queue_for(&self, version: RoutingConfigVersion, open: &Open) -> Option<QueueId> {
+        let account = self.channel_accounts.get(&open.account)?;
+        Some(choose_route((version, self), account, open).queue.clone())
     }
 }
 
 /// The queue, requested boost and priority of a new conversation.
-pub(super) struct Place<'p> {
+pub(super) struct IntakeRoute<'p> {
     pub(super) queue: &'p QueueId,
     pub(super) boost_asked_ms: u64,
-    pub(super) urgency: Option<Urgency>,
+    pub(super) urgency: Option<Priority>,
 }
 
 /// Chooses the queue, boost and priority of a new conversation.
@@ -259,21 +259,21 @@ pub(super) struct Place<'p> {
 /// The queue comes from the first of these that provides one: the routing hook, the client, the
 /// first matching intake rule, the channel account. A rule's boost and priority apply only if the
 /// rule points to the chosen queue. Those of the channel account and the routing hook always apply.
-pub(super) fn place_of<'p>(
-    plan: (PlanVersion, &'p FloorPlan),
-    account: &'p AccountPlan,
+pub(super) fn choose_route<'p>(
+    plan: (RoutingConfigVersion, &'p RoutingConfig),
+    account: &'p ChannelAccountConfig,
     open: &'p Open,
-) -> Place<'p> {
-    let decided = open.decided.as_deref();
-    let told = decided.and_then(|decided| decided.queue.as_ref());
+) -> IntakeRoute<'p> {
+    let decided = open.hook_result.as_deref();
+    let hook_queue = decided.and_then(|decided| decided.queue.as_ref());
     // The routing configuration may have changed since the hook was called.
-    let told = told.filter(|queue| plan.1.queues.contains_key(*queue));
+    let hook_queue = hook_queue.filter(|queue| plan.1.queues.contains_key(*queue));
     let rule = match open.queue {
-        None => by_intake(plan, account, open),
+        None => first_matching_rule(plan, account, open),
         Some(_) => None,
     };
-    let rule = rule.filter(|rule| told.is_none_or(|queue| *queue == rule.queue));
-    let named = told.or(open.queue.as_ref());
+    let rule = rule.filter(|rule| hook_queue.is_none_or(|queue| *queue == rule.queue));
+    let named = hook_queue.or(open.queue.as_ref());
     let found = named.or(rule.map(|rule| &rule.queue));
     let boosts = [
         open.boost_ms,
@@ -281,32 +281,32 @@ pub(super) fn place_of<'p>(
         rule.map_or(0, |rule| rule.boost_ms),
         decided.map_or(0, |decided| decided.boost_ms),
     ];
-    Place {
+    IntakeRoute {
         queue: found.unwrap_or(&account.queue),
         boost_asked_ms: boosts.into_iter().fold(0, u64::saturating_add),
         urgency: decided
-            .and_then(|decided| decided.urgency)
-            .or(rule.and_then(|rule| rule.urgency)),
+            .and_then(|decided| decided.priority)
+            .or(rule.and_then(|rule| rule.priority)),
     }
 }
 
 /// Returns the first intake rule that matches the new conversation.
-fn by_intake<'p>(
-    (version, plan): (PlanVersion, &'p FloorPlan),
-    account: &AccountPlan,
+fn first_matching_rule<'p>(
+    (version, plan): (RoutingConfigVersion, &'p RoutingConfig),
+    account: &ChannelAccountConfig,
     open: &Open,
 ) -> Option<&'p IntakeRule> {
-    let says = open.says.as_ref().filter(|says| says.plan == version);
-    let said = says.map_or(&[][..], |says| &says.rows);
+    let classification = open.intake_matches.as_ref().filter(|classification| classification.config_version == version);
+    let matched_rows = classification.map_or(&[][..], |classification| &classification.rows);
     let fits = |(at, rule): &(u32, &IntakeRule)| {
         let topic = rule.topic.as_ref();
         let tag = open.language.as_ref().map_or("", LanguageId::as_str);
-        (rule.language.as_ref()).is_none_or(|language| is_tagged(tag, language.as_str()))
+        (rule.language.as_ref()).is_none_or(|language| matches_language(tag, language.as_str()))
             && (rule.channel.as_ref()).is_none_or(|channel| *channel == account.channel)
             && topic.is_none_or(|topic| open.topics.contains(topic))
-            && rule.words.as_deref().is_none_or(|words| {
-                let is_read = !words.needs_reader() || said.contains(at);
-                is_read && attributes::suit(plan, (account, open), words)
+            && rule.criteria.as_deref().is_none_or(|words| {
+                let is_read = !words.needs_classification() || matched_rows.contains(at);
+                is_read && attributes::match_rule(plan, (account, open), words)
             })
     };
     (0..).zip(&plan.intake).find(fits).map(|(_, rule)| rule)
@@ -314,17 +314,17 @@ fn by_intake<'p>(
 
 /// Returns true if a language tag equals `language` or is a variant of it, as `en-US` is of `en`
 /// (RFC 4647, section 3.3.1).
-pub(super) fn is_tagged(tag: &str, language: &str) -> bool {
+pub(super) fn matches_language(tag: &str, language: &str) -> bool {
     let (start, rest) = tag.split_at_checked(language.len()).unwrap_or_default();
     start.eq_ignore_ascii_case(language) && (rest.is_empty() || rest.starts_with('-'))
 }
 
 /// Returns the current rules of a queue. For a retired queue, these are its last rules.
-pub(super) fn rules_in_force<'s>(
+pub(super) fn active_queue_rules<'s>(
     state: &'s State,
     queue: &QueueId,
-) -> Result<&'s QueuePlan, Refusal> {
-    let rules = state.queue_plan(state.meta.plan, queue);
+) -> Result<&'s QueueConfig, Refusal> {
+    let rules = state.queue_config(state.meta.config_version, queue);
     rules.ok_or_else(|| Refusal::QueueNotFound {
         queue: queue.clone(),
     })
@@ -334,9 +334,9 @@ pub(super) fn rules_in_force<'s>(
 /// typed refusal with the text to show to the customer.
 pub(super) fn check_queue<'p>(
     state: &State,
-    plan: &'p FloorPlan,
+    plan: &'p RoutingConfig,
     queue: &QueueId,
-) -> Result<&'p QueuePlan, Refusal> {
+) -> Result<&'p QueueConfig, Refusal> {
     let rules = plan
         .queues
         .get(queue)
@@ -347,7 +347,7 @@ pub(super) fn check_queue<'p>(
         return Err(Refusal::QueuePaused {
             queue: queue.clone(),
             text: rules.texts.paused.to_string(),
-            by_plan: state.is_paused_by_plan_alone(queue),
+            by_config: state.is_paused_by_config_only(queue),
         });
     }
     check_not_full(state, queue, rules)?;
@@ -358,7 +358,7 @@ pub(super) fn check_queue<'p>(
 pub(super) fn check_not_full(
     state: &State,
     queue: &QueueId,
-    rules: &QueuePlan,
+    rules: &QueueConfig,
 ) -> Result<(), Refusal> {
     if state.waiting(queue) < u64::from(rules.waiting_max) {
         return Ok(());
@@ -373,7 +373,7 @@ pub(super) fn check_not_full(
 
 /// The identifiers of a conversation. They share allocations with the routing configuration and the
 /// customer record, so each string is stored once.
-struct Names {
+struct SharedNames {
     account: AccountId,
     customer: CustomerKey,
     site: SiteId,
@@ -384,18 +384,18 @@ struct Names {
 fn shared_names(
     record: Option<&CustomerRecord>,
     open: &Open,
-    plan: &FloorPlan,
+    plan: &RoutingConfig,
     queue: &QueueId,
-) -> Names {
+) -> SharedNames {
     let language = open.language.as_ref();
     let language = language.map(|tag| {
         plan.languages
             .get_key_value(tag)
             .map_or(tag, |(known, _)| known)
     });
-    Names {
+    SharedNames {
         account: plan
-            .accounts
+            .channel_accounts
             .get_key_value(&open.account)
             .map_or(&open.account, |(known, _)| known)
             .clone(),
@@ -417,17 +417,17 @@ fn shared_names(
 }
 
 fn new_conversation(
-    draft: &Draft<'_>,
+    batch: &EventBatch<'_>,
     record: Option<&CustomerRecord>,
     open: &Open,
-    plan: &FloorPlan,
+    plan: &RoutingConfig,
     channel: &ChannelId,
-    (place, rules): (&Place<'_>, &QueuePlan),
+    (route, rules): (&IntakeRoute<'_>, &QueueConfig),
 ) -> Conversation {
-    let meta = &draft.state.meta;
-    let names = shared_names(record, open, plan, place.queue);
-    let served_by = open.served_by.clone().filter(|_| rules.sticky.is_some());
-    let crowd = draft.state.queues.get(place.queue);
+    let meta = &batch.state.meta;
+    let names = shared_names(record, open, plan, route.queue);
+    let last_agent = open.last_agent.clone().filter(|_| rules.sticky.is_some());
+    let queue_record = batch.state.queues.get(route.queue);
     Conversation {
         id: ConversationId {
             cell: meta.cell,
@@ -445,51 +445,51 @@ fn new_conversation(
             .iter()
             .map(|topic| topic.as_str().into())
             .collect(),
-        attributes: attributes::kept(plan, open),
-        unsorted: open.body.is_none() && open.queue.is_none(),
+        attributes: attributes::declared_only(plan, open),
+        unclassified: open.body.is_none() && open.queue.is_none(),
         previous: record.and_then(|record| record.last).or(open.previous),
         continued_to: None,
         created_at: meta.now,
         created_wall_ms: meta.wall_ms,
-        aged_from: meta.now,
+        first_queued_at: meta.now,
         entered_at: meta.now,
         queue: names.queue,
-        pinned: meta.plan,
-        classed_by: meta.plan,
-        widened: crowd.map_or(0, |queue| queue.widened),
-        let_in: None,
-        served_by,
-        urgency: place.urgency.unwrap_or(rules.urgency),
-        urgency_asked: place.urgency,
-        boost_asked_ms: place.boost_asked_ms,
-        boost_ms: place.boost_asked_ms.min(rules.boost_ms_max),
-        phase: first_phase(draft.state, open, (channel, rules)),
+        pinned: meta.config_version,
+        class_config_version: meta.config_version,
+        overflow_steps: queue_record.map_or(0, |queue| queue.overflow_steps),
+        carried_requirements: None,
+        last_agent,
+        priority: route.urgency.unwrap_or(rules.priority),
+        requested_priority: route.urgency,
+        requested_boost_ms: route.boost_asked_ms,
+        boost_ms: route.boost_asked_ms.min(rules.boost_max_ms),
+        phase: first_phase(batch.state, open, (channel, rules)),
         owner_epoch: OwnerEpoch(1),
         quarantined: None,
-        gone: None,
-        returned_at: CellTime(0),
+        disconnect: None,
+        returned_at: CellTimeChecker(0),
         attached_once: false,
         answered: false,
         first_response_at: None,
         handled_ms: 0,
-        passed_over: Vec::new(),
+        skipped_agents: Vec::new(),
         items: Items::default(),
         remarks: Vec::new(),
         messages: 0,
         message_bytes: 0,
         requests: Vec::new(),
-        receipts: Vec::new(),
+        routing_decisions: Vec::new(),
         rating: None,
         deadline: None,
     }
 }
 
-fn first_phase(state: &State, open: &Open, queue: (&ChannelId, &QueuePlan)) -> Phase {
+fn first_phase(state: &State, open: &Open, queue: (&ChannelId, &QueueConfig)) -> Phase {
     match open.bot_first {
         true => Phase::Bot,
-        false => Phase::Queued(comes_back(
+        false => Phase::Queued(last_agent_wait(
             state,
-            (&open.account, open.served_by.as_ref()),
+            (&open.account, open.last_agent.as_ref()),
             queue,
         )),
     }
@@ -500,61 +500,61 @@ fn first_phase(state: &State, open: &Open, queue: (&ChannelId, &QueuePlan)) -> P
 /// If the queue enables it and the previous agent is available, the conversation waits exclusively
 /// for that agent for a limited time. An agent without a local session may be logged in to another
 /// cell, so they count as available and that cell is queried.
-pub(super) fn comes_back(
+pub(super) fn last_agent_wait(
     state: &State,
     (account, served_by): (&AccountId, Option<&AgentId>),
-    (channel, rules): (&ChannelId, &QueuePlan),
+    (channel, rules): (&ChannelId, &QueueConfig),
 ) -> Waiting {
     let sticky = rules.sticky.as_ref();
     let found = served_by.and_then(|name| state.agents.get(name));
     let found = found.filter(|agent| {
-        let may_be_there = state.residency_of(account).allows(&agent.profile.site);
-        !agent.retired && may_be_there && is_eligible(agent, &rules.requires)
+        let site_allowed = state.residency_of(account).allows(&agent.profile.site);
+        !agent.retired && site_allowed && is_eligible(agent, &rules.requires)
     });
     let (Some(sticky), Some(agent)) = (sticky, found) else {
         return Waiting {
             prefer: None,
-            held: Held::No,
+            exclusivity: Exclusivity::No,
         };
     };
-    let is_there = match sticky.only_if {
+    let is_available = match sticky.only_if {
         _ if agent.shift != Shift::On => false,
         _ if agent.session.is_none() => true,
-        StickyIf::Free => can_take(state, agent, &state.load_of(&agent.name), channel).is_ok(),
-        StickyIf::Ready => agent.is_reachable() && agent.wants_work(),
-        StickyIf::LoggedIn => agent.is_reachable(),
+        StickyCondition::Free => can_take(state, agent, &state.load_of(&agent.name), channel).is_ok(),
+        StickyCondition::Ready => agent.is_reachable() && agent.wants_work(),
+        StickyCondition::LoggedIn => agent.is_reachable(),
     };
-    let held = match is_there && sticky.wait_ms > 0 {
-        true => Held::For {
+    let exclusivity = match is_available && sticky.wait_ms > 0 {
+        true => Exclusivity::For {
             since: state.meta.now,
             ms: sticky.wait_ms,
         },
-        false => Held::No,
+        false => Exclusivity::No,
     };
     Waiting {
         prefer: Some(agent.name.clone()),
-        held,
+        exclusivity,
     }
 }
 
 /// Adds the queue's greeting, or its no-agents notice, to the transcript of a newly queued
 /// conversation. Returns the text.
-fn welcome(
-    draft: &mut Draft<'_>,
+fn add_greeting(
+    batch: &mut EventBatch<'_>,
     conversation: &Conversation,
-    rules: &QueuePlan,
+    rules: &QueueConfig,
     elsewhere: bool,
 ) -> Arc<str> {
-    let state = draft.state;
+    let state = batch.state;
     let residency = state.residency_of(&conversation.account);
     let staffed = elsewhere || state.is_staffed(&conversation.queue, residency);
     let (kind, text) = if staffed {
         (NoticeKind::Greeting, &rules.texts.greeting)
     } else {
-        (NoticeKind::NobodyStaffed, &rules.texts.nobody_staffed)
+        (NoticeKind::NoAgents, &rules.texts.no_agents)
     };
     if !text.is_empty() {
-        draft.item(
+        batch.push_item(
             conversation,
             ItemKind::Notice {
                 kind,
@@ -565,42 +565,42 @@ fn welcome(
     text.clone()
 }
 
-pub(super) fn hand_off(draft: &mut Draft<'_>, hand_off: &HandOff) -> Result<Done, Refusal> {
-    let conversation = find_last(draft.state, hand_off.conversation)?;
+pub(super) fn hand_off(batch: &mut EventBatch<'_>, hand_off: &HandOff) -> Result<CommandResult, Refusal> {
+    let conversation = find_latest(batch.state, hand_off.conversation)?;
     let bot = Actor::Bot {
         owner_epoch: hand_off.owner_epoch,
     };
-    let hash = Fingerprint::of("hand-off").hash();
-    if let Some(done) = copy_of(conversation, &bot, &hand_off.request_id, hash)? {
+    let hash = Fingerprint::new("hand-off").hash();
+    if let Some(done) = cached_result(conversation, &bot, &hand_off.request_id, hash)? {
         return Ok(done);
     }
-    check_sound(conversation)?;
+    check_not_quarantined(conversation)?;
     if conversation.phase.is_over() {
         return Err(wrong_state(conversation));
     }
-    check_voice(draft.state, conversation, &bot)?;
-    let rules = rules_in_force(draft.state, &conversation.queue)?;
+    check_ownership(batch.state, conversation, &bot)?;
+    let rules = active_queue_rules(batch.state, &conversation.queue)?;
     let epoch = next_epoch(conversation.owner_epoch);
-    draft.push(Event::QueueEntered {
+    batch.push(Event::QueueEntered {
         conversation: conversation.id,
         queue: conversation.queue.clone(),
-        pinned: draft.state.meta.plan,
-        urgency: conversation.urgency_in(rules),
-        boost_ms: conversation.boost_asked_ms.min(rules.boost_ms_max),
+        pinned: batch.state.meta.config_version,
+        urgency: conversation.priority_in(rules),
+        boost_ms: conversation.requested_boost_ms.min(rules.boost_max_ms),
         first: true,
-        at: draft.now(),
+        at: batch.now(),
     });
-    let waiting = comes_back(
-        draft.state,
-        (&conversation.account, conversation.served_by.as_ref()),
+    let waiting = last_agent_wait(
+        batch.state,
+        (&conversation.account, conversation.last_agent.as_ref()),
         (&conversation.channel, rules),
     );
-    draft.phase(conversation, Phase::Queued(waiting), epoch);
-    draft.owner(conversation, None, epoch);
-    draft.count(conversation, Tally::Entered);
-    welcome(draft, conversation, rules, false);
-    let done = Done::Nothing;
-    draft.remember(
+    batch.set_phase(conversation, Phase::Queued(waiting), epoch);
+    batch.set_owner(conversation, None, epoch);
+    batch.count(conversation, CounterDelta::Entered);
+    add_greeting(batch, conversation, rules, false);
+    let done = CommandResult::Nothing;
+    batch.record_reply(
         request(conversation, &bot, &hand_off.request_id, hash),
         &done,
     )?;

@@ -7,18 +7,18 @@
 
 use std::sync::Arc;
 
-use mutants::{Mutant, planted};
+use mutants::{Mutant, mutant_enabled};
 
 use crate::cell::command::LeaderStarted;
-use crate::cell::draft::Draft;
+use crate::cell::event_batch::EventBatch;
 use crate::cell::event::{Alarm, Event};
-use crate::cell::homes::HeldBuckets;
+use crate::cell::bucket_ownership::OwnedBuckets;
 use crate::cell::meta::{RESTART_MS_MAX, SERIES_GAP_MS, SERIES_UNSTABLE};
-use crate::cell::reply::Done;
+use crate::cell::reply::CommandResult;
 use crate::ids::MachineVersion;
 
-pub(super) fn started(draft: &mut Draft<'_>, started: &LeaderStarted) -> Done {
-    let meta = &draft.state.meta;
+pub(super) fn started(batch: &mut EventBatch<'_>, started: &LeaderStarted) -> CommandResult {
+    let meta = &batch.state.meta;
     let leader = &meta.leader;
     let moved_ms = if started.after_restart_of_all && meta.wall_ms > 0 {
         // Exclude the time by which cell time has already advanced since the last entry.
@@ -30,7 +30,7 @@ pub(super) fn started(draft: &mut Draft<'_>, started: &LeaderStarted) -> Done {
     } else {
         0
     };
-    let since_ms = draft.now().plus_ms(moved_ms).since_ms(leader.started_at);
+    let since_ms = batch.now().plus_ms(moved_ms).since_ms(leader.started_at);
     let quick = leader.starts > 0 && since_ms < SERIES_GAP_MS;
     let series = if quick {
         leader.series.saturating_add(1)
@@ -38,37 +38,37 @@ pub(super) fn started(draft: &mut Draft<'_>, started: &LeaderStarted) -> Done {
         1
     };
     let full = series < SERIES_UNSTABLE;
-    draft.push(Event::LeaderStarted {
+    batch.push(Event::LeaderStarted {
         series,
         full,
         without_leader_ms: started.without_leader_ms,
         moved_ms,
     });
-    if planted(Mutant::LeaderExpiresOffers) {
-        super::offer::lapse_all(draft);
+    if mutant_enabled(Mutant::LeaderExpiresOffers) {
+        super::offer::expire_all(batch);
     }
     if series == SERIES_UNSTABLE {
-        draft.push(Event::Alarm(Alarm::LeaderUnstable { starts: series }));
+        batch.push(Event::Alarm(Alarm::LeaderUnstable { starts: series }));
     }
-    Done::Nothing
+    CommandResult::Nothing
 }
 
 /// Activates a machine version, unless the same or a newer version is already active.
-pub(super) fn raise(draft: &mut Draft<'_>, version: MachineVersion) -> Done {
-    if version > draft.state.meta.version {
-        draft.push(Event::VersionRaised { version });
+pub(super) fn raise_version(batch: &mut EventBatch<'_>, version: MachineVersion) -> CommandResult {
+    if version > batch.state.meta.version {
+        batch.push(Event::VersionRaised { version });
     }
-    Done::Nothing
+    CommandResult::Nothing
 }
 
 /// Adds the buckets of regions that the cell has no record of. Known regions are left unchanged,
 /// because they may have migrated between cells since.
-pub(super) fn hold_buckets(draft: &mut Draft<'_>, buckets: &Arc<HeldBuckets>) -> Done {
-    let held = draft.state.meta.buckets.as_deref();
-    if held.is_none_or(|held| !held.knows(buckets)) {
-        draft.push(Event::BucketsHeld {
+pub(super) fn hold_buckets(batch: &mut EventBatch<'_>, buckets: &Arc<OwnedBuckets>) -> CommandResult {
+    let held = batch.state.meta.buckets.as_deref();
+    if held.is_none_or(|held| !held.covers(buckets)) {
+        batch.push(Event::BucketsAssigned {
             buckets: buckets.clone(),
         });
     }
-    Done::Nothing
+    CommandResult::Nothing
 }

@@ -3,44 +3,44 @@
 //! It never modifies the state. The outcome is either a batch of events or a typed refusal.
 //! `evolve` applies the events.
 
-mod across;
+mod cross_cell;
 mod agent;
 mod attributes;
-mod away;
+mod remote_lease;
 mod checkpoint;
 mod close;
-mod due;
+mod timeouts;
 mod intake;
 mod leader;
 mod lease;
-mod moves;
+mod migration;
 mod offer;
-mod own;
-mod plan;
+mod handling;
+mod routing_config;
 mod quarantine;
 mod send;
-mod sort;
-mod staff;
+mod classify;
+mod supervisor;
 mod transfer;
-mod widen;
+mod overflow;
 
-pub(crate) use due::due;
-pub(crate) use offer::spikes_over;
+pub(crate) use timeouts::fire_deadline;
+pub(crate) use offer::clear_ended_spikes;
 pub(crate) use quarantine::quarantine;
-pub(crate) use send::recall_message;
+pub(crate) use send::find_sent_message;
 
 use std::sync::Arc;
 
-use mutants::{Mutant, planted};
+use mutants::{Mutant, mutant_enabled};
 
-use super::archive::{ArchivedUpto, LOOK_AGAIN_MS};
+use super::archive::{ArchivedUpto, JUST_ARCHIVED_RETRY_MS};
 use super::command::{Actor, Command};
 use super::conversation::{Conversation, ITEMS_MAX, MESSAGE_BYTES_MAX, Phase};
-use super::draft::{Draft, Request};
-use super::event::Object;
+use super::event_batch::{EventBatch, IdempotentRequest};
+use super::event::IdempotencyScope;
 use super::refusal::Refusal;
-use super::reply::Done;
-use super::requests::{Principal, recall};
+use super::reply::CommandResult;
+use super::idempotency::{Principal, find_reply};
 use super::state::State;
 use super::transcript::Author;
 use crate::ids::{AgentId, ConversationId, LogIndex, RequestId, Session};
@@ -52,84 +52,84 @@ pub(crate) const RETRY_MS: u64 = 1_000;
 
 /// Validates a command, adds the resulting events to the batch, and returns the result or a
 /// refusal.
-pub(crate) fn decide(draft: &mut Draft<'_>, command: &Command) -> Result<Done, Refusal> {
+pub(crate) fn decide(batch: &mut EventBatch<'_>, command: &Command) -> Result<CommandResult, Refusal> {
     match command {
-        Command::LeaderStarted(started) => Ok(leader::started(draft, started)),
-        Command::Tick(_) | Command::MatchMore => Ok(Done::Nothing),
-        Command::RaiseVersion(version) => Ok(leader::raise(draft, *version)),
-        Command::HoldBuckets(buckets) => Ok(leader::hold_buckets(draft, buckets)),
-        Command::AdoptPlan(plan) => Ok(plan::adopt(draft, plan)),
-        Command::Open(open) => intake::open(draft, open),
-        Command::Sort(sort) => sort::sort(draft, sort),
-        Command::Send(send) => send::send(draft, send),
-        Command::CustomerPresence(presence) => own::presence(draft, presence),
-        Command::Close(close) => close::close(draft, close),
-        Command::Rate(rate) => close::rate(draft, rate),
-        Command::HandOff(hand_off) => intake::hand_off(draft, hand_off),
-        Command::LogIn(log_in) => agent::log_in(draft, log_in),
-        Command::LogOut(log_out) => agent::log_out(draft, log_out),
-        Command::SetIntent(set) => agent::set_intent(draft, set),
-        Command::SetNextStatus(set) => agent::set_next(draft, set),
-        Command::SetGroup(act) => agent::set_group(draft, act),
-        Command::Lease(lease) => lease::lease(draft, lease),
-        Command::OfferShown(shown) => offer::shown(draft, shown),
-        Command::Accept(accept) => offer::accept(draft, accept),
-        Command::Decline(decline) => offer::decline(draft, decline),
-        Command::Note(note) => own::note(draft, note),
-        Command::Hold(act) => own::hold(draft, act),
-        Command::Resume(act) => own::resume(draft, act),
-        Command::Transfer(transfer) => transfer::transfer(draft, transfer),
-        Command::FinishWrapUp(act) => own::finish_wrap_up(draft, act),
-        Command::Release(release) => own::release(draft, release),
-        Command::ArchivedUpto(next) => archived(draft, next),
-        Command::Checkpoint(mark) => Ok(checkpoint::checkpoint(draft, *mark)),
-        Command::Requeue(act) => staff::requeue(draft, act),
-        Command::Assign(act) => staff::assign(draft, act),
-        Command::PauseQueue(act) => staff::pause(draft, act),
-        Command::ResumeQueue(act) => staff::resume(draft, act),
-        Command::SetShift(set) => Ok(lease::shift(draft, set)),
-        Command::WidenQueue(act) => Ok(widen::widen(draft, act)),
-        Command::StartClaim(act) => across::start(draft, act),
-        Command::ClaimAnswered(said) => Ok(across::answered(draft, said)),
-        Command::AbandonClaim(offer) => Ok(across::abandon(draft, *offer)),
-        Command::ClaimSettled(offer) => Ok(across::settled(draft, *offer)),
-        Command::Reserve(asked) => across::reserve(draft, asked),
-        Command::Settle(said) => across::settle(draft, said),
-        Command::AgentAway(said) => Ok(away::away(draft, said)),
-        Command::GiveRegion(region) => Ok(moves::give_region(draft, region)),
-        Command::TakeRegion(taken) => Ok(moves::take_region(draft, taken)),
-        Command::GiveAgents(given) => Ok(moves::give_agents(draft, given)),
+        Command::LeaderStarted(started) => Ok(leader::started(batch, started)),
+        Command::Tick(_) | Command::MatchMore => Ok(CommandResult::Nothing),
+        Command::RaiseVersion(version) => Ok(leader::raise_version(batch, *version)),
+        Command::AssignBuckets(buckets) => Ok(leader::hold_buckets(batch, buckets)),
+        Command::ActivateRoutingConfig(plan) => Ok(routing_config::adopt(batch, plan)),
+        Command::Open(open) => intake::open(batch, open),
+        Command::Classify(sort) => classify::classify(batch, sort),
+        Command::Send(send) => send::send(batch, send),
+        Command::CustomerPresence(presence) => handling::presence(batch, presence),
+        Command::Close(close) => close::close(batch, close),
+        Command::Rate(rate) => close::rate(batch, rate),
+        Command::HandOff(hand_off) => intake::hand_off(batch, hand_off),
+        Command::LogIn(log_in) => agent::log_in(batch, log_in),
+        Command::LogOut(log_out) => agent::log_out(batch, log_out),
+        Command::SetStatus(set) => agent::set_status(batch, set),
+        Command::SetNextStatus(set) => agent::set_next_status(batch, set),
+        Command::ReassignAgent(action) => agent::reassign_agent(batch, action),
+        Command::Lease(lease) => lease::lease(batch, lease),
+        Command::AckOffer(shown) => offer::shown(batch, shown),
+        Command::Accept(accept) => offer::accept(batch, accept),
+        Command::Decline(decline) => offer::decline(batch, decline),
+        Command::Note(note) => handling::note(batch, note),
+        Command::Hold(action) => handling::hold(batch, action),
+        Command::Resume(action) => handling::resume(batch, action),
+        Command::Transfer(transfer) => transfer::transfer(batch, transfer),
+        Command::FinishWrapUp(action) => handling::finish_wrap_up(batch, action),
+        Command::Unquarantine(release) => handling::unquarantine(batch, release),
+        Command::ArchivedUpto(next) => archived(batch, next),
+        Command::Checkpoint(mark) => Ok(checkpoint::checkpoint(batch, *mark)),
+        Command::Requeue(action) => supervisor::requeue(batch, action),
+        Command::Assign(action) => supervisor::assign(batch, action),
+        Command::PauseQueue(action) => supervisor::pause(batch, action),
+        Command::ResumeQueue(action) => supervisor::resume(batch, action),
+        Command::SetShift(set) => Ok(lease::set_shift(batch, set)),
+        Command::OverflowQueue(action) => Ok(overflow::apply_overflow(batch, action)),
+        Command::RequestRemoteAgent(action) => cross_cell::start_request(batch, action),
+        Command::RemoteRequestAnswered(message) => Ok(cross_cell::handle_response(batch, message)),
+        Command::CancelRemoteRequest(offer) => Ok(cross_cell::abandon_request(batch, *offer)),
+        Command::RemoteRequestReleased(offer) => Ok(cross_cell::confirm_release(batch, *offer)),
+        Command::Reserve(reservation) => cross_cell::reserve(batch, reservation),
+        Command::ReleaseReservation(message) => cross_cell::release_reservation(batch, message),
+        Command::RemoteAgentPresence(message) => Ok(remote_lease::away(batch, message)),
+        Command::GiveRegion(region) => Ok(migration::give_region(batch, region)),
+        Command::TakeRegion(taken) => Ok(migration::take_region(batch, taken)),
+        Command::GiveAgents(given) => Ok(migration::give_agents(batch, given)),
     }
 }
 
-fn archived(draft: &mut Draft<'_>, next: &ArchivedUpto) -> Result<Done, Refusal> {
-    for event in super::archive::archived(draft.state, next)? {
-        draft.push(event);
+fn archived(batch: &mut EventBatch<'_>, next: &ArchivedUpto) -> Result<CommandResult, Refusal> {
+    for event in super::archive::archived(batch.state, next)? {
+        batch.push(event);
     }
-    Ok(Done::Nothing)
+    Ok(CommandResult::Nothing)
 }
 
 /// Returns the conversation that a command will act on, so that it can be recorded before the step
 /// starts. If the command names a conversation that was continued, this is the latest continuation.
 pub(crate) fn subject_of(state: &State, command: &Command) -> Option<LogIndex> {
-    let of_offer = |offer| state.conversation_of(offer).map(|id| id.index);
-    let of_claim = |offer| state.across.claim(offer).map(|claim| claim.conversation);
+    let offer_event = |offer| state.conversation_of(offer).map(|id| id.index);
+    let cross_cell_event = |offer| state.cross_cell.remote_request(offer).map(|claim| claim.conversation);
     let exact = |id| find(state, id).ok().map(|found| found.id.index);
     let named = match command {
-        Command::FinishWrapUp(act) => return exact(act.conversation),
-        Command::Release(release) => return exact(release.conversation),
-        Command::OfferShown(shown) => return of_offer(shown.offer),
-        Command::Accept(accept) => return of_offer(accept.offer.offer),
-        Command::Decline(decline) => return of_offer(decline.offer.offer),
-        Command::ClaimAnswered(said) => return of_claim(said.offer),
-        Command::AbandonClaim(offer) => return of_claim(*offer),
+        Command::FinishWrapUp(action) => return exact(action.conversation),
+        Command::Unquarantine(release) => return exact(release.conversation),
+        Command::AckOffer(shown) => return offer_event(shown.offer),
+        Command::Accept(accept) => return offer_event(accept.offer.offer),
+        Command::Decline(decline) => return offer_event(decline.offer.offer),
+        Command::RemoteRequestAnswered(message) => return cross_cell_event(message.offer),
+        Command::CancelRemoteRequest(offer) => return cross_cell_event(*offer),
         Command::Open(open) => state
             .customer(&open.account, &open.customer)
             .and_then(|record| record.open),
         command => command.conversation(),
     };
     named
-        .and_then(|id| find_last(state, id).ok())
+        .and_then(|id| find_latest(state, id).ok())
         .map(|found| found.id.index)
 }
 
@@ -137,10 +137,10 @@ pub(crate) fn subject_of(state: &State, command: &Command) -> Option<LogIndex> {
 /// the caller to retry.
 pub(crate) fn find(state: &State, id: ConversationId) -> Result<&Arc<Conversation>, Refusal> {
     state.conversation(id).ok_or_else(|| {
-        if state.may_have_left(id) {
-            Refusal::LookAgain {
+        if state.may_be_archived(id) {
+            Refusal::JustArchived {
                 conversation: id,
-                retry_after_ms: LOOK_AGAIN_MS,
+                retry_after_ms: JUST_ARCHIVED_RETRY_MS,
             }
         } else {
             Refusal::ConversationNotFound { conversation: id }
@@ -157,12 +157,12 @@ pub(crate) fn check_unsealed(conversation: &Conversation) -> Result<(), Refusal>
 }
 
 /// Looks up a conversation by ID and follows it to its latest continuation.
-pub(crate) fn find_last(state: &State, id: ConversationId) -> Result<&Arc<Conversation>, Refusal> {
-    find(state, id).map(|found| state.last_of(found))
+pub(crate) fn find_latest(state: &State, id: ConversationId) -> Result<&Arc<Conversation>, Refusal> {
+    find(state, id).map(|found| state.last_continuation(found))
 }
 
 /// Refuses the command if the conversation is quarantined.
-pub(crate) fn check_sound(conversation: &Conversation) -> Result<(), Refusal> {
+pub(crate) fn check_not_quarantined(conversation: &Conversation) -> Result<(), Refusal> {
     match conversation.quarantined {
         None => Ok(()),
         Some(index) => Err(Refusal::MachineDefect {
@@ -182,7 +182,7 @@ pub(crate) fn wrong_state(conversation: &Conversation) -> Refusal {
     }
     Refusal::WrongState {
         conversation: conversation.id,
-        state: conversation.phase.word(),
+        state: conversation.phase.as_str(),
     }
 }
 
@@ -198,7 +198,7 @@ pub(crate) fn check_session(
         .ok_or_else(|| Refusal::AgentNotFound {
             agent: agent.clone(),
         })?;
-    if record.session == Some(session) || state.is_guest_session(agent, session) {
+    if record.session == Some(session) || state.is_remote_agent_session(agent, session) {
         return Ok(());
     }
     Err(Refusal::StaleSession {
@@ -214,7 +214,7 @@ pub(crate) fn author_of(actor: &Actor) -> Author {
         Actor::Customer => Author::Customer,
         Actor::Agent { agent, .. } => Author::Agent(agent.clone()),
         Actor::Bot { .. } => Author::Bot,
-        Actor::Staff { staff } => Author::Staff(staff.clone()),
+        Actor::Supervisor { supervisor } => Author::Supervisor(supervisor.clone()),
     }
 }
 
@@ -224,13 +224,13 @@ pub(crate) fn principal_of(actor: &Actor) -> Principal {
         Actor::Customer => Principal::Customer,
         Actor::Agent { agent, .. } => Principal::Agent(agent.clone()),
         Actor::Bot { .. } => Principal::Bot,
-        Actor::Staff { staff } => Principal::Staff(staff.clone()),
+        Actor::Supervisor { supervisor } => Principal::Supervisor(supervisor.clone()),
     }
 }
 
 /// Fences agents and bots: checks that the actor has the current owner epoch and owns the
 /// conversation. Customers and supervisors always pass.
-pub(crate) fn check_voice(
+pub(crate) fn check_ownership(
     state: &State,
     conversation: &Conversation,
     actor: &Actor,
@@ -241,7 +241,7 @@ pub(crate) fn check_voice(
         owner: conversation.phase.owner().cloned(),
     };
     match actor {
-        Actor::Customer | Actor::Staff { .. } => Ok(()),
+        Actor::Customer | Actor::Supervisor { .. } => Ok(()),
         Actor::Bot { owner_epoch } => {
             let speaks =
                 conversation.phase == Phase::Bot && *owner_epoch == conversation.owner_epoch;
@@ -257,7 +257,7 @@ pub(crate) fn check_voice(
             owner_epoch,
         } => {
             check_session(state, agent, *session)?;
-            if *owner_epoch != conversation.owner_epoch && !planted(Mutant::SkipOwnerEpoch) {
+            if *owner_epoch != conversation.owner_epoch && !mutant_enabled(Mutant::SkipOwnerEpoch) {
                 return Err(stale(*owner_epoch));
             }
             if conversation.phase.owner() == Some(agent) {
@@ -273,13 +273,13 @@ pub(crate) fn check_voice(
 
 /// Returns the original result if this request is a retry of one that the conversation has already
 /// processed.
-pub(crate) fn copy_of(
+pub(crate) fn cached_result(
     conversation: &Conversation,
     actor: &Actor,
     id: &RequestId,
     payload_hash: u64,
-) -> Result<Option<Done>, Refusal> {
-    recall(
+) -> Result<Option<CommandResult>, Refusal> {
+    find_reply(
         &conversation.requests,
         &principal_of(actor),
         id,
@@ -293,9 +293,9 @@ pub(crate) fn request<'r>(
     actor: &Actor,
     id: &'r RequestId,
     payload_hash: u64,
-) -> Request<'r> {
-    Request {
-        object: Object::Conversation(conversation.id),
+) -> IdempotentRequest<'r> {
+    IdempotentRequest {
+        object: IdempotencyScope::Conversation(conversation.id),
         rows: &conversation.requests,
         principal: principal_of(actor),
         id,
@@ -305,12 +305,12 @@ pub(crate) fn request<'r>(
 
 /// Clears an agent's missed-offer counts, backoffs and not-responding state. Any action by the
 /// agent shows that they are present.
-pub(crate) fn heal(draft: &mut Draft<'_>, name: &AgentId) {
-    let missed = draft
-        .agent_now(name)
-        .is_some_and(|agent| !agent.channels.is_empty());
-    if missed && let Some(agent) = draft.agent(name) {
-        agent.channels.clear();
+pub(crate) fn clear_missed_offers(batch: &mut EventBatch<'_>, name: &AgentId) {
+    let missed = batch
+        .pending_agent(name)
+        .is_some_and(|agent| !agent.backoffs.is_empty());
+    if missed && let Some(agent) = batch.agent_mut(name) {
+        agent.backoffs.clear();
     }
 }
 

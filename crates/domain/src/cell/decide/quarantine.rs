@@ -4,30 +4,30 @@
 //! and update counters. Defects are caught in `apply`.
 
 use crate::cell::conversation::{Conversation, Ending, Phase};
-use crate::cell::draft::{Draft, next_epoch};
-use crate::cell::event::{Event, Tally};
-use crate::cell::floor::OfferOutcome;
+use crate::cell::event_batch::{EventBatch, next_epoch};
+use crate::cell::event::{Event, CounterDelta};
+use crate::cell::queue_stats::OfferOutcome;
 
 /// Takes a conversation away from its agents and quarantines it.
-pub(crate) fn quarantine(draft: &mut Draft<'_>, conversation: &Conversation) {
-    let (id, index) = (conversation.id, draft.index());
-    draft.end_work(conversation);
+pub(crate) fn quarantine(batch: &mut EventBatch<'_>, conversation: &Conversation) {
+    let (id, index) = (conversation.id, batch.index());
+    batch.end_work(conversation);
     if let Phase::Offered(offered) = &conversation.phase {
-        draft.end_offers(conversation, offered, OfferOutcome::Rescinded);
+        batch.end_offers(conversation, offered, OfferOutcome::Rescinded);
     }
-    draft.push(Event::Quarantined {
+    batch.push(Event::Quarantined {
         conversation: id,
         index,
     });
     if conversation.phase.owner().is_some() {
-        draft.owner(conversation, None, next_epoch(conversation.owner_epoch));
+        batch.set_owner(conversation, None, next_epoch(conversation.owner_epoch));
     }
     match &conversation.phase {
-        Phase::Active(active) => draft.agent_done(conversation, &active.agent, true),
+        Phase::Active(active) => batch.agent_done(conversation, &active.agent, true),
         Phase::WrapUp(wrap_up) => {
-            draft.count(conversation, Tally::Handled);
-            draft.agent_done(conversation, &wrap_up.agent, true);
-            draft.push(Event::Ended {
+            batch.count(conversation, CounterDelta::Handled);
+            batch.agent_done(conversation, &wrap_up.agent, true);
+            batch.push(Event::Ended {
                 conversation: id,
                 how: Ending::Closed,
             });

@@ -6,21 +6,21 @@
 
 use std::borrow::Cow;
 
-use mutants::{Mutant, planted};
+use mutants::{Mutant, mutant_enabled};
 
-use super::{author_of, check_body, check_sound, check_voice, find, find_last, heal, wrong_state};
+use super::{author_of, check_body, check_not_quarantined, check_ownership, find, find_latest, clear_missed_offers, wrong_state};
 use crate::cell::command::{Actor, Send};
 use crate::cell::conversation::{
-    Closed, Conversation, Ending, Gone, Held, MESSAGE_BYTES_MAX, Phase, Waiting,
+    Closed, Conversation, Ending, CustomerDisconnect, Exclusivity, MESSAGE_BYTES_MAX, Phase, Waiting,
 };
 use crate::cell::defects;
-use crate::cell::draft::{Draft, next_epoch};
-use crate::cell::event::{Event, Tally};
-use crate::cell::floor::OfferOutcome;
+use crate::cell::event_batch::{EventBatch, next_epoch};
+use crate::cell::event::{Event, CounterDelta};
+use crate::cell::queue_stats::OfferOutcome;
 use crate::cell::items::Items;
-use crate::cell::receipts::note_outcome;
+use crate::cell::routing_decisions::record_offer_outcome;
 use crate::cell::refusal::Refusal;
-use crate::cell::reply::{Done, Sent};
+use crate::cell::reply::{CommandResult, Sent};
 use crate::cell::state::State;
 use crate::cell::transcript::{Author, HoldReason, ItemKind, Message, RequeueReason};
 use crate::ids::{Body, ConversationId};
@@ -29,26 +29,26 @@ use crate::ids::{Body, ConversationId};
 /// 2,000 messages, so this is far more than can be sent while a client is still retrying.
 const CONTINUATIONS_MAX: usize = 64;
 
-pub(super) fn send(draft: &mut Draft<'_>, send: &Send) -> Result<Done, Refusal> {
-    let state = draft.state;
-    defects::trip(defects::Spot::Decide, &send.body.bytes);
+pub(super) fn send(batch: &mut EventBatch<'_>, send: &Send) -> Result<CommandResult, Refusal> {
+    let state = batch.state;
+    defects::trip(defects::InjectionPoint::Decide, &send.body.bytes);
     let author = author_of(&send.author);
     let named = find(state, send.conversation)?;
-    if let Some(sent) = first_answer(state, named, send, &author)? {
-        return Ok(Done::Sent(sent));
+    if let Some(sent) = find_original_result(state, named, send, &author)? {
+        return Ok(CommandResult::Sent(sent));
     }
-    let conversation = find_last(state, send.conversation)?;
-    check_sound(conversation)?;
+    let conversation = find_latest(state, send.conversation)?;
+    check_not_quarantined(conversation)?;
     if conversation.phase.is_over() {
         return Err(Refusal::ConversationClosed {
             conversation: conversation.id,
         });
     }
-    check_voice(state, conversation, &send.author)?;
+    check_ownership(state, conversation, &send.author)?;
     check_may_write(conversation, &send.author)?;
     check_body(&send.body)?;
     if let Actor::Agent { agent, .. } = &send.author {
-        heal(draft, agent);
+        clear_missed_offers(batch, agent);
     }
     let message = Message {
         id: send.request_id.clone(),
@@ -57,13 +57,13 @@ pub(super) fn send(draft: &mut Draft<'_>, send: &Send) -> Result<Done, Refusal> 
         sent_ms: send.sent_ms,
         instance: send.instance.clone().map(Box::new),
     };
-    let sent = store(draft, conversation, message);
-    Ok(Done::Sent(sent))
+    let sent = store_message(batch, conversation, message);
+    Ok(CommandResult::Sent(sent))
 }
 
 /// Returns the original result of a message with this ID, searching the conversation, its
 /// continuations and its predecessors.
-fn first_answer(
+fn find_original_result(
     state: &State,
     named: &Conversation,
     send: &Send,
@@ -71,7 +71,7 @@ fn first_answer(
 ) -> Result<Option<Sent>, Refusal> {
     let mut next = Some(named);
     while let Some(conversation) = next {
-        if let Some(sent) = recall_message(conversation, &send.request_id, author, &send.body)? {
+        if let Some(sent) = find_sent_message(conversation, &send.request_id, author, &send.body)? {
             return Ok(Some(sent));
         }
         next = conversation
@@ -85,7 +85,7 @@ fn first_answer(
         let Some(before) = before.filter(|before| before.continued_to == Some(later.id)) else {
             break;
         };
-        if let Some(sent) = recall_message(before, &send.request_id, author, &send.body)? {
+        if let Some(sent) = find_sent_message(before, &send.request_id, author, &send.body)? {
             return Ok(Some(sent));
         }
         later = before;
@@ -95,7 +95,7 @@ fn first_answer(
 
 /// Returns the original result if this conversation already contains the message. Refuses if the ID
 /// was used with a different body.
-pub(crate) fn recall_message(
+pub(crate) fn find_sent_message(
     conversation: &Conversation,
     id: &crate::ids::RequestId,
     author: &Author,
@@ -103,7 +103,7 @@ pub(crate) fn recall_message(
 ) -> Result<Option<Sent>, Refusal> {
     let Some(item) = conversation
         .find_message(id, author)
-        .filter(|_| !planted(Mutant::ForgetMessageIds))
+        .filter(|_| !mutant_enabled(Mutant::ForgetMessageIds))
     else {
         return Ok(None);
     };
@@ -113,7 +113,7 @@ pub(crate) fn recall_message(
         });
     }
     let (mut sequence, at, wall_ms) = (item.sequence, item.at, item.wall_ms);
-    sequence.0 += u64::from(planted(Mutant::AnswerDiffers));
+    sequence.0 += u64::from(mutant_enabled(Mutant::AnswerDiffers));
     Ok(Some(Sent {
         conversation: conversation.id,
         sequence,
@@ -127,7 +127,7 @@ fn check_may_write(conversation: &Conversation, actor: &Actor) -> Result<(), Ref
         (Actor::Customer, _)
         | (Actor::Agent { .. }, Phase::Active(_))
         | (Actor::Bot { .. }, Phase::Bot) => Ok(()),
-        (Actor::Staff { .. }, _) => Err(Refusal::NotAllowed {
+        (Actor::Supervisor { .. }, _) => Err(Refusal::NotAllowed {
             actor: "supervisor",
             act: "write to a customer",
         }),
@@ -136,28 +136,28 @@ fn check_may_write(conversation: &Conversation, actor: &Actor) -> Result<(), Ref
 }
 
 /// Stores a message. If the conversation is full, starts a continuation and stores it there.
-pub(super) fn store(draft: &mut Draft<'_>, conversation: &Conversation, message: Message) -> Sent {
+pub(super) fn store_message(batch: &mut EventBatch<'_>, conversation: &Conversation, message: Message) -> Sent {
     let bytes = conversation.message_bytes + message.body.bytes.len() as u64;
     if !conversation.is_full() && bytes <= MESSAGE_BYTES_MAX {
-        return append(draft, conversation, message);
+        return append(batch, conversation, message);
     }
-    let next = go_on(draft, conversation);
-    append(draft, &next, message)
+    let next = start_continuation(batch, conversation);
+    append(batch, &next, message)
 }
 
-fn append(draft: &mut Draft<'_>, conversation: &Conversation, message: Message) -> Sent {
+fn append(batch: &mut EventBatch<'_>, conversation: &Conversation, message: Message) -> Sent {
     let customer = message.author == Author::Customer;
-    let first_of_ours =
+    let is_first_response =
         matches!(message.author, Author::Agent(_)) && conversation.first_response_at.is_none();
-    let sequence = draft.item(conversation, ItemKind::Message(message));
-    if first_of_ours {
-        let ms = draft.now().since_ms(conversation.created_at);
-        draft.count(conversation, Tally::FirstResponse { ms });
+    let sequence = batch.push_item(conversation, ItemKind::Message(message));
+    if is_first_response {
+        let ms = batch.now().since_ms(conversation.created_at);
+        batch.count(conversation, CounterDelta::FirstResponse { ms });
     }
     if customer {
-        customer_wrote(draft, conversation);
+        on_customer_message(batch, conversation);
     }
-    let (at, wall_ms) = (draft.now(), draft.state.meta.wall_ms);
+    let (at, wall_ms) = (batch.now(), batch.state.meta.wall_ms);
     Sent {
         conversation: conversation.id,
         sequence,
@@ -168,13 +168,13 @@ fn append(draft: &mut Draft<'_>, conversation: &Conversation, message: Message) 
 
 /// Reacts to a customer message: restarts the abandon timeout, and resumes or requeues the
 /// conversation if it is on hold.
-fn customer_wrote(draft: &mut Draft<'_>, conversation: &Conversation) {
-    if let Some(gone) = conversation.gone {
-        let gone = Some(Gone {
-            at: draft.now(),
+fn on_customer_message(batch: &mut EventBatch<'_>, conversation: &Conversation) {
+    if let Some(gone) = conversation.disconnect {
+        let gone = Some(CustomerDisconnect {
+            at: batch.now(),
             ..gone
         });
-        draft.push(Event::CustomerPresence {
+        batch.push(Event::CustomerPresence {
             conversation: conversation.id,
             gone,
         });
@@ -185,32 +185,32 @@ fn customer_wrote(draft: &mut Draft<'_>, conversation: &Conversation) {
     if hold.reason == HoldReason::AgentLost {
         return;
     }
-    if let Some(guest) = draft.state.guest_of(conversation)
-        && super::across::ask_to_resume(draft, conversation, guest).is_ok()
+    if let Some(guest) = batch.state.remote_agent_of(conversation)
+        && super::cross_cell::request_resume(batch, conversation, guest).is_ok()
     {
         return;
     }
     // An agent whose shift is over may still be logged in.
-    let is_off = draft
-        .agent_now(&hold.agent)
-        .is_some_and(|agent| agent.is_off());
-    match super::own::units_for(draft, conversation, hold) {
-        Ok(units) if !is_off => super::own::take_up(draft, conversation, hold, units),
+    let is_off = batch
+        .pending_agent(&hold.agent)
+        .is_some_and(|agent| agent.is_off_shift());
+    match super::handling::units_to_resume(batch, conversation, hold) {
+        Ok(units) if !is_off => super::handling::resume_handling(batch, conversation, hold, units),
         _ => {
-            let waiting = draft.waiting_for(conversation, &hold.agent);
-            draft.requeue(conversation, RequeueReason::AgentBusy, waiting);
+            let waiting = batch.preference_for(conversation, &hold.agent);
+            batch.requeue(conversation, RequeueReason::AgentBusy, waiting);
         }
     }
 }
 
 /// Returns a conversation with room for more transcript items: this one, or a new continuation if
 /// it is full.
-pub(super) fn with_room<'c>(
-    draft: &mut Draft<'_>,
+pub(super) fn continue_if_full<'c>(
+    batch: &mut EventBatch<'_>,
     conversation: &'c Conversation,
 ) -> Cow<'c, Conversation> {
     if conversation.is_full() && !conversation.phase.is_over() {
-        Cow::Owned(go_on(draft, conversation))
+        Cow::Owned(start_continuation(batch, conversation))
     } else {
         Cow::Borrowed(conversation)
     }
@@ -218,26 +218,26 @@ pub(super) fn with_room<'c>(
 
 /// Closes a full conversation and opens its continuation, with the same owner, capacity units,
 /// queue position and idempotency table.
-fn go_on(draft: &mut Draft<'_>, conversation: &Conversation) -> Conversation {
+fn start_continuation(batch: &mut EventBatch<'_>, conversation: &Conversation) -> Conversation {
     let to = ConversationId {
-        cell: draft.state.meta.cell,
-        index: draft.index(),
+        cell: batch.state.meta.cell,
+        index: batch.index(),
     };
     let epoch = next_epoch(conversation.owner_epoch);
-    let mut receipts = conversation.receipts.clone();
+    let mut routing_decisions = conversation.routing_decisions.clone();
     if let Phase::Offered(offered) = &conversation.phase {
-        draft.end_offers(conversation, offered, OfferOutcome::Rescinded);
+        batch.end_offers(conversation, offered, OfferOutcome::Rescinded);
         for offer in &offered.to {
-            note_outcome(&mut receipts, &offer.agent, OfferOutcome::Rescinded);
+            record_offer_outcome(&mut routing_decisions, &offer.agent, OfferOutcome::Rescinded);
         }
     }
     let next = Conversation {
         id: to,
-        receipts,
+        routing_decisions,
         previous: Some(conversation.id),
         continued_to: None,
         owner_epoch: epoch,
-        phase: carried_on(&conversation.phase),
+        phase: continuation_phase(&conversation.phase),
         items: Items::default(),
         remarks: Vec::new(),
         messages: 0,
@@ -247,26 +247,26 @@ fn go_on(draft: &mut Draft<'_>, conversation: &Conversation) -> Conversation {
         deadline: None,
         ..conversation.clone()
     };
-    draft.item(conversation, ItemKind::Continued { to });
-    let by = Author::Machine;
+    batch.push_item(conversation, ItemKind::Continued { to });
+    let by = Author::System;
     let agent = conversation.phase.owner().cloned();
     let closed = Closed {
-        at: draft.now(),
+        at: batch.now(),
         how: Ending::Continued,
         by,
         agent: agent.clone(),
         sealed: None,
     };
-    draft.phase(conversation, Phase::Closed(closed), epoch);
-    draft.push(Event::Opened {
+    batch.set_phase(conversation, Phase::Closed(closed), epoch);
+    batch.push(Event::Opened {
         conversation: std::sync::Arc::new(next.clone()),
     });
-    draft.push(Event::Continued {
+    batch.push(Event::Continued {
         from: conversation.id,
         to,
     });
-    draft.owner(&next, agent, epoch);
-    draft.push(Event::Ended {
+    batch.set_owner(&next, agent, epoch);
+    batch.push(Event::Ended {
         conversation: conversation.id,
         how: Ending::Continued,
     });
@@ -275,11 +275,11 @@ fn go_on(draft: &mut Draft<'_>, conversation: &Conversation) -> Conversation {
 
 /// Returns the initial phase of a continuation. An offered conversation is requeued, because its
 /// offers carry the old owner epoch.
-fn carried_on(phase: &Phase) -> Phase {
+fn continuation_phase(phase: &Phase) -> Phase {
     match phase {
         Phase::Offered(offered) => Phase::Queued(Waiting {
             prefer: offered.prefer.clone(),
-            held: Held::No,
+            exclusivity: Exclusivity::No,
         }),
         _ => phase.clone(),
     }

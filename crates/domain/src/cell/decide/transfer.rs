@@ -3,61 +3,61 @@
 //! Invariant: after every step, the conversation has exactly one owner or is in exactly one queue.
 //! Remote agent requests are in `cross_cell`.
 
-use super::intake::{check_not_full, check_queue, rules_in_force};
-use super::send::with_room;
+use super::intake::{check_not_full, check_queue, active_queue_rules};
+use super::send::continue_if_full;
 use super::{
-    RETRY_MS, author_of, check_body, check_length, check_remark_fits, check_session, check_sound,
-    check_voice, copy_of, find_last, heal, request, staff, wrong_state,
+    RETRY_MS, author_of, check_body, check_length, check_remark_fits, check_session, check_not_quarantined,
+    check_ownership, cached_result, find_latest, clear_missed_offers, request, supervisor, wrong_state,
 };
 use crate::cell::agent::{Agent, Shift};
 use crate::cell::capacity::{can_ever_hold, can_take, is_eligible};
-use crate::cell::command::{Actor, AgentTarget, Command, Target, Transfer};
-use crate::cell::conversation::{Conversation, Held, Phase, Waiting};
-use crate::cell::draft::{Draft, next_epoch};
-use crate::cell::event::{Event, Tally};
-use crate::cell::fingerprint::{of_assign, of_transfer};
-use crate::cell::floor::OfferOutcome;
-use crate::cell::matching::{Asked, Match};
-use crate::cell::receipts::{Exclusion, Found, Order, Others};
+use crate::cell::command::{Actor, AgentTarget, Command, TransferTarget, Transfer};
+use crate::cell::conversation::{Conversation, Exclusivity, Phase, Waiting};
+use crate::cell::event_batch::{EventBatch, next_epoch};
+use crate::cell::event::{Event, CounterDelta};
+use crate::cell::fingerprint::{hash_assign, hash_transfer};
+use crate::cell::queue_stats::OfferOutcome;
+use crate::cell::matching::{OfferTarget, Match};
+use crate::cell::routing_decisions::{Exclusion, RoutingMethod, RoutingDirective, RoutingAlternatives};
 use crate::cell::refusal::Refusal;
-use crate::cell::reply::Done;
+use crate::cell::reply::CommandResult;
 use crate::cell::state::State;
 use crate::cell::transcript::ItemKind;
 use crate::ids::{AgentId, ChannelId, QueueId};
 
 /// Time in milliseconds that a conversation transferred to an available remote agent waits for the
 /// reservation. This is the timeout of a remote agent request plus a margin.
-const CLAIM_WAIT_MS: u64 = 5_000;
+const REMOTE_REQUEST_WAIT_MS: u64 = 5_000;
 
-pub(super) fn transfer(draft: &mut Draft<'_>, transfer: &Transfer) -> Result<Done, Refusal> {
-    let conversation = find_last(draft.state, transfer.conversation)?;
-    let hash = of_transfer(transfer);
-    if let Some(done) = copy_of(conversation, &transfer.by, &transfer.request_id, hash)? {
+pub(super) fn transfer(batch: &mut EventBatch<'_>, transfer: &Transfer) -> Result<CommandResult, Refusal> {
+    let conversation = find_latest(batch.state, transfer.conversation)?;
+    let hash = hash_transfer(transfer);
+    if let Some(done) = cached_result(conversation, &transfer.by, &transfer.request_id, hash)? {
         return Ok(done);
     }
-    check_sound(conversation)?;
-    check_may_pass_on(draft, conversation, &transfer.by)?;
-    let ordered = order_of(transfer)?;
-    let conversation = &*with_room(draft, conversation);
+    check_not_quarantined(conversation)?;
+    check_may_transfer(batch, conversation, &transfer.by)?;
+    let ordered = transfer_order(transfer)?;
+    let conversation = &*continue_if_full(batch, conversation);
     match (&transfer.note, &transfer.by) {
-        (_, Actor::Staff { staff }) => staff::write_down(draft, conversation, staff, &ordered.why),
+        (_, Actor::Supervisor { supervisor }) => supervisor::add_reason_remark(batch, conversation, supervisor, &ordered.reason),
         (Some(body), _) => {
             check_body(body)?;
             check_remark_fits(conversation, body)?;
-            draft.remark(conversation, author_of(&transfer.by), body.clone());
+            batch.push_remark(conversation, author_of(&transfer.by), body.clone());
         }
         (None, _) => {}
     }
     match &transfer.target {
-        Target::Queue(queue) => {
-            let why = (Found::ToQueue, ordered);
-            to_queue(draft, conversation, (queue, Waiting::FOR_ANYBODY), why)?;
+        TransferTarget::Queue(queue) => {
+            let why = (RoutingMethod::ToQueue, ordered);
+            transfer_to_queue(batch, conversation, (queue, Waiting::FOR_ANY_AGENT), why)?;
         }
-        Target::Agent(to) => to_agent(draft, conversation, to, ordered)?,
+        TransferTarget::Agent(to) => transfer_to_agent(batch, conversation, to, ordered)?,
     }
-    draft.count(conversation, Tally::Transferred);
-    let done = Done::Nothing;
-    draft.remember(
+    batch.count(conversation, CounterDelta::Transferred);
+    let done = CommandResult::Nothing;
+    batch.record_reply(
         request(conversation, &transfer.by, &transfer.request_id, hash),
         &done,
     )?;
@@ -65,27 +65,27 @@ pub(super) fn transfer(draft: &mut Draft<'_>, transfer: &Transfer) -> Result<Don
 }
 
 /// Builds the record of who made a transfer. For a supervisor, the transfer note is the reason.
-fn order_of(transfer: &Transfer) -> Result<Box<Order>, Refusal> {
+fn transfer_order(transfer: &Transfer) -> Result<Box<RoutingDirective>, Refusal> {
     let to = match &transfer.target {
-        Target::Queue(queue) => Some(queue.clone()),
-        Target::Agent(_) => None,
+        TransferTarget::Queue(queue) => Some(queue.clone()),
+        TransferTarget::Agent(_) => None,
     };
     let why = match (&transfer.by, &transfer.note) {
-        (Actor::Staff { .. }, Some(body)) => {
-            check_length("reason", body.bytes.len(), staff::WHY_BYTES_MAX)?;
+        (Actor::Supervisor { .. }, Some(body)) => {
+            check_length("reason", body.bytes.len(), supervisor::SUPERVISOR_REASON_BYTES_MAX)?;
             String::from_utf8_lossy(&body.bytes)
         }
         _ => "".into(),
     };
-    Ok(Box::new(Order {
+    Ok(Box::new(RoutingDirective {
         by: author_of(&transfer.by),
-        why: why.into(),
+        reason: why.into(),
         to,
     }))
 }
 
-fn check_may_pass_on(
-    draft: &mut Draft<'_>,
+fn check_may_transfer(
+    batch: &mut EventBatch<'_>,
     conversation: &Conversation,
     by: &Actor,
 ) -> Result<(), Refusal> {
@@ -94,12 +94,12 @@ fn check_may_pass_on(
     }
     match by {
         Actor::Agent { agent, session, .. } => {
-            check_session(draft.state, agent, *session)?;
-            check_voice(draft.state, conversation, by)?;
-            heal(draft, agent);
+            check_session(batch.state, agent, *session)?;
+            check_ownership(batch.state, conversation, by)?;
+            clear_missed_offers(batch, agent);
             Ok(())
         }
-        Actor::Staff { .. } => Ok(()),
+        Actor::Supervisor { .. } => Ok(()),
         Actor::Customer => Err(Refusal::NotAllowed {
             actor: "customer",
             act: "transfer",
@@ -112,31 +112,31 @@ fn check_may_pass_on(
 }
 
 /// Ends the conversation's current offers or handling. The caller must set the next phase.
-pub(super) fn take_away(draft: &mut Draft<'_>, conversation: &Conversation) {
-    draft.end_work(conversation);
+pub(super) fn detach_from_agents(batch: &mut EventBatch<'_>, conversation: &Conversation) {
+    batch.end_work(conversation);
     match &conversation.phase {
         Phase::Offered(offered) => {
-            draft.end_offers(conversation, offered, OfferOutcome::Rescinded);
+            batch.end_offers(conversation, offered, OfferOutcome::Rescinded);
         }
-        Phase::Active(active) => draft.agent_done(conversation, &active.agent, true),
+        Phase::Active(active) => batch.agent_done(conversation, &active.agent, true),
         _ => {}
     }
 }
 
 /// Moves a conversation from its current agent or queue into `queue`, keeping its age.
-pub(super) fn to_queue(
-    draft: &mut Draft<'_>,
+pub(super) fn transfer_to_queue(
+    batch: &mut EventBatch<'_>,
     conversation: &Conversation,
     (queue, waiting): (&QueueId, Waiting),
-    (found, ordered): (Found, Box<Order>),
+    (found, ordered): (RoutingMethod, Box<RoutingDirective>),
 ) -> Result<(), Refusal> {
-    let state = draft.state;
-    let plan = state.plan().ok_or(Refusal::PlanBehind {
+    let state = batch.state;
+    let plan = state.routing_config().ok_or(Refusal::RoutingConfigBehind {
         version: 0,
         retry_after_ms: RETRY_MS,
     })?;
-    let waits_there = conversation.is_waiting() && conversation.queue == *queue;
-    let rules = if waits_there {
+    let wait_after_classification = conversation.is_waiting() && conversation.queue == *queue;
+    let rules = if wait_after_classification {
         plan.queues
             .get(queue)
             .ok_or_else(|| Refusal::QueueNotFound {
@@ -146,75 +146,75 @@ pub(super) fn to_queue(
         check_queue(state, plan, queue)?
     };
     let epoch = next_epoch(conversation.owner_epoch);
-    take_away(draft, conversation);
-    draft.item(
+    detach_from_agents(batch, conversation);
+    batch.push_item(
         conversation,
         ItemKind::TransferredToQueue {
             queue: queue.clone(),
         },
     );
-    draft.phase(conversation, Phase::Queued(waiting), epoch);
-    draft.push(Event::QueueEntered {
+    batch.set_phase(conversation, Phase::Queued(waiting), epoch);
+    batch.push(Event::QueueEntered {
         conversation: conversation.id,
         queue: queue.clone(),
-        pinned: state.meta.plan,
-        urgency: conversation.urgency_in(rules),
-        boost_ms: conversation.boost_asked_ms.min(rules.boost_ms_max),
+        pinned: state.meta.config_version,
+        urgency: conversation.priority_in(rules),
+        boost_ms: conversation.requested_boost_ms.min(rules.boost_max_ms),
         first: false,
-        at: draft.now(),
+        at: batch.now(),
     });
-    draft.owner(conversation, None, epoch);
-    draft.push(Event::Counted {
+    batch.set_owner(conversation, None, epoch);
+    batch.push(Event::Counted {
         queue: queue.clone(),
         site: conversation.site.clone(),
-        tally: Tally::Entered,
+        tally: CounterDelta::Entered,
     });
-    draft.decided(conversation, found, None, ordered);
+    batch.record_decision(conversation, found, None, ordered);
     Ok(())
 }
 
 /// Transfers a conversation to a specific agent: offers it immediately, or makes it wait for that
 /// agent.
-fn to_agent(
-    draft: &mut Draft<'_>,
+fn transfer_to_agent(
+    batch: &mut EventBatch<'_>,
     conversation: &Conversation,
     to: &AgentTarget,
-    ordered: Box<Order>,
+    ordered: Box<RoutingDirective>,
 ) -> Result<(), Refusal> {
     let name = &to.agent;
     let item = ItemKind::TransferredToAgent {
         agent: name.clone(),
     };
     let epoch = next_epoch(conversation.owner_epoch);
-    match for_named(draft, conversation, to)? {
-        ForNamed::Offer { units } => {
-            let found = named(draft, name, units, (Found::Named, ordered))?;
-            take_away(draft, conversation);
-            draft.item(conversation, item);
-            draft.owner(conversation, None, epoch);
-            draft.offer(conversation, epoch, found);
+    match route_to_named_agent(batch, conversation, to)? {
+        DirectRouting::Offer { units } => {
+            let found = direct_match(batch, name, units, (RoutingMethod::Named, ordered))?;
+            detach_from_agents(batch, conversation);
+            batch.push_item(conversation, item);
+            batch.set_owner(conversation, None, epoch);
+            batch.offer(conversation, epoch, found);
         }
-        ForNamed::Wait(held) => {
-            check_room(draft, conversation)?;
-            take_away(draft, conversation);
-            draft.item(conversation, item);
-            wait_for(draft, conversation, name, held);
-            draft.owner(conversation, None, epoch);
-            draft.decided(conversation, Found::ToOwnLine, Some(name.clone()), ordered);
+        DirectRouting::Wait(held) => {
+            check_queue_has_room(batch, conversation)?;
+            detach_from_agents(batch, conversation);
+            batch.push_item(conversation, item);
+            wait_for_agent(batch, conversation, name, held);
+            batch.set_owner(conversation, None, epoch);
+            batch.record_decision(conversation, RoutingMethod::ToPersonalQueue, Some(name.clone()), ordered);
         }
     }
     Ok(())
 }
 
 /// How a conversation reaches the agent named in a transfer or assignment.
-pub(super) enum ForNamed {
+pub(super) enum DirectRouting {
     /// The agent gets an offer immediately.
     Offer {
         /// The capacity units that the offer reserves.
         units: u32,
     },
     /// The conversation waits for the agent.
-    Wait(Held),
+    Wait(Exclusivity),
 }
 
 /// Decides whether a named agent gets an offer immediately or the conversation waits for them.
@@ -225,89 +225,89 @@ pub(super) enum ForNamed {
 /// # Errors
 /// Returns a refusal if the agent cannot take the conversation, and waiting was not requested or
 /// would not help.
-pub(super) fn for_named(
-    draft: &Draft<'_>,
+pub(super) fn route_to_named_agent(
+    batch: &EventBatch<'_>,
     conversation: &Conversation,
     to: &AgentTarget,
-) -> Result<ForNamed, Refusal> {
-    let state = draft.state;
+) -> Result<DirectRouting, Refusal> {
+    let state = batch.state;
     // Conversations never wait for an agent whose shift is ending or over.
-    let goes_home = state
+    let is_off_shift = state
         .agents
         .get(&to.agent)
         .is_some_and(|agent| agent.shift != Shift::On);
-    let free = staff::check_not_paused(state, conversation, to)
-        .and_then(|()| check_target(draft, conversation, to));
+    let free = supervisor::check_not_paused(state, conversation, to)
+        .and_then(|()| check_target(batch, conversation, to));
     let held = match free {
-        Ok(_) if to.is_elsewhere(state.meta.cell) && !to.wait => Held::For {
-            since: draft.now(),
-            ms: CLAIM_WAIT_MS,
+        Ok(_) if to.is_remote(state.meta.cell) && !to.wait => Exclusivity::For {
+            since: batch.now(),
+            ms: REMOTE_REQUEST_WAIT_MS,
         },
-        Ok(_) if to.is_elsewhere(state.meta.cell) => Held::OwnLine,
-        Ok(units) => return Ok(ForNamed::Offer { units }),
-        Err(refusal) if to.wait && can_wait(&refusal) && !goes_home => Held::OwnLine,
+        Ok(_) if to.is_remote(state.meta.cell) => Exclusivity::PersonalQueue,
+        Ok(units) => return Ok(DirectRouting::Offer { units }),
+        Err(refusal) if to.wait && can_wait(&refusal) && !is_off_shift => Exclusivity::PersonalQueue,
         Err(refusal) => return Err(refusal),
     };
-    check_ever(draft, conversation, &to.agent)?;
-    Ok(ForNamed::Wait(held))
+    check_can_ever_take(batch, conversation, &to.agent)?;
+    Ok(DirectRouting::Wait(held))
 }
 
 /// Queues a conversation exclusively for one agent and raises the owner epoch.
-pub(super) fn wait_for(
-    draft: &mut Draft<'_>,
+pub(super) fn wait_for_agent(
+    batch: &mut EventBatch<'_>,
     conversation: &Conversation,
     name: &AgentId,
-    held: Held,
+    exclusivity: Exclusivity,
 ) {
     let waiting = Waiting {
         prefer: Some(name.clone()),
-        held,
+        exclusivity,
     };
     let epoch = next_epoch(conversation.owner_epoch);
-    draft.phase(conversation, Phase::Queued(waiting), epoch);
+    batch.set_phase(conversation, Phase::Queued(waiting), epoch);
 }
 
 /// Builds the match that offers a conversation to a named agent.
-pub(super) fn named(
-    draft: &Draft<'_>,
+pub(super) fn direct_match(
+    batch: &EventBatch<'_>,
     name: &AgentId,
     units: u32,
-    (found, ordered): (Found, Box<Order>),
+    (method, ordered): (RoutingMethod, Box<RoutingDirective>),
 ) -> Result<Match, Refusal> {
-    let session = draft.state.agents.get(name).and_then(|agent| agent.session);
+    let session = batch.state.agents.get(name).and_then(|agent| agent.session);
     let session = session.ok_or_else(|| Refusal::AgentNotLoggedIn {
         agent: name.clone(),
     })?;
     Ok(Match {
-        asked: Asked {
+        target: OfferTarget {
             agent: name.clone(),
             session,
             units,
         },
-        beside: Vec::new(),
-        found,
-        others: Others::alone(),
-        ordered: Some(ordered),
-        claim: None,
-        choice: None,
+        simultaneous: Vec::new(),
+        method,
+        alternatives: RoutingAlternatives::single_candidate(),
+        directive: Some(ordered),
+        remote_request: None,
+        selection: None,
     })
 }
 
 /// Refuses a conversation that the agent could not take even with no other work.
-fn check_ever(
-    draft: &Draft<'_>,
+fn check_can_ever_take(
+    batch: &EventBatch<'_>,
     conversation: &Conversation,
     name: &AgentId,
 ) -> Result<(), Refusal> {
-    let channel = draft.state.channel(&conversation.channel);
-    let ever = draft
-        .agent_now(name)
+    let channel = batch.state.channel(&conversation.channel);
+    let ever = batch
+        .pending_agent(name)
         .is_some_and(|agent| can_ever_hold(channel, &agent.profile, &conversation.channel));
     if ever {
         Ok(())
     } else {
-        Err(super::own::without_units(
-            draft.state,
+        Err(super::handling::no_free_units_refusal(
+            batch.state,
             name,
             &conversation.channel,
         ))
@@ -316,12 +316,12 @@ fn check_ever(
 
 /// Refuses if the conversation would enter a full queue. An agent's personal queue counts toward
 /// the queue's limit.
-fn check_room(draft: &Draft<'_>, conversation: &Conversation) -> Result<(), Refusal> {
-    let rules = rules_in_force(draft.state, &conversation.queue)?;
+fn check_queue_has_room(batch: &EventBatch<'_>, conversation: &Conversation) -> Result<(), Refusal> {
+    let rules = active_queue_rules(batch.state, &conversation.queue)?;
     if conversation.is_waiting() {
         return Ok(());
     }
-    check_not_full(draft.state, &conversation.queue, rules)
+    check_not_full(batch.state, &conversation.queue, rules)
 }
 
 /// Returns true if the refusal is temporary, so that waiting for the agent may help. An unknown or
@@ -345,7 +345,7 @@ pub(super) fn check_may_serve(
     to: &AgentTarget,
 ) -> Result<(), Refusal> {
     let name = &to.agent;
-    let agent = known(state, name)?;
+    let agent = find_agent(state, name)?;
     let holds = match &conversation.phase {
         Phase::Offered(offered) => offered.to_agent(name).is_some(),
         Phase::Active(active) => active.agent == *name,
@@ -359,21 +359,21 @@ pub(super) fn check_may_serve(
     }
     let site = &agent.profile.site;
     if !state.may_serve_at(site, conversation) {
-        return Err(Refusal::AgentOutside {
+        return Err(Refusal::AgentOutsideResidency {
             agent: name.clone(),
             site: site.clone(),
             residency: state.residency_of(&conversation.account).clone(),
         });
     }
-    check_able(
+    check_logged_in_and_skilled(
         state,
         agent,
         &conversation.queue,
-        to.is_elsewhere(state.meta.cell),
+        to.is_remote(state.meta.cell),
     )
 }
 
-fn known<'s>(state: &'s State, name: &AgentId) -> Result<&'s Agent, Refusal> {
+fn find_agent<'s>(state: &'s State, name: &AgentId) -> Result<&'s Agent, Refusal> {
     let agent = state.agents.get(name).filter(|agent| !agent.retired);
     agent
         .map(|agent| &**agent)
@@ -384,13 +384,13 @@ fn known<'s>(state: &'s State, name: &AgentId) -> Result<&'s Agent, Refusal> {
 
 /// Checks that an agent is logged in and has the skills for a queue. Remote agents are skipped:
 /// their own cell has checked them, and a supervisor may have reassigned them there.
-fn check_able(
+fn check_logged_in_and_skilled(
     state: &State,
     agent: &Agent,
     queue: &QueueId,
-    is_elsewhere: bool,
+    is_remote: bool,
 ) -> Result<(), Refusal> {
-    if is_elsewhere {
+    if is_remote {
         return Ok(());
     }
     if agent.session.is_none() {
@@ -398,8 +398,8 @@ fn check_able(
             agent: agent.name.clone(),
         });
     }
-    let rules = state.queue_plan(state.meta.plan, queue);
-    let requires = rules.map_or(&[][..], |rules| rules.requires_at_last());
+    let rules = state.queue_config(state.meta.config_version, queue);
+    let requires = rules.map_or(&[][..], |rules| rules.final_requirements());
     if is_eligible(agent, requires) {
         Ok(())
     } else {
@@ -413,32 +413,32 @@ fn check_able(
 /// Returns the capacity units that the conversation needs from the target agent, or the reason for
 /// refusing the transfer. Returns 0 for a remote agent, whose capacity is unknown here.
 fn check_target(
-    draft: &Draft<'_>,
+    batch: &EventBatch<'_>,
     conversation: &Conversation,
     to: &AgentTarget,
 ) -> Result<u32, Refusal> {
-    let state = draft.state;
+    let state = batch.state;
     check_may_serve(state, conversation, to)?;
-    if to.is_elsewhere(state.meta.cell) {
+    if to.is_remote(state.meta.cell) {
         return Ok(0);
     }
-    let (agent, channel) = (known(state, &to.agent)?, &conversation.channel);
+    let (agent, channel) = (find_agent(state, &to.agent)?, &conversation.channel);
     match can_take(state, agent, &state.load_of(&agent.name), channel) {
-        Err(Exclusion::Contract) if state.is_by_contract_of(agent, conversation) => {
+        Err(Exclusion::Contract) if state.shares_contract_with(agent, conversation) => {
             Ok(state.channel(channel).cost)
         }
-        _ => room(state, agent, channel),
+        _ => available_units(state, agent, channel),
     }
 }
 
 /// Returns the capacity units that one more conversation on `channel` needs, or a refusal if the
 /// local agent cannot take it.
-fn room(state: &State, agent: &Agent, channel: &ChannelId) -> Result<u32, Refusal> {
+fn available_units(state: &State, agent: &Agent, channel: &ChannelId) -> Result<u32, Refusal> {
     let name = &agent.name;
     let load = state.load_of(name);
     can_take(state, agent, &load, channel).map_err(|reason| match reason {
         Exclusion::AtCapacity | Exclusion::Contract => {
-            super::own::at_capacity(state, name, channel)
+            super::handling::capacity_refusal(state, name, channel)
         }
         Exclusion::Unreachable => Refusal::AgentUnreachable {
             agent: name.clone(),
@@ -452,21 +452,21 @@ fn room(state: &State, agent: &Agent, channel: &ChannelId) -> Result<u32, Refusa
 impl State {
     /// Returns true if the request ID of this transfer or assignment was already processed, even
     /// with a different payload.
-    pub fn was_asked(&self, command: &Command) -> bool {
+    pub fn is_request_processed(&self, command: &Command) -> bool {
         let (id, by, request_id, hash) = match command {
-            Command::Transfer(act) => {
-                let by = act.by.clone();
-                (act.conversation, by, &act.request_id, of_transfer(act))
+            Command::Transfer(action) => {
+                let by = action.by.clone();
+                (action.conversation, by, &action.request_id, hash_transfer(action))
             }
-            Command::Assign(act) => {
-                let staff = act.staff.clone();
-                let by = Actor::Staff { staff };
-                (act.conversation, by, &act.request_id, of_assign(act))
+            Command::Assign(action) => {
+                let staff = action.supervisor.clone();
+                let by = Actor::Supervisor { staff };
+                (action.conversation, by, &action.request_id, hash_assign(action))
             }
             _ => return false,
         };
-        let found = find_last(self, id);
-        found.is_ok_and(|found| !matches!(copy_of(found, &by, request_id, hash), Ok(None)))
+        let found = find_latest(self, id);
+        found.is_ok_and(|found| !matches!(cached_result(found, &by, request_id, hash), Ok(None)))
     }
 
     /// Returns the capacity units that a local agent would use for a conversation of `queue` on
@@ -474,15 +474,15 @@ impl State {
     ///
     /// # Errors
     /// Returns the reason why the agent cannot take the conversation.
-    pub fn free_for(
+    pub fn units_available_for(
         &self,
         name: &AgentId,
         queue: &QueueId,
         channel: &ChannelId,
     ) -> Result<u32, Refusal> {
-        let agent = known(self, name)?;
-        check_able(self, agent, queue, false)?;
-        room(self, agent, channel)
+        let agent = find_agent(self, name)?;
+        check_logged_in_and_skilled(self, agent, queue, false)?;
+        available_units(self, agent, channel)
     }
 
     /// Checks whether another cell may transfer a conversation to an agent of this cell.
@@ -490,13 +490,13 @@ impl State {
     /// # Errors
     /// Returns a refusal if the agent cannot take the conversation, and waiting was not requested
     /// or would not help.
-    pub fn check_may_pass_to(
+    pub fn check_may_transfer_to(
         &self,
         to: &AgentTarget,
         queue: &QueueId,
         channel: &ChannelId,
     ) -> Result<(), Refusal> {
-        match self.free_for(&to.agent, queue, channel) {
+        match self.units_available_for(&to.agent, queue, channel) {
             Err(refusal) if !to.wait || !can_wait(&refusal) => Err(refusal),
             _ => Ok(()),
         }

@@ -6,23 +6,23 @@
 
 use std::sync::Arc;
 
-use mutants::{Mutant, planted};
+use mutants::{Mutant, mutant_enabled};
 
-use crate::cell::classes::WorkKind;
+use crate::cell::routing_classes::WorkKind;
 use crate::cell::conversation::{
-    Closed, Conversation, Ending, Gone, Held, PASSED_OVER_MAX, PassedOver, Phase, Rating, Waiting,
+    Closed, Conversation, Ending, CustomerDisconnect, Exclusivity, SKIPPED_AGENTS_MAX, SkippedAgent, Phase, Rating, Waiting,
 };
 use crate::cell::defects;
-use crate::cell::derived::{LineKey, Spot};
+use crate::cell::indexes::{QueueSortKey, ConversationEntries};
 use crate::cell::event::{Event, OfferMade, Warning};
-use crate::cell::floor::{CustomerRecord, OfferOutcome};
-use crate::cell::state::{CustomerAt, State};
+use crate::cell::queue_stats::{CustomerRecord, OfferOutcome};
+use crate::cell::state::{CustomerRecordKey, State};
 use crate::cell::transcript::{Author, Item, RemarkItem};
-use crate::ids::{CellTime, ConversationId, LogIndex, OfferId, OwnerEpoch, PlanVersion};
+use crate::ids::{CellTimeChecker, ConversationId, LogIndex, OfferId, OwnerEpoch, RoutingConfigVersion};
 
 impl State {
     pub(super) fn add_conversation(&mut self, conversation: &Arc<Conversation>) {
-        let at = CustomerAt::new(&conversation.account, &conversation.customer);
+        let at = CustomerRecordKey::new(&conversation.account, &conversation.customer);
         if self.customers.get(&at).is_none() {
             let record = CustomerRecord {
                 account: conversation.account.clone(),
@@ -30,48 +30,48 @@ impl State {
                 open: None,
                 last: None,
                 requests: Vec::new(),
-                busy_in: None,
+                previous_cell: None,
             };
             self.customers.insert(at.clone(), Arc::new(record));
         }
-        self.keep_customer(&at);
+        self.cancel_customer_eviction(&at);
         if let Some(record) = self.customers.get_mut(&at) {
             record.open = Some(conversation.id);
             record.last = Some(conversation.id);
-            record.busy_in = None;
+            record.previous_cell = None;
         }
         let index = conversation.id.index;
         self.meta.conversations += 1;
         self.meta.open += 1;
-        let spot = Spot::of(self, conversation);
+        let spot = ConversationEntries::from_conversation(self, conversation);
         self.conversations.insert(index, conversation.clone());
-        self.shift(None, Some(spot));
+        self.reindex_conversation(None, Some(spot));
         self.refresh_deadline(index);
     }
 
     /// Copies the customer details, priority and boost into the stored conversation, and updates
     /// its queue position.
-    pub(super) fn describe(&mut self, known: &Conversation) {
-        self.change(known.id.index, |record| {
+    pub(super) fn update_customer_details(&mut self, known: &Conversation) {
+        self.update_conversation(known.id.index, |record| {
             record.display_name = known.display_name.clone();
             record.language = known.language.clone();
             record.topics = known.topics.clone();
             record.attributes = known.attributes.clone();
-            record.unsorted = known.unsorted;
-            record.urgency_asked = known.urgency_asked;
-            record.urgency = known.urgency;
-            record.boost_asked_ms = known.boost_asked_ms;
+            record.unclassified = known.unclassified;
+            record.requested_priority = known.requested_priority;
+            record.priority = known.priority;
+            record.requested_boost_ms = known.requested_boost_ms;
             record.boost_ms = known.boost_ms;
         });
     }
 
     /// Modifies a conversation and updates every index that depends on its phase, queue or queue
     /// position.
-    pub(crate) fn change(&mut self, index: LogIndex, change: impl FnOnce(&mut Conversation)) {
+    pub(crate) fn update_conversation(&mut self, index: LogIndex, change: impl FnOnce(&mut Conversation)) {
         let Some(found) = self.conversations.get(&index) else {
             return;
         };
-        let before = Spot::of(self, found);
+        let before = ConversationEntries::from_conversation(self, found);
         let was_over = found.phase.is_over();
         let Some(record) = self.conversations.get_mut(&index) else {
             return;
@@ -80,18 +80,18 @@ impl State {
         let Some(found) = self.conversations.get(&index) else {
             return;
         };
-        let after = Spot::of(self, found);
+        let after = ConversationEntries::from_conversation(self, found);
         if found.phase.is_over() && !was_over {
             self.meta.open = self.meta.open.saturating_sub(1);
-            let (id, at) = (found.id, CustomerAt::new(&found.account, &found.customer));
+            let (id, at) = (found.id, CustomerRecordKey::new(&found.account, &found.customer));
             if let Some(customer) = self.customers.get_mut(&at)
                 && customer.open == Some(id)
             {
                 customer.open = None;
             }
         }
-        self.shift(Some(before), Some(after));
-        self.follow_claims(index);
+        self.reindex_conversation(Some(before), Some(after));
+        self.sync_remote_requests(index);
         self.refresh_deadline(index);
     }
 
@@ -103,7 +103,7 @@ impl State {
         let Some(message) = item.message() else {
             return;
         };
-        defects::trip(defects::Spot::Evolve, &message.body.bytes);
+        defects::trip(defects::InjectionPoint::Evolve, &message.body.bytes);
         record.messages += 1;
         record.message_bytes += message.body.bytes.len() as u64;
         if matches!(message.author, Author::Agent(_)) && record.first_response_at.is_none() {
@@ -133,31 +133,31 @@ impl State {
     }
 
     pub(super) fn set_phase(&mut self, id: ConversationId, phase: &Phase, epoch: OwnerEpoch) {
-        let in_force = self.meta.plan;
+        let active_version = self.meta.config_version;
         let now = self.meta.now;
         let found = self.conversations.get(&id.index);
-        let back_in_line = found.filter(|_| matches!(phase, Phase::Queued(_)));
-        let reach = back_in_line.map(|found| self.reach_by(in_force, found));
+        let requeued = found.filter(|_| matches!(phase, Phase::Queued(_)));
+        let reach = requeued.map(|found| self.overflow_level_under(active_version, found));
         let waits = matches!(phase, Phase::Queued(_) | Phase::Offered(_));
-        self.change(id.index, |record| {
+        self.update_conversation(id.index, |record| {
             if waits && record.phase.owner().is_some() {
                 record.returned_at = now;
-                if planted(Mutant::RequeueNewAge) {
-                    record.aged_from = now;
+                if mutant_enabled(Mutant::RequeueNewAge) {
+                    record.first_queued_at = now;
                 }
             }
             record.phase = phase.clone();
             record.owner_epoch = epoch;
             if let Some(reach) = reach {
-                record.stand_by(in_force, reach);
+                record.set_class_config(active_version, reach);
             }
             if let Phase::Closed(_) = phase {
-                record.passed_over = Vec::new();
-                record.let_in = None;
+                record.skipped_agents = Vec::new();
+                record.carried_requirements = None;
                 record.items.shrink();
             }
         });
-        if planted(Mutant::DropAtClose) && matches!(phase, Phase::Closed(_)) {
+        if mutant_enabled(Mutant::DropAtClose) && matches!(phase, Phase::Closed(_)) {
             self.drop_conversation(id.index);
         }
     }
@@ -167,7 +167,7 @@ impl State {
             conversation,
             queue,
             pinned,
-            urgency,
+            priority,
             boost_ms,
             first,
             at,
@@ -175,28 +175,28 @@ impl State {
         else {
             return;
         };
-        let widened = self.queues.get(queue).map_or(0, |record| record.widened);
-        self.drop_question(conversation.index);
-        self.change(conversation.index, |record| {
+        let widened = self.queues.get(queue).map_or(0, |record| record.overflow_steps);
+        self.cancel_pending_request(conversation.index);
+        self.update_conversation(conversation.index, |record| {
             record.queue = queue.clone();
             record.pinned = *pinned;
-            record.classed_by = *pinned;
-            record.widened = widened;
-            record.let_in = None;
-            record.urgency = *urgency;
+            record.class_config_version = *pinned;
+            record.overflow_steps = widened;
+            record.carried_requirements = None;
+            record.priority = *priority;
             record.boost_ms = *boost_ms;
             record.entered_at = *at;
             record.answered = false;
-            record.passed_over = Vec::new();
+            record.skipped_agents = Vec::new();
             if *first {
-                record.aged_from = *at;
+                record.first_queued_at = *at;
             } else {
-                record.unsorted = false;
+                record.unclassified = false;
             }
         });
         // If it re-entered the same queue, its position may be unchanged. Its agent exclusions were
         // cleared, so matching must run again.
-        self.reopen_line(conversation.index);
+        self.schedule_matching(conversation.index);
     }
 
     pub(super) fn record_offer(&mut self, made: &OfferMade) {
@@ -204,13 +204,13 @@ impl State {
             self.meta.offers = self.meta.offers.max(made.offer.n);
             let channel = self.conversations.get(&made.conversation.index);
             let channel = channel.map(|found| found.channel.clone());
-            self.note_asked(&made.agent, (&made.queue, channel.as_ref()));
+            self.record_agent_offered(&made.agent, (&made.queue, channel.as_ref()));
         }
-        self.queue_totals(&made.queue, &made.site, |totals| totals.offers += 1);
-        self.add_receipt(made.conversation, &made.receipt);
+        self.update_queue_totals(&made.queue, &made.site, |totals| totals.offers += 1);
+        self.add_routing_decision(made.conversation, &made.decision);
     }
 
-    pub(super) fn show_offer(&mut self, id: ConversationId, offer: OfferId, at: CellTime) {
+    pub(super) fn show_offer(&mut self, id: ConversationId, offer: OfferId, at: CellTimeChecker) {
         if let Some(record) = self.conversations.get_mut(&id.index)
             && let Phase::Offered(offered) = &mut record.phase
             && let Some(open) = offered.to.iter_mut().find(|open| open.id == offer)
@@ -219,58 +219,58 @@ impl State {
         }
     }
 
-    pub(super) fn pass_over(&mut self, id: ConversationId, passed: &PassedOver, reason: &str) {
+    pub(super) fn exclude_agent(&mut self, id: ConversationId, passed: &SkippedAgent, reason: &str) {
         if let Some(record) = self.conversations.get_mut(&id.index) {
-            let mut receipts = record.receipts.iter_mut().rev();
+            let mut receipts = record.routing_decisions.iter_mut().rev();
             let offered = receipts.find(|receipt| receipt.chosen.as_ref() == Some(&passed.agent));
             if let Some(receipt) = offered.filter(|_| !reason.is_empty()) {
                 Arc::make_mut(receipt).declined = Some(reason.into());
             }
-            record.passed_over.retain(|old| old.agent != passed.agent);
-            if record.passed_over.len() >= PASSED_OVER_MAX {
-                record.passed_over.remove(0);
+            record.skipped_agents.retain(|old| old.agent != passed.agent);
+            if record.skipped_agents.len() >= SKIPPED_AGENTS_MAX {
+                record.skipped_agents.remove(0);
             }
-            if !planted(Mutant::DeclineForgotten) {
-                record.passed_over.push(passed.clone());
+            if !mutant_enabled(Mutant::DeclineForgotten) {
+                record.skipped_agents.push(passed.clone());
             }
         }
-        self.reopen_line(id.index);
+        self.schedule_matching(id.index);
         self.refresh_deadline(id.index);
     }
 
-    pub(super) fn forget_passes(&mut self, id: ConversationId, upto: CellTime) {
+    pub(super) fn expire_exclusions(&mut self, id: ConversationId, upto: CellTimeChecker) {
         if let Some(record) = self.conversations.get_mut(&id.index) {
-            record.passed_over.retain(|passed| passed.until > upto);
+            record.skipped_agents.retain(|passed| passed.until > upto);
         }
-        self.reopen_line(id.index);
-        self.put_back(&crate::cell::event::Subject::Conversation(id.index));
+        self.schedule_matching(id.index);
+        self.reschedule_deadline(&crate::cell::event::DeadlineSubject::Conversation(id.index));
     }
 
     /// Marks the queue in which this conversation waits for another matching pass.
-    fn reopen_line(&mut self, index: LogIndex) {
+    fn schedule_matching(&mut self, index: LogIndex) {
         let Some(record) = self.conversations.get(&index).cloned() else {
             return;
         };
         let Phase::Queued(waiting) = &record.phase else {
             return;
         };
-        if let Some(agent) = waiting.kept_for() {
-            self.derived.own_lines_open.insert(agent.clone());
+        if let Some(agent) = waiting.exclusive_agent() {
+            self.indexes.dirty_personal_queues.insert(agent.clone());
             return;
         }
-        let class = self.class_for(&WorkKind::of(self, &record));
-        self.derived.classes.reopen(class);
+        let class = self.class_for(&WorkKind::from_conversation(self, &record));
+        self.indexes.classes.mark_dirty(class);
     }
 
-    pub(super) fn set_gone(&mut self, id: ConversationId, gone: Option<Gone>) {
+    pub(super) fn set_customer_presence(&mut self, id: ConversationId, gone: Option<CustomerDisconnect>) {
         if let Some(record) = self.conversations.get_mut(&id.index) {
-            record.gone = gone;
+            record.disconnect = gone;
             record.attached_once = true;
         }
         self.refresh_deadline(id.index);
     }
 
-    pub(super) fn warned(&mut self, id: ConversationId, warning: Warning) {
+    pub(super) fn record_warning(&mut self, id: ConversationId, warning: Warning) {
         if let Some(record) = self.conversations.get_mut(&id.index)
             && let Phase::Active(active) = &mut record.phase
         {
@@ -280,11 +280,11 @@ impl State {
                 Warning::OwnerLost => active.lost_handled = true,
             }
         }
-        self.put_back(&crate::cell::event::Subject::Conversation(id.index));
+        self.reschedule_deadline(&crate::cell::event::DeadlineSubject::Conversation(id.index));
     }
 
     /// Adds handle time to a conversation and to its owner's record.
-    pub(super) fn add_work(&mut self, id: ConversationId, ms: u64) {
+    pub(super) fn add_handle_time(&mut self, id: ConversationId, ms: u64) {
         let Some(record) = self.conversations.get_mut(&id.index) else {
             return;
         };
@@ -295,11 +295,11 @@ impl State {
         }
     }
 
-    pub(super) fn continue_in(&mut self, from: ConversationId, to: ConversationId) {
+    pub(super) fn link_continuation(&mut self, from: ConversationId, to: ConversationId) {
         if let Some(record) = self.conversations.get_mut(&from.index) {
             record.continued_to = Some(to);
         }
-        self.move_guest(from, to);
+        self.move_remote_agent(from, to);
     }
 
     pub(super) fn rate(&mut self, id: ConversationId, rating: &Rating) {
@@ -321,61 +321,61 @@ impl State {
         }
         if let Phase::Offered(offered) = &found.phase {
             for offer in offered.to.clone() {
-                self.remember_ended(id, offer.id, &offer.agent, OfferOutcome::Rescinded, now);
+                self.record_ended_offer(id, offer.id, &offer.agent, OfferOutcome::Rescinded, now);
             }
         }
-        self.change(id.index, |record| {
+        self.update_conversation(id.index, |record| {
             record.quarantined = Some(index);
             record.owner_epoch = OwnerEpoch(record.owner_epoch.0.saturating_add(1));
             record.phase = match std::mem::replace(&mut record.phase, Phase::Bot) {
                 Phase::WrapUp(wrap_up) => Phase::Closed(Closed {
                     at: wrap_up.since,
                     how: Ending::Closed,
-                    by: Author::Machine,
+                    by: Author::System,
                     agent: Some(wrap_up.agent),
                     sealed: None,
                 }),
                 Phase::Closed(closed) => Phase::Closed(closed),
                 _ => Phase::Queued(Waiting {
                     prefer: None,
-                    held: Held::No,
+                    exclusivity: Exclusivity::No,
                 }),
             };
         });
     }
 
-    pub(super) fn release(&mut self, id: ConversationId) {
-        let (in_force, now) = (self.meta.plan, self.meta.now);
+    pub(super) fn unquarantine(&mut self, id: ConversationId) {
+        let (active_version, now) = (self.meta.config_version, self.meta.now);
         let Some(found) = self.conversations.get(&id.index) else {
             return;
         };
-        let reach = self.reach_by(in_force, found);
-        self.change(id.index, |record| {
+        let reach = self.overflow_level_under(active_version, found);
+        self.update_conversation(id.index, |record| {
             record.returned_at = now;
             record.quarantined = None;
-            record.stand_by(in_force, reach);
+            record.set_class_config(active_version, reach);
         });
     }
 
-    pub(super) fn reclass(&mut self, conversations: &[ConversationId], plan: PlanVersion) {
+    pub(super) fn reclassify(&mut self, conversations: &[ConversationId], plan: RoutingConfigVersion) {
         for id in conversations {
             let Some(found) = self.conversations.get(&id.index) else {
                 continue;
             };
-            let reach = self.reach_by(plan, found);
-            self.change(id.index, |record| record.stand_by(plan, reach));
+            let reach = self.overflow_level_under(plan, found);
+            self.update_conversation(id.index, |record| record.set_class_config(plan, reach));
         }
     }
 
-    pub(super) fn widen(&mut self, id: ConversationId, steps: u8) {
+    pub(super) fn apply_overflow(&mut self, id: ConversationId, steps: u8) {
         if let Some(found) = self.conversations.get(&id.index) {
-            let reach = self.reach_after(steps, found);
-            self.change(id.index, |record| record.widen(reach));
+            let reach = self.overflow_level_after(steps, found);
+            self.update_conversation(id.index, |record| record.set_overflow_level(reach));
         }
     }
 }
 
-impl LineKey {
+impl QueueSortKey {
     /// Returns the ID of the conversation at this queue position.
     pub fn conversation(&self, state: &State) -> ConversationId {
         ConversationId {

@@ -3,19 +3,19 @@
 //! It is a total function: it never refuses or panics, and reads only the state and the event.
 //! `decide` determines which events happen.
 
-mod across;
+mod cross_cell;
 mod conversation;
-mod floor;
-mod moves;
-mod people;
-mod plan;
-mod steer;
+mod queue_stats;
+mod migration;
+mod agents;
+mod routing_config;
+mod queue_override;
 
 use super::checkpoint::Checkpoint;
 use super::conversation::Phase;
-use super::event::{Event, Object, Subject};
-use super::requests::{forget, remember};
-use super::state::{CustomerAt, State};
+use super::event::{Event, IdempotencyScope, DeadlineSubject};
+use super::idempotency::{remove_expired, insert_record};
+use super::state::{CustomerRecordKey, State};
 use crate::ids::ConversationId;
 
 /// Applies one event. The match lists every variant so that adding a new one causes a compile error
@@ -23,18 +23,18 @@ use crate::ids::ConversationId;
 pub(crate) fn evolve(state: &mut State, event: &Event) {
     match event {
         Event::Opened { .. }
-        | Event::Described { .. }
+        | Event::DetailsUpdated { .. }
         | Event::ItemAdded { .. }
         | Event::RemarkAdded { .. }
         | Event::PhaseChanged { .. }
         | Event::QueueEntered { .. }
         | Event::OfferMade(_)
-        | Event::OfferShown { .. }
+        | Event::OfferAcked { .. }
         | Event::OfferEnded { .. }
-        | Event::PassedOver { .. }
+        | Event::AgentSkipped { .. }
         | Event::Sealed { .. }
-        | Event::PassesLapsed { .. }
-        | Event::Widened { .. }
+        | Event::SkipsExpired { .. }
+        | Event::Overflowed { .. }
         | Event::CustomerPresence { .. }
         | Event::Warned { .. }
         | Event::Counted { .. }
@@ -42,33 +42,33 @@ pub(crate) fn evolve(state: &mut State, event: &Event) {
         | Event::Continued { .. }
         | Event::Rated { .. }
         | Event::Quarantined { .. }
-        | Event::Released { .. }
+        | Event::Unquarantined { .. }
         | Event::AgentChanged { .. }
-        | Event::Remembered { .. }
-        | Event::DeadlinePutBack { .. }
+        | Event::ReplyRecorded { .. }
+        | Event::DeadlineRescheduled { .. }
         | Event::DeadlineDropped { .. } => evolve_conversation(state, event),
         Event::VersionRaised { .. }
-        | Event::BucketsHeld { .. }
+        | Event::BucketsAssigned { .. }
         | Event::RegionGiven { .. }
         | Event::RegionTaken(_)
-        | Event::PlanAdopted { .. }
-        | Event::Reclassed { .. }
+        | Event::RoutingConfigActivated { .. }
+        | Event::RoutingClassesUpdated { .. }
         | Event::Repinned { .. }
         | Event::LeaderStarted { .. }
-        | Event::Decided { .. }
-        | Event::QueueSteered { .. }
-        | Event::QueueWidened { .. }
-        | Event::StoodAside { .. }
+        | Event::RoutingDecided { .. }
+        | Event::QueueOverridden { .. }
+        | Event::QueueOverflowed { .. }
+        | Event::ParkingChanged { .. }
         | Event::SpikeChanged { .. }
         | Event::Archived(_)
         | Event::Checkpointed { .. } => evolve_cell(state, event),
-        Event::ClaimStarted { .. }
-        | Event::ClaimHeld { .. }
-        | Event::ClaimEnded { .. }
-        | Event::ClaimSettled { .. }
-        | Event::SlotAnswered { .. }
-        | Event::ClaimInLine { .. }
-        | Event::SlotFreed { .. } => state.evolve_across(event),
+        Event::RemoteRequestStarted { .. }
+        | Event::RemoteAgentReserved { .. }
+        | Event::RemoteRequestEnded { .. }
+        | Event::RemoteRequestReleased { .. }
+        | Event::ReservationAnswered { .. }
+        | Event::RemoteRequestQueued { .. }
+        | Event::ReservationReleased { .. } => state.evolve_cross_cell(event),
         Event::OwnerChanged { .. } | Event::Ended { .. } | Event::Alarm(_) => {}
     }
 }
@@ -77,7 +77,7 @@ pub(crate) fn evolve(state: &mut State, event: &Event) {
 fn evolve_conversation(state: &mut State, event: &Event) {
     match event {
         Event::Opened { conversation } => state.add_conversation(conversation),
-        Event::Described { conversation } => state.describe(conversation),
+        Event::DetailsUpdated { conversation } => state.update_customer_details(conversation),
         Event::ItemAdded { conversation, item } => state.add_item(*conversation, item),
         Event::RemarkAdded {
             conversation,
@@ -92,35 +92,35 @@ fn evolve_conversation(state: &mut State, event: &Event) {
         }
         Event::QueueEntered { .. } => state.enter_queue(event),
         Event::OfferMade(made) => state.record_offer(made),
-        Event::OfferShown {
+        Event::OfferAcked {
             conversation,
             offer,
             at,
         } => state.show_offer(*conversation, *offer, *at),
         Event::OfferEnded { .. } => state.end_offer(event),
-        Event::PassedOver {
+        Event::AgentSkipped {
             conversation,
-            passed,
+            skipped,
             reason,
-        } => state.pass_over(*conversation, passed, reason),
+        } => state.exclude_agent(*conversation, skipped, reason),
         Event::Sealed {
             conversation,
             index,
         } => state.seal(*conversation, *index),
-        Event::PassesLapsed { conversation, upto } => state.forget_passes(*conversation, *upto),
-        Event::Widened {
+        Event::SkipsExpired { conversation, upto } => state.expire_exclusions(*conversation, *upto),
+        Event::Overflowed {
             conversation,
             steps,
-        } => state.widen(*conversation, *steps),
-        Event::CustomerPresence { conversation, gone } => state.set_gone(*conversation, *gone),
+        } => state.apply_overflow(*conversation, *steps),
+        Event::CustomerPresence { conversation, disconnect } => state.set_customer_presence(*conversation, *disconnect),
         Event::Warned {
             conversation,
             warning,
             ..
-        } => state.warned(*conversation, *warning),
-        Event::Counted { queue, site, tally } => state.count(queue, site, *tally),
-        Event::WorkEnded { conversation, ms } => state.add_work(*conversation, *ms),
-        Event::Continued { from, to } => state.continue_in(*from, *to),
+        } => state.record_warning(*conversation, *warning),
+        Event::Counted { queue, site, delta } => state.count(queue, site, *delta),
+        Event::WorkEnded { conversation, ms } => state.add_handle_time(*conversation, *ms),
+        Event::Continued { from, to } => state.link_continuation(*from, *to),
         Event::Rated {
             conversation,
             rating,
@@ -129,10 +129,10 @@ fn evolve_conversation(state: &mut State, event: &Event) {
             conversation,
             index,
         } => state.quarantine(*conversation, *index),
-        Event::Released { conversation } => state.release(*conversation),
+        Event::Unquarantined { conversation } => state.unquarantine(*conversation),
         Event::AgentChanged { agent } => state.set_agent(agent),
-        Event::Remembered { object, row } => state.remember(object, row),
-        Event::DeadlinePutBack { subject } => state.put_back(subject),
+        Event::ReplyRecorded { object, row } => state.record_request_result(object, row),
+        Event::DeadlineRescheduled { subject } => state.reschedule_deadline(subject),
         Event::DeadlineDropped { subject } => state.drop_deadline(subject),
         _ => {}
     }
@@ -145,21 +145,21 @@ fn evolve_cell(state: &mut State, event: &Event) {
         Event::VersionRaised { version } => {
             state.meta.version = state.meta.version.max(*version);
         }
-        Event::BucketsHeld { buckets } => {
+        Event::BucketsAssigned { buckets } => {
             let held = state.meta.buckets.get_or_insert_default();
             held.add(buckets);
         }
         Event::RegionGiven { region } => state.give_region(region),
         Event::RegionTaken(taken) => state.take_region(taken),
-        Event::PlanAdopted { plan } => state.adopt(plan),
+        Event::RoutingConfigActivated { config } => state.adopt_routing_config(config),
         Event::Repinned {
             conversations,
-            plan,
-        } => state.repin(conversations, *plan),
-        Event::Reclassed {
+            config,
+        } => state.repin(conversations, *config),
+        Event::RoutingClassesUpdated {
             conversations,
-            plan,
-        } => state.reclass(conversations, *plan),
+            config,
+        } => state.reclassify(conversations, *config),
         Event::LeaderStarted {
             series,
             full,
@@ -169,54 +169,54 @@ fn evolve_cell(state: &mut State, event: &Event) {
             state.leader_started(*series, *full, *without_leader_ms, *moved_ms);
         }
         Event::SpikeChanged { queue, since } => state.set_spike(queue, *since),
-        Event::Archived(next) => state.archived(next),
-        Event::Checkpointed { mark } => {
+        Event::Archived(next) => state.remove_archived(next),
+        Event::Checkpointed { hashes } => {
             state.meta.checkpoint = Some(Checkpoint {
-                mark: *mark,
+                hashes: *hashes,
                 at: state.meta.now,
                 logged: state.meta.applied,
             });
         }
-        Event::Decided {
+        Event::RoutingDecided {
             conversation,
-            receipt,
-        } => state.add_receipt(*conversation, receipt),
-        Event::QueueSteered { queue, steered } => state.steer(queue, steered),
-        Event::QueueWidened { queue, steps } => {
+            decision,
+        } => state.add_routing_decision(*conversation, decision),
+        Event::QueueOverridden { queue, queue_override } => state.set_queue_override(queue, queue_override),
+        Event::QueueOverflowed { queue, steps } => {
             if let Some(record) = state.queue_mut(queue) {
-                record.widened = *steps;
+                record.overflow_steps = *steps;
             }
         }
-        Event::StoodAside { queue, from } => state.stand_aside(queue, *from),
+        Event::ParkingChanged { queue, from } => state.suspend_from(queue, *from),
         _ => {}
     }
 }
 
 impl State {
-    fn remember(&mut self, object: &Object, row: &super::requests::Remembered) {
+    fn record_request_result(&mut self, object: &IdempotencyScope, row: &super::idempotency::IdempotencyRecord) {
         let now = self.meta.now;
         match object {
-            Object::Conversation(id) => {
+            IdempotencyScope::Conversation(id) => {
                 if let Some(found) = self.conversations.get_mut(&id.index) {
-                    remember(&mut found.requests, row.clone(), now);
+                    insert_record(&mut found.requests, row.clone(), now);
                     if matches!(found.phase, Phase::Closed(_)) {
                         self.refresh_deadline(id.index);
                     }
                 }
             }
-            Object::Agent(name) => {
+            IdempotencyScope::Agent(name) => {
                 if let Some(agent) = self.agent_mut(name) {
-                    remember(&mut agent.requests, row.clone(), now);
+                    insert_record(&mut agent.requests, row.clone(), now);
                 }
             }
-            Object::Queue(name) => {
+            IdempotencyScope::Queue(name) => {
                 if let Some(queue) = self.queue_mut(name) {
-                    remember(&mut queue.requests, row.clone(), now);
+                    insert_record(&mut queue.requests, row.clone(), now);
                 }
             }
-            Object::Customer(account, customer) => {
-                self.change_customer(CustomerAt::new(account, customer), |found| {
-                    remember(&mut found.requests, row.clone(), now);
+            IdempotencyScope::Customer(account, customer) => {
+                self.update_customer(CustomerRecordKey::new(account, customer), |found| {
+                    insert_record(&mut found.requests, row.clone(), now);
                 });
             }
         }
@@ -224,32 +224,32 @@ impl State {
 
     /// Drops idempotency records older than ten minutes from an ended conversation and its
     /// customer.
-    pub(crate) fn forget_requests(&mut self, id: ConversationId) {
+    pub(crate) fn expire_idempotency_records(&mut self, id: ConversationId) {
         let now = self.meta.now;
         let Some(found) = self.conversations.get_mut(&id.index) else {
             return;
         };
-        forget(&mut found.requests, now);
-        let at = CustomerAt::new(&found.account, &found.customer);
-        self.change_customer(at, |customer| forget(&mut customer.requests, now));
+        remove_expired(&mut found.requests, now);
+        let at = CustomerRecordKey::new(&found.account, &found.customer);
+        self.update_customer(at, |customer| remove_expired(&mut customer.requests, now));
     }
 
-    fn put_back(&mut self, subject: &Subject) {
+    fn reschedule_deadline(&mut self, subject: &DeadlineSubject) {
         match subject {
-            Subject::Agent(name) => self.refresh_agent_deadline(name),
-            Subject::Conversation(index) => {
+            DeadlineSubject::Agent(name) => self.refresh_agent_deadline(name),
+            DeadlineSubject::Conversation(index) => {
                 self.set_deadline(*index, None);
                 self.refresh_deadline(*index);
             }
         }
     }
 
-    fn drop_deadline(&mut self, subject: &Subject) {
+    fn drop_deadline(&mut self, subject: &DeadlineSubject) {
         match subject {
-            Subject::Conversation(index) => self.set_deadline(*index, None),
-            Subject::Agent(name) => {
+            DeadlineSubject::Conversation(index) => self.set_deadline(*index, None),
+            DeadlineSubject::Agent(name) => {
                 if let Some(agent) = self.agent_mut(name) {
-                    agent.channels.clear();
+                    agent.backoffs.clear();
                 }
                 self.refresh_agent_deadline(name);
                 self.reindex_agent(name);

@@ -7,57 +7,57 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Rule;
-use super::frame::{About, At, Found, Invariant, Touched, Whole, broken};
-use super::known::Known;
-use super::leaders::Leaders;
-use super::timers::{Armed, armed};
+use super::InvariantKind;
+use super::framework::{ViolationSubject, AppliedEntry, CheckResult, Invariant, TouchedRecords, FullState, violated};
+use super::shadow::ShadowState;
+use super::leader_history::LeaderHistory;
+use super::timers::{ArmedTimer, armed};
 use crate::cell::command::Command;
 use crate::cell::conversation::Conversation;
 use crate::cell::deadlines::{Timer, first_due};
-use crate::cell::event::{Event, Object, Subject};
-use crate::cell::floor::OfferOutcome;
-use crate::cell::reply::Done;
+use crate::cell::event::{Event, IdempotencyScope, DeadlineSubject};
+use crate::cell::queue_stats::OfferOutcome;
+use crate::cell::reply::CommandResult;
 use crate::cell::state::State;
-use crate::ids::{AgentId, CellTime, ChannelId, ConversationId, LogIndex};
+use crate::ids::{AgentId, CellTimeChecker, ChannelId, ConversationId, LogIndex};
 
 mod causes;
 
-use causes::{Causes, clears, moved_by};
+use causes::{TimerEffects, cancels_timer, triggering_timers};
 
 #[derive(Default)]
 pub(super) struct DeadlinesFireOnce {
-    armed: BTreeMap<LogIndex, Vec<Armed>>,
-    by_due: BTreeSet<(CellTime, LogIndex)>,
-    pauses: BTreeMap<AgentId, Vec<(ChannelId, CellTime)>>,
+    armed: BTreeMap<LogIndex, Vec<ArmedTimer>>,
+    by_due: BTreeSet<(CellTimeChecker, LogIndex)>,
+    pauses: BTreeMap<AgentId, Vec<(ChannelId, CellTimeChecker)>>,
     /// The timer-related effects of the current entry on each conversation.
-    now: BTreeMap<LogIndex, Causes>,
+    entry_effects: BTreeMap<LogIndex, TimerEffects>,
     /// Whether all timers must be recomputed, for example because the routing configuration or the
     /// leader changed.
-    all_anew: bool,
+    needs_rebuild: bool,
 }
 
 impl DeadlinesFireOnce {
     /// Starts tracking timers from the given state.
-    pub(super) fn of(state: &State) -> Self {
+    pub(super) fn from_state(state: &State) -> Self {
         let mut rule = Self::default();
-        rule.anew(state, &Leaders::of(state));
+        rule.rebuild(state, &LeaderHistory::from_state(state));
         for name in state.agents.keys() {
-            rule.put_pauses(state, name);
+            rule.track_backoffs(state, name);
         }
         rule
     }
 
-    fn anew(&mut self, state: &State, leaders: &Leaders) {
+    fn rebuild(&mut self, state: &State, leaders: &LeaderHistory) {
         self.armed.clear();
         self.by_due.clear();
         for found in state.conversations() {
-            self.put(found.id.index, armed(state, leaders, found));
+            self.set_timers(found.id.index, armed(state, leaders, found));
         }
     }
 
-    fn put(&mut self, index: LogIndex, all: Vec<Armed>) {
-        let first = |all: &[Armed]| all.iter().map(|armed| armed.due).min();
+    fn set_timers(&mut self, index: LogIndex, all: Vec<ArmedTimer>) {
+        let first = |all: &[ArmedTimer]| all.iter().map(|armed| armed.due).min();
         if let Some(due) = self.armed.get(&index).and_then(|old| first(old)) {
             self.by_due.remove(&(due, index));
         }
@@ -70,10 +70,10 @@ impl DeadlinesFireOnce {
         }
     }
 
-    fn put_pauses(&mut self, state: &State, name: &AgentId) {
+    fn track_backoffs(&mut self, state: &State, name: &AgentId) {
         let agent = state.agents.get(name);
-        let pauses = agent.into_iter().flat_map(|agent| &agent.channels);
-        let running = pauses.filter(|pause| pause.until > CellTime(0));
+        let pauses = agent.into_iter().flat_map(|agent| &agent.backoffs);
+        let running = pauses.filter(|pause| pause.until > CellTimeChecker(0));
         let running: Vec<_> = running
             .map(|pause| (pause.channel.clone(), pause.until))
             .collect();
@@ -83,17 +83,17 @@ impl DeadlinesFireOnce {
         }
     }
 
-    fn cause(&mut self, index: LogIndex) -> &mut Causes {
-        self.now.entry(index).or_default()
+    fn effects_mut(&mut self, index: LogIndex) -> &mut TimerEffects {
+        self.entry_effects.entry(index).or_default()
     }
 }
 
-fn fails(id: ConversationId, what: impl Into<String>) -> Found {
-    broken(Rule::DeadlinesFireOnce, id, what)
+fn fail(id: ConversationId, what: impl Into<String>) -> CheckResult {
+    violated(InvariantKind::DeadlinesFireOnce, id, what)
 }
 
 impl Invariant for DeadlinesFireOnce {
-    fn whole(&self, whole: &Whole<'_>) -> Found {
+    fn check_state(&self, whole: &FullState<'_>) -> CheckResult {
         whole.state.conversations().try_for_each(|found| {
             let due = first_due(whole.state, found).map(|(at, _)| at);
             if due.is_none_or(|due| found.deadline.is_some_and(|at| at <= due)) {
@@ -101,28 +101,28 @@ impl Invariant for DeadlinesFireOnce {
             }
             let id = found.id;
             let what = format!("the deadline of conversation {id} is missing or later than its first timer");
-            fails(id, what)
+            fail(id, what)
         })
     }
 
-    fn begins(&mut self, _: &Known, _: &At<'_>) -> Found {
-        self.now.clear();
-        self.all_anew = false;
+    fn on_entry_start(&mut self, _: &ShadowState, _: &AppliedEntry<'_>) -> CheckResult {
+        self.entry_effects.clear();
+        self.needs_rebuild = false;
         Ok(())
     }
 
-    fn event(&mut self, known: &Known, at: &At<'_>, event: &Event) -> Found {
-        let found = self.judge(known, at, event);
-        self.note(known, at.state, event);
+    fn on_event(&mut self, known: &ShadowState, at: &AppliedEntry<'_>, event: &Event) -> CheckResult {
+        let found = self.check_event(known, at, event);
+        self.record_effects(known, at.state, event);
         found
     }
 
-    fn ends(&mut self, known: &Known, at: &At<'_>, touched: &Touched<'_>) -> Found {
-        if self.all_anew {
-            self.anew(at.state, &known.leaders);
+    fn on_entry_end(&mut self, known: &ShadowState, at: &AppliedEntry<'_>, touched: &TouchedRecords<'_>) -> CheckResult {
+        if self.needs_rebuild {
+            self.rebuild(at.state, &known.leaders);
         } else {
             let mut indexes = touched.conversations.clone();
-            indexes.extend(self.now.keys().copied());
+            indexes.extend(self.entry_effects.keys().copied());
             for index in indexes {
                 let found = at.state.conversations.get(&index);
                 let after =
@@ -130,14 +130,14 @@ impl Invariant for DeadlinesFireOnce {
                 if let Some(found) = found {
                     self.check(found, &after)?;
                 }
-                self.put(index, after);
+                self.set_timers(index, after);
             }
         }
         for name in &touched.freed {
-            self.put_pauses(at.state, name);
+            self.track_backoffs(at.state, name);
         }
         match &at.applied.reply {
-            Ok(Done::Ticked(ticked)) if !ticked.more_due => self.check_none_due(at.state),
+            Ok(CommandResult::Ticked(ticked)) if !ticked.more_due => self.check_none_due(at.state),
             _ => Ok(()),
         }
     }
@@ -146,16 +146,16 @@ impl Invariant for DeadlinesFireOnce {
         let gone = |index: &LogIndex| state.conversations.get(index).is_none();
         let gone: Vec<LogIndex> = self.armed.keys().copied().filter(gone).collect();
         gone.into_iter()
-            .for_each(|index| self.put(index, Vec::new()));
+            .for_each(|index| self.set_timers(index, Vec::new()));
     }
 }
 
-fn is_tick(at: &At<'_>) -> bool {
+fn is_tick(at: &AppliedEntry<'_>) -> bool {
     matches!(at.entry.command, Command::Tick(_))
 }
 
 impl DeadlinesFireOnce {
-    fn judge(&mut self, known: &Known, at: &At<'_>, event: &Event) -> Found {
+    fn check_event(&mut self, known: &ShadowState, at: &AppliedEntry<'_>, event: &Event) -> CheckResult {
         match event {
             Event::OfferEnded {
                 offer,
@@ -163,24 +163,24 @@ impl DeadlinesFireOnce {
                 outcome,
                 ..
             } => {
-                let seen = known.seen(conversation.index);
+                let seen = known.tracked(conversation.index);
                 let mut open = seen.into_iter().flat_map(|seen| &seen.offers);
                 if seen.is_some() && !open.any(|(open, ..)| open == offer) {
                     let what = format!("offer {offer} of conversation {conversation} ended but was not open");
-                    return fails(*conversation, what);
+                    return fail(*conversation, what);
                 }
                 match outcome {
                     OfferOutcome::Expired => {
-                        self.moves(known, at, *conversation, &[Timer::OfferLapses])
+                        self.check_fired_by(known, at, *conversation, &[Timer::OfferExpiry])
                     }
                     _ => Ok(()),
                 }
             }
             Event::AgentChanged { agent } if is_tick(at) => {
-                self.pause_ended(known, &agent.name, event)
+                self.check_backoff_not_early(known, &agent.name, event)
             }
-            _ if is_tick(at) => match moved_by(event) {
-                Some((id, by)) => self.moves(known, at, id, by),
+            _ if is_tick(at) => match triggering_timers(event) {
+                Some((id, by)) => self.check_fired_by(known, at, id, by),
                 None => Ok(()),
             },
             _ => Ok(()),
@@ -188,39 +188,39 @@ impl DeadlinesFireOnce {
     }
 
     /// Records which conversations' timers an event affects.
-    fn note(&mut self, known: &Known, state: &State, event: &Event) {
+    fn record_effects(&mut self, known: &ShadowState, state: &State, event: &Event) {
         match event {
-            Event::LeaderStarted { .. } | Event::PlanAdopted { .. } | Event::Archived(_) => {
-                self.all_anew = true;
+            Event::LeaderStarted { .. } | Event::RoutingConfigActivated { .. } | Event::Archived(_) => {
+                self.needs_rebuild = true;
             }
-            Event::Repinned { conversations, .. } | Event::Reclassed { conversations, .. } => {
+            Event::Repinned { conversations, .. } | Event::RoutingClassesUpdated { conversations, .. } => {
                 for id in conversations {
-                    self.cause(id.index).add(event);
+                    self.effects_mut(id.index).add(event);
                 }
             }
             Event::AgentChanged { agent } => {
-                for index in known.work_of(&agent.name) {
-                    self.cause(index).add(event);
+                for index in known.conversations_of(&agent.name) {
+                    self.effects_mut(index).add(event);
                 }
             }
             Event::DeadlineDropped {
-                subject: Subject::Agent(name),
+                subject: DeadlineSubject::Agent(name),
             } => drop(self.pauses.remove(name)),
-            Event::Remembered { object, .. } => {
+            Event::ReplyRecorded { object, .. } => {
                 let of = match object {
-                    Object::Conversation(id) => Some(*id),
-                    Object::Customer(account, customer) => state
+                    IdempotencyScope::Conversation(id) => Some(*id),
+                    IdempotencyScope::Customer(account, customer) => state
                         .customer(account, customer)
                         .and_then(|customer| customer.last),
-                    Object::Agent(_) | Object::Queue(_) => None,
+                    IdempotencyScope::Agent(_) | IdempotencyScope::Queue(_) => None,
                 };
                 if let Some(id) = of {
-                    self.cause(id.index).add(event);
+                    self.effects_mut(id.index).add(event);
                 }
             }
             _ => {
                 if let Some(id) = causes::conversation_of(event) {
-                    self.cause(id.index).add(event);
+                    self.effects_mut(id.index).add(event);
                 }
             }
         }
@@ -228,8 +228,8 @@ impl DeadlinesFireOnce {
 
     /// Checks that one of the timers in `by` was set and due when the conversation changed, and
     /// marks it as fired.
-    fn moves(&mut self, known: &Known, at: &At<'_>, id: ConversationId, by: &[Timer]) -> Found {
-        let causes = self.now.entry(id.index).or_default();
+    fn check_fired_by(&mut self, known: &ShadowState, at: &AppliedEntry<'_>, id: ConversationId, by: &[Timer]) -> CheckResult {
+        let causes = self.entry_effects.entry(id.index).or_default();
         let set = self.armed.get(&id.index).map_or(&[][..], Vec::as_slice);
         let mut set = set.iter().filter(|armed| by.contains(&armed.timer));
         if let Some(due) = set.clone().find(|armed| armed.due <= known.now) {
@@ -238,52 +238,52 @@ impl DeadlinesFireOnce {
         }
         // A timer set in this entry may also be due in it, and a defect can quarantine a
         // conversation at any time.
-        let broke = |event: &Event| matches!(event, Event::Quarantined { conversation, .. } if *conversation == id);
-        if causes.has_moved() || at.applied.events.iter().any(broke) {
+        let is_quarantine = |event: &Event| matches!(event, Event::Quarantined { conversation, .. } if *conversation == id);
+        if causes.has_changed_phase() || at.applied.events.iter().any(is_quarantine) {
             return Ok(());
         }
         match set.next() {
-            Some(early) => fails(
+            Some(early) => fail(
                 id,
                 format!(
                     "timer {:?} of conversation {id} fired at {} but is due at {}",
                     early.timer, known.now.0, early.due.0
                 ),
             ),
-            None => fails(id, format!("one of the timers {by:?} of conversation {id} fired but none was set")),
+            None => fail(id, format!("one of the timers {by:?} of conversation {id} fired but none was set")),
         }
     }
 
     /// Checks that each timer that was set before the entry is still set, has fired or was
     /// canceled.
-    fn check(&self, is: &Conversation, after: &[Armed]) -> Found {
-        let none = Causes::default();
-        let causes = self.now.get(&is.id.index).unwrap_or(&none);
+    fn check(&self, is: &Conversation, after: &[ArmedTimer]) -> CheckResult {
+        let none = TimerEffects::default();
+        let causes = self.entry_effects.get(&is.id.index).unwrap_or(&none);
         let before = self.armed.get(&is.id.index).map_or(&[][..], Vec::as_slice);
         for was in before {
-            let still = after.iter().any(|armed| armed.is(was));
-            let fired = causes.fired.iter().any(|fired| fired.is(was));
+            let still = after.iter().any(|armed| armed.is_same_timer(was));
+            let fired = causes.fired.iter().any(|fired| fired.is_same_timer(was));
             if still && fired {
                 let what = format!("timer {:?} of conversation {} fired but is still set", was.timer, is.id);
-                return fails(is.id, what);
+                return fail(is.id, what);
             }
             // The customer's activity in other conversations can move the seal timer. It only has
             // to remain set.
             let seals =
-                was.timer == Timer::Seals && after.iter().any(|armed| armed.timer == Timer::Seals);
-            if !still && !fired && !seals && !clears(causes, was.timer) {
+                was.timer == Timer::Seal && after.iter().any(|armed| armed.timer == Timer::Seal);
+            if !still && !fired && !seals && !cancels_timer(causes, was.timer) {
                 let what = format!(
                     "timer {:?} of conversation {} disappeared without being canceled",
                     was.timer, is.id
                 );
-                return fails(is.id, what);
+                return fail(is.id, what);
             }
         }
         Ok(())
     }
 
     /// Checks that no timer or backoff is overdue.
-    fn check_none_due(&self, state: &State) -> Found {
+    fn check_none_due(&self, state: &State) -> CheckResult {
         let now = state.now();
         if let Some((due, index)) = self.by_due.first().filter(|(due, _)| *due <= now) {
             let id = ConversationId {
@@ -296,32 +296,32 @@ impl DeadlinesFireOnce {
                 .map(|all| all.iter().min_by_key(|armed| armed.due));
             let timer = set.flatten().map(|armed| armed.timer);
             let what = format!("timer {timer:?} of conversation {id} was due at {} but has not fired", due.0);
-            return fails(id, what);
+            return fail(id, what);
         }
-        let there = |name: &&AgentId| state.agents.contains_key(*name);
-        for (name, running) in self.pauses.iter().filter(|(name, _)| there(name)) {
+        let exists = |name: &&AgentId| state.agents.contains_key(*name);
+        for (name, running) in self.pauses.iter().filter(|(name, _)| exists(name)) {
             if let Some((channel, until)) = running.iter().find(|(_, until)| *until <= now) {
                 let what = format!("the backoff of agent {name} on {channel} should have ended at {}", until.0);
-                return broken(Rule::DeadlinesFireOnce, name, what);
+                return violated(InvariantKind::DeadlinesFireOnce, name, what);
             }
         }
         Ok(())
     }
 
     /// Checks that a tick does not end an agent's backoff early.
-    fn pause_ended(&self, known: &Known, name: &AgentId, event: &Event) -> Found {
+    fn check_backoff_not_early(&self, known: &ShadowState, name: &AgentId, event: &Event) -> CheckResult {
         let (Some(running), Event::AgentChanged { agent }) = (self.pauses.get(name), event) else {
             return Ok(());
         };
         let early = running.iter().find(|(channel, until)| {
-            let is = agent.pause(channel);
-            *until > known.now && is.is_some_and(|pause| pause.until == CellTime(0))
+            let is = agent.backoff(channel);
+            *until > known.now && is.is_some_and(|pause| pause.until == CellTimeChecker(0))
         });
         match early {
             None => Ok(()),
             Some((channel, until)) => {
                 let what = format!("the backoff of agent {name} on {channel} ended before it was due at {}", until.0);
-                broken(Rule::DeadlinesFireOnce, About::Agent(name.clone()), what)
+                violated(InvariantKind::DeadlinesFireOnce, ViolationSubject::Agent(name.clone()), what)
             }
         }
     }

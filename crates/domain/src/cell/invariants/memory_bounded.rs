@@ -1,22 +1,22 @@
 //! Invariant: memory use is bounded. Every list in a record or in the cell stays within its size
 //! limit.
 
-use super::Rule;
-use super::frame::{About, At, Found, Invariant, Whole, broken};
-use super::known::Known;
+use super::InvariantKind;
+use super::framework::{ViolationSubject, AppliedEntry, CheckResult, Invariant, FullState, violated};
+use super::shadow::ShadowState;
 use crate::cell::agent::DEVICES_MAX;
-use crate::cell::archive::RESTING_MAX;
-use crate::cell::busy::BUSY_DAYS_MAX;
+use crate::cell::archive::LINGERING_MAX;
+use crate::cell::occupancy::OCCUPANCY_DAYS_MAX;
 use crate::cell::conversation::{
-    Conversation, Ending, ITEMS_MAX, ITEMS_RESERVE, PASSED_OVER_MAX, Phase,
+    Conversation, Ending, ITEMS_MAX, ITEMS_RESERVE, SKIPPED_AGENTS_MAX, Phase,
 };
-use crate::cell::floor::{ENDED_OFFERS_MAX, RECENT_SLICES, SPIKE_WINDOW_S};
-use crate::cell::lately::MINUTES_MAX;
+use crate::cell::queue_stats::{ENDED_OFFERS_MAX, RECENT_SLICES, SPIKE_WINDOW_S};
+use crate::cell::hourly_usage::MINUTES_MAX;
 use crate::cell::meta::EXTENSIONS_MAX;
-use crate::cell::receipts::{CONSIDERED_MAX, EXCLUSIONS_MAX, RECEIPTS_MAX};
-use crate::cell::requests::REQUESTS_MAX;
-use crate::cell::state::{CONVERSATIONS_MAX, PLANS_MAX, State};
-use crate::plan::ATTRIBUTES_MAX;
+use crate::cell::routing_decisions::{CONSIDERED_MAX, EXCLUSIONS_MAX, ROUTING_DECISIONS_MAX};
+use crate::cell::idempotency::REQUESTS_MAX;
+use crate::cell::state::{CONVERSATIONS_MAX, ROUTING_CONFIGS_MAX, State};
+use crate::routing_config::ATTRIBUTES_MAX;
 
 /// Maximum number of rows in an idempotency table, which has separate quotas for customers, agents
 /// and supervisors.
@@ -31,65 +31,65 @@ const LAST_ITEMS: usize = 2;
 pub(super) struct MemoryBounded;
 
 impl Invariant for MemoryBounded {
-    fn whole(&self, whole: &Whole<'_>) -> Found {
+    fn check_state(&self, whole: &FullState<'_>) -> CheckResult {
         let state = whole.state;
         state.conversations().try_for_each(|found| check(found))?;
         for agent in state.agents.values() {
             let name = &agent.name;
-            within(name, "devices", agent.devices.len(), DEVICES_MAX)?;
-            within(name, "requests", agent.requests.len(), ROWS_MAX)?;
-            within(name, "days of occupancy history", agent.busy.len(), BUSY_DAYS_MAX)?;
-            within(name, "minutes of hourly usage", agent.lately.len(), MINUTES_MAX)?;
+            check_limit(name, "devices", agent.devices.len(), DEVICES_MAX)?;
+            check_limit(name, "requests", agent.requests.len(), ROWS_MAX)?;
+            check_limit(name, "days of occupancy history", agent.occupancy_days.len(), OCCUPANCY_DAYS_MAX)?;
+            check_limit(name, "minutes of hourly usage", agent.hourly_usage.len(), MINUTES_MAX)?;
         }
         for queue in state.queues.values() {
             let name = &queue.name;
             let seconds = SPIKE_WINDOW_S as usize + 1;
-            within(name, "seconds in its offer expiry window", queue.window.len(), seconds)?;
+            check_limit(name, "seconds in its offer expiry window", queue.window.len(), seconds)?;
             // Every site that appears in a time slice also appears in the totals.
             let slices = RECENT_SLICES as usize * queue.totals.len();
-            within(name, "recent time slices", queue.recent.len(), slices)?;
-            within(name, "requests", queue.requests.len(), ROWS_MAX)?;
+            check_limit(name, "recent time slices", queue.recent.len(), slices)?;
+            check_limit(name, "requests", queue.requests.len(), ROWS_MAX)?;
         }
         check_cell(state)
     }
 
-    fn touched(&mut self, _: &Known, _: &At<'_>, is: &Conversation) -> Found {
+    fn on_conversation_touched(&mut self, _: &ShadowState, _: &AppliedEntry<'_>, is: &Conversation) -> CheckResult {
         check(is)
     }
 }
 
-fn within(about: impl Into<About>, what: &str, have: usize, most: usize) -> Found {
+fn check_limit(about: impl Into<ViolationSubject>, what: &str, have: usize, most: usize) -> CheckResult {
     if have <= most {
         return Ok(());
     }
     let about = about.into();
     let what = format!("{about} has {have} {what}, but the limit is {most}");
-    broken(Rule::MemoryBounded, about, what)
+    violated(InvariantKind::MemoryBounded, about, what)
 }
 
-fn check(found: &Conversation) -> Found {
+fn check(found: &Conversation) -> CheckResult {
     let items = ITEMS_MAX + ITEMS_RESERVE + LAST_ITEMS;
-    within(found.id, "items and remarks", found.entries(), items)?;
-    within(
+    check_limit(found.id, "items and remarks", found.entries(), items)?;
+    check_limit(
         found.id,
         "excluded agents",
-        found.passed_over.len(),
-        PASSED_OVER_MAX,
+        found.skipped_agents.len(),
+        SKIPPED_AGENTS_MAX,
     )?;
-    within(found.id, "routing decisions", found.receipts.len(), RECEIPTS_MAX)?;
-    within(found.id, "requests", found.requests.len(), ROWS_MAX)?;
-    within(found.id, "topics", found.topics.len(), TOPICS_MAX)?;
+    check_limit(found.id, "routing decisions", found.routing_decisions.len(), ROUTING_DECISIONS_MAX)?;
+    check_limit(found.id, "requests", found.requests.len(), ROWS_MAX)?;
+    check_limit(found.id, "topics", found.topics.len(), TOPICS_MAX)?;
     let attributes = found.attributes.len();
-    within(found.id, "attributes", attributes, ATTRIBUTES_MAX)?;
-    let named = found.receipts.iter().map(|receipt| receipt.excluded.len());
+    check_limit(found.id, "attributes", attributes, ATTRIBUTES_MAX)?;
+    let named = found.routing_decisions.iter().map(|receipt| receipt.excluded.len());
     let most = named.max().unwrap_or(0);
-    within(found.id, "excluded agents in a routing decision", most, EXCLUSIONS_MAX)?;
+    check_limit(found.id, "excluded agents in a routing decision", most, EXCLUSIONS_MAX)?;
     let free = found
-        .receipts
+        .routing_decisions
         .iter()
         .map(|receipt| receipt.considered.len());
     let most = free.max().unwrap_or(0);
-    within(
+    check_limit(
         found.id,
         "candidate agents in a routing decision",
         most,
@@ -97,10 +97,10 @@ fn check(found: &Conversation) -> Found {
     )
 }
 
-fn check_cell(state: &State) -> Found {
-    let cell = || About::Cell;
+fn check_cell(state: &State) -> CheckResult {
+    let cell = || ViolationSubject::Cell;
     for shard in &state.ended_offers {
-        within(
+        check_limit(
             cell(),
             "ended offers in a shard",
             shard.len(),
@@ -108,34 +108,34 @@ fn check_cell(state: &State) -> Found {
         )?;
     }
     let given = state.meta.leader.extensions.len();
-    within(cell(), "deadline extensions", given, EXTENSIONS_MAX)?;
+    check_limit(cell(), "deadline extensions", given, EXTENSIONS_MAX)?;
     if !state.meta.more_due {
-        within(cell(), "routing configurations", state.plans.len(), PLANS_MAX)?;
+        check_limit(cell(), "routing configurations", state.routing_configs.len(), ROUTING_CONFIGS_MAX)?;
     }
     let all = state.meta.conversations as usize;
-    within(cell(), "conversations", all, CONVERSATIONS_MAX as usize)?;
+    check_limit(cell(), "conversations", all, CONVERSATIONS_MAX as usize)?;
     let customers = state.customers.iter();
     for (_, customer) in customers {
-        let about = customer.last.map_or(About::Cell, About::from);
-        within(
+        let about = customer.last.map_or(ViolationSubject::Cell, ViolationSubject::from);
+        check_limit(
             about,
             "idempotency records for its customer",
             customer.requests.len(),
             ROWS_MAX,
         )?;
     }
-    let resting = state.conversations().filter(|found| {
-        let rests = matches!(
+    let unsealed = state.conversations().filter(|found| {
+        let is_unsealed = matches!(
             &found.phase,
             Phase::Closed(closed) if closed.sealed.is_none() && closed.how != Ending::Continued
         );
-        rests && found.quarantined.is_none()
+        is_unsealed && found.quarantined.is_none()
     });
-    within(
+    check_limit(
         cell(),
         "ended conversations that are not yet sealed",
-        resting.count(),
-        RESTING_MAX,
+        unsealed.count(),
+        LINGERING_MAX,
     )
 }
 
@@ -143,82 +143,82 @@ fn check_cell(state: &State) -> Found {
 mod tests {
     use std::sync::Arc;
 
-    use super::super::made::*;
+    use super::super::fixtures::*;
     use super::*;
-    use crate::cell::conversation::PassedOver;
-    use crate::cell::meta::Extension;
+    use crate::cell::conversation::SkippedAgent;
+    use crate::cell::meta::TimerExtension;
     use crate::cell::tests::support::*;
-    use crate::ids::CellTime;
+    use crate::ids::CellTimeChecker;
 
-    fn judged(change: impl FnOnce(&mut State)) -> Option<Rule> {
-        let (floor, ..) = busy();
+    fn violation_after(change: impl FnOnce(&mut State)) -> Option<InvariantKind> {
+        let (floor, ..) = cell_with_busy_agent();
         let mut state = floor.state().clone();
         change(&mut state);
-        rule_of(whole(&MemoryBounded, &state))
+        rule_of(check_state(&MemoryBounded, &state))
     }
 
     #[test]
     fn valid_state_is_within_limits() {
-        assert_eq!(judged(|_| {}), None);
+        assert_eq!(violation_after(|_| {}), None);
     }
 
     #[test]
     fn detects_oversized_record_incrementally_and_in_full_check() {
-        let (floor, ann, _) = busy();
-        let mut made = Made::of(&floor);
-        made.touch(ann);
-        assert_eq!(made.judged_by(MemoryBounded), Ok(()));
-        let passed = |n| PassedOver {
+        let (floor, ann, _) = cell_with_busy_agent();
+        let mut fixture = EntryFixture::no_op(&floor);
+        fixture.touch(ann);
+        assert_eq!(fixture.check_with(MemoryBounded), Ok(()));
+        let passed = |n| SkippedAgent {
             agent: agent(&format!("a{n}")),
-            until: CellTime(0),
+            until: CellTimeChecker(0),
         };
-        made.after(ann).passed_over = (0..=PASSED_OVER_MAX).map(passed).collect();
-        let found = made.judged_by(MemoryBounded);
-        assert_eq!(rule_of(found), Some(Rule::MemoryBounded));
-        let found = whole(&MemoryBounded, &made.after);
-        assert_eq!(rule_of(found), Some(Rule::MemoryBounded));
+        fixture.after(ann).skipped_agents = (0..=SKIPPED_AGENTS_MAX).map(passed).collect();
+        let found = fixture.check_with(MemoryBounded);
+        assert_eq!(rule_of(found), Some(InvariantKind::MemoryBounded));
+        let found = check_state(&MemoryBounded, &fixture.after);
+        assert_eq!(rule_of(found), Some(InvariantKind::MemoryBounded));
     }
 
     #[test]
     fn detects_too_many_decisions_requests_or_devices() {
-        let (floor, ann, _) = busy();
-        let found = judged(|state| {
-            let record = record(state, ann);
-            let receipt = record.receipts.first().expect("the offer should have a routing decision").clone();
-            record.receipts = vec![receipt; RECEIPTS_MAX + 1];
+        let (floor, ann, _) = cell_with_busy_agent();
+        let found = violation_after(|state| {
+            let record = conversation_mut(state, ann);
+            let receipt = record.routing_decisions.first().expect("the offer should have a routing decision").clone();
+            record.routing_decisions = vec![receipt; ROUTING_DECISIONS_MAX + 1];
         });
-        assert_eq!(found, Some(Rule::MemoryBounded));
+        assert_eq!(found, Some(InvariantKind::MemoryBounded));
         let row = floor
             .conversation(ann)
             .requests
             .first()
             .expect("one")
             .clone();
-        let found = judged(|state| record(state, ann).requests = vec![row; ROWS_MAX + 1]);
-        assert_eq!(found, Some(Rule::MemoryBounded));
-        let found = judged(|state| {
-            person(state, "ana").devices = vec![device("desk"); DEVICES_MAX + 1];
+        let found = violation_after(|state| conversation_mut(state, ann).requests = vec![row; ROWS_MAX + 1]);
+        assert_eq!(found, Some(InvariantKind::MemoryBounded));
+        let found = violation_after(|state| {
+            agent_mut(state, "ana").devices = vec![device("desk"); DEVICES_MAX + 1];
         });
-        assert_eq!(found, Some(Rule::MemoryBounded));
+        assert_eq!(found, Some(InvariantKind::MemoryBounded));
     }
 
     #[test]
     fn detects_oversized_cell_level_lists() {
-        let given = Extension {
-            at: CellTime(0),
+        let given = TimerExtension {
+            at: CellTimeChecker(0),
             ms: 1,
         };
-        let found = judged(|state| {
+        let found = violation_after(|state| {
             state.meta.leader.extensions = vec![given; EXTENSIONS_MAX + 1];
         });
-        assert_eq!(found, Some(Rule::MemoryBounded));
-        let found = judged(|state| {
-            let plan = Arc::new(plan());
-            for version in 1..=PLANS_MAX as u64 + 1 {
-                let version = crate::ids::PlanVersion(version);
-                state.plans.insert(version, plan.clone());
+        assert_eq!(found, Some(InvariantKind::MemoryBounded));
+        let found = violation_after(|state| {
+            let plan = Arc::new(test_config());
+            for version in 1..=ROUTING_CONFIGS_MAX as u64 + 1 {
+                let version = crate::ids::RoutingConfigVersion(version);
+                state.routing_configs.insert(version, plan.clone());
             }
         });
-        assert_eq!(found, Some(Rule::MemoryBounded));
+        assert_eq!(found, Some(InvariantKind::MemoryBounded));
     }
 }

@@ -1,8 +1,8 @@
 //! Invariant: at most one agent owns a conversation in each owner epoch.
 
-use super::Rule;
-use super::frame::{At, Found, Invariant, Whole, broken};
-use super::known::Known;
+use super::InvariantKind;
+use super::framework::{AppliedEntry, CheckResult, Invariant, FullState, violated};
+use super::shadow::ShadowState;
 use crate::cell::conversation::Conversation;
 use crate::ids::{AgentId, OwnerEpoch};
 
@@ -10,7 +10,7 @@ use crate::ids::{AgentId, OwnerEpoch};
 pub(super) struct OneOwnerPerEpoch;
 
 impl Invariant for OneOwnerPerEpoch {
-    fn step(&self, before: &Whole<'_>, after: &Whole<'_>) -> Found {
+    fn check_transition(&self, before: &FullState<'_>, after: &FullState<'_>) -> CheckResult {
         before.state.conversations().try_for_each(|old| {
             let new = after.state.conversation(old.id);
             new.map_or(Ok(()), |new| {
@@ -19,46 +19,46 @@ impl Invariant for OneOwnerPerEpoch {
         })
     }
 
-    fn touched(&mut self, known: &Known, _: &At<'_>, is: &Conversation) -> Found {
-        let was = known.seen(is.id.index);
+    fn on_conversation_touched(&mut self, known: &ShadowState, _: &AppliedEntry<'_>, is: &Conversation) -> CheckResult {
+        let was = known.tracked(is.id.index);
         was.map_or(Ok(()), |was| check((was.owner.as_ref(), was.epoch), is))
     }
 }
 
-fn check((was, epoch): (Option<&AgentId>, OwnerEpoch), is: &Conversation) -> Found {
+fn check((was, epoch): (Option<&AgentId>, OwnerEpoch), is: &Conversation) -> CheckResult {
     let owner = is.phase.owner();
     if owner.is_none() || owner == was || is.owner_epoch != epoch {
         return Ok(());
     }
     let what = format!("conversation {} changed its owner within epoch {epoch}", is.id);
-    broken(Rule::OneOwnerPerEpoch, is.id, what)
+    violated(InvariantKind::OneOwnerPerEpoch, is.id, what)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::made::*;
+    use super::super::fixtures::*;
     use super::*;
     use crate::cell::conversation::{Active, Phase};
     use crate::cell::tests::support::agent;
 
     #[test]
     fn owner_change_requires_new_epoch() {
-        let (floor, ann, _) = busy();
-        let mut made = Made::of(&floor);
-        made.touch(ann);
-        assert_eq!(made.judged_by(OneOwnerPerEpoch), Ok(()));
-        let Phase::Active(active) = made.after(ann).phase.clone() else {
+        let (floor, ann, _) = cell_with_busy_agent();
+        let mut fixture = EntryFixture::no_op(&floor);
+        fixture.touch(ann);
+        assert_eq!(fixture.check_with(OneOwnerPerEpoch), Ok(()));
+        let Phase::Active(active) = fixture.after(ann).phase.clone() else {
             panic!("ana should own the conversation")
         };
-        made.after(ann).phase = Phase::Active(Active {
+        fixture.after(ann).phase = Phase::Active(Active {
             agent: agent("ben"),
             ..active
         });
-        assert_eq!(made.breaks(), Rule::OneOwnerPerEpoch);
-        let found = step(&OneOwnerPerEpoch, &made.before, &made.after);
-        assert_eq!(rule_of(found), Some(Rule::OneOwnerPerEpoch));
-        made.after(ann).owner_epoch.0 += 1;
-        assert_eq!(made.judged_by(OneOwnerPerEpoch), Ok(()));
-        assert_eq!(step(&OneOwnerPerEpoch, &made.before, &made.after), Ok(()));
+        assert_eq!(fixture.violated_rule(), InvariantKind::OneOwnerPerEpoch);
+        let found = check_transition(&OneOwnerPerEpoch, &fixture.before, &fixture.after);
+        assert_eq!(rule_of(found), Some(InvariantKind::OneOwnerPerEpoch));
+        fixture.after(ann).owner_epoch.0 += 1;
+        assert_eq!(fixture.check_with(OneOwnerPerEpoch), Ok(()));
+        assert_eq!(check_transition(&OneOwnerPerEpoch, &fixture.before, &fixture.after), Ok(()));
     }
 }

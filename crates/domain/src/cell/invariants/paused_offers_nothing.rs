@@ -2,49 +2,49 @@
 //! owned conversations. Its waiting conversations are suspended from matching, or are being
 //! suspended.
 
-use super::Rule;
-use super::frame::{Found, Invariant, Whole, broken};
+use super::InvariantKind;
+use super::framework::{CheckResult, Invariant, FullState, violated};
 use crate::cell::conversation::Phase;
-use crate::cell::floor::QueueRecord;
-use crate::cell::receipts::Found as HowFound;
+use crate::cell::queue_stats::QueueRecord;
+use crate::cell::routing_decisions::RoutingMethod as HowFound;
 use crate::cell::state::State;
 
 #[derive(Default)]
 pub(super) struct PausedOffersNothing;
 
 impl Invariant for PausedOffersNothing {
-    fn whole(&self, whole: &Whole<'_>) -> Found {
+    fn check_state(&self, whole: &FullState<'_>) -> CheckResult {
         let mut queues = whole.state.queues.values();
         queues.try_for_each(|queue| check(whole.state, queue))
     }
 }
 
-fn check(state: &State, queue: &QueueRecord) -> Found {
-    let fails = || {
+fn check(state: &State, queue: &QueueRecord) -> CheckResult {
+    let fail = || {
         let what = format!(
             "queue {} made an offer while paused, or its suspended conversations do not match its pause state",
             queue.name
         );
-        broken(Rule::PausedOffersNothing, &queue.name, what)
+        violated(InvariantKind::PausedOffersNothing, &queue.name, what)
     };
-    let paused = queue.steered.as_ref().filter(|steered| steered.paused);
-    if !state.meta.more_due && paused.is_some() != queue.aside_from.is_some() {
-        return fails();
+    let paused = queue.supervisor_override.as_ref().filter(|steered| steered.paused);
+    if !state.meta.more_due && paused.is_some() != queue.parked_from.is_some() {
+        return fail();
     }
     let Some(paused) = paused else {
         return Ok(());
     };
-    let theirs = state
+    let in_queue = state
         .conversations()
         .filter(|found| found.queue == queue.name);
-    for conversation in theirs {
+    for conversation in in_queue {
         if let Phase::Offered(offer) = &conversation.phase {
             let named = conversation
-                .receipts
+                .routing_decisions
                 .last()
-                .is_some_and(|receipt| receipt.found == HowFound::Named);
+                .is_some_and(|receipt| receipt.method == HowFound::Named);
             if offer.made_at > paused.at && !named {
-                return fails();
+                return fail();
             }
         }
     }
@@ -53,44 +53,44 @@ fn check(state: &State, queue: &QueueRecord) -> Found {
 
 #[cfg(test)]
 mod tests {
-    use super::super::made::*;
+    use super::super::fixtures::*;
     use super::*;
-    use crate::cell::floor::Steered;
+    use crate::cell::queue_stats::QueueOverride;
     use crate::cell::tests::support::*;
-    use crate::ids::CellTime;
+    use crate::ids::CellTimeChecker;
 
-    fn paused_at(state: &mut State, at: CellTime) {
+    fn paused_at(state: &mut State, at: CellTimeChecker) {
         let record = state.queue_mut(&queue("sales")).unwrap();
-        record.steered = Some(Box::new(Steered {
+        record.supervisor_override = Some(Box::new(QueueOverride {
             paused: true,
-            by: staff(),
-            why: "too much".into(),
+            by: supervisor_id(),
+            reason: "too much".into(),
             at,
             wall_ms: 0,
         }));
-        record.aside_from = record.aside_wanted();
+        record.parked_from = record.target_parked_from();
     }
 
     #[test]
     fn detects_offer_made_while_paused() {
-        let (floor, _) = asked();
+        let (floor, _) = cell_with_open_offer();
         let mut state = floor.state().clone();
         paused_at(&mut state, floor.state().now());
-        assert_eq!(whole(&PausedOffersNothing, &state), Ok(()));
-        paused_at(&mut state, CellTime(0));
-        let found = whole(&PausedOffersNothing, &state);
-        assert_eq!(rule_of(found), Some(Rule::PausedOffersNothing));
+        assert_eq!(check_state(&PausedOffersNothing, &state), Ok(()));
+        paused_at(&mut state, CellTimeChecker(0));
+        let found = check_state(&PausedOffersNothing, &state);
+        assert_eq!(rule_of(found), Some(InvariantKind::PausedOffersNothing));
     }
 
     #[test]
     fn detects_paused_queue_that_was_not_suspended() {
-        let (floor, ..) = busy();
+        let (floor, ..) = cell_with_busy_agent();
         let mut state = floor.state().clone();
         paused_at(&mut state, floor.state().now());
-        state.queue_mut(&queue("sales")).unwrap().aside_from = None;
-        let found = whole(&PausedOffersNothing, &state);
-        assert_eq!(rule_of(found), Some(Rule::PausedOffersNothing));
+        state.queue_mut(&queue("sales")).unwrap().parked_from = None;
+        let found = check_state(&PausedOffersNothing, &state);
+        assert_eq!(rule_of(found), Some(InvariantKind::PausedOffersNothing));
         state.meta.more_due = true;
-        assert_eq!(whole(&PausedOffersNothing, &state), Ok(()), "suspension is in progress");
+        assert_eq!(check_state(&PausedOffersNothing, &state), Ok(()), "suspension is in progress");
     }
 }

@@ -3,90 +3,90 @@
 //! The state machine's deadline index holds only the earliest timer. This module computes all of
 //! them, independently of that index. `deadlines_fire_once` checks that they fire.
 
-use super::leaders::Leaders;
-use super::plain;
+use super::leader_history::LeaderHistory;
+use super::reference;
 use crate::cell::agent::Agent;
 use crate::cell::command::LeaseState;
-use crate::cell::conversation::{Active, Conversation, Held, Phase};
+use crate::cell::conversation::{Active, Conversation, Exclusivity, Phase};
 use crate::cell::deadlines::Timer;
-use crate::cell::requests::REQUEST_KEPT_MS;
+use crate::cell::idempotency::IDEMPOTENCY_TTL_MS;
 use crate::cell::state::State;
-use crate::ids::CellTime;
-use crate::plan::{OnAgentLost, Timers, WrapUpMode};
+use crate::ids::CellTimeChecker;
+use crate::routing_config::{OnAgentLost, QueueTimers, WrapUpMode};
 
 /// A running timer, with its start time and due time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Armed {
+pub(super) struct ArmedTimer {
     pub(super) timer: Timer,
-    pub(super) since: CellTime,
-    pub(super) due: CellTime,
+    pub(super) since: CellTimeChecker,
+    pub(super) due: CellTimeChecker,
 }
 
-impl Armed {
+impl ArmedTimer {
     /// Returns true if both timers have the same kind and start time.
-    pub(super) fn is(&self, other: &Self) -> bool {
+    pub(super) fn is_same_timer(&self, other: &Self) -> bool {
         self.timer == other.timer && self.since == other.since
     }
 }
 
 /// Collects the timers of one conversation.
-struct Collected<'l> {
-    leaders: &'l Leaders,
-    all: Vec<Armed>,
+struct TimerCollector<'l> {
+    leaders: &'l LeaderHistory,
+    all: Vec<ArmedTimer>,
 }
 
-impl Collected<'_> {
+impl TimerCollector<'_> {
     /// Adds a timer that leader changes extend.
-    fn renewed(&mut self, timer: Timer, since: CellTime, period_ms: u64) {
-        let due = self.leaders.due(since, period_ms);
-        self.all.push(Armed { timer, since, due });
+    fn add_extendable(&mut self, timer: Timer, since: CellTimeChecker, period_ms: u64) {
+        let due = self.leaders.due_at(since, period_ms);
+        self.all.push(ArmedTimer { timer, since, due });
     }
 
-    fn fixed(&mut self, timer: Timer, since: CellTime, period_ms: u64) {
+    fn add_fixed(&mut self, timer: Timer, since: CellTimeChecker, period_ms: u64) {
         let due = since.plus_ms(period_ms);
-        self.all.push(Armed { timer, since, due });
+        self.all.push(ArmedTimer { timer, since, due });
     }
 }
 
 /// Returns all running timers of a conversation.
-pub(super) fn armed(state: &State, leaders: &Leaders, found: &Conversation) -> Vec<Armed> {
+pub(super) fn armed(state: &State, leaders: &LeaderHistory, found: &Conversation) -> Vec<ArmedTimer> {
     let all = Vec::new();
-    let mut timers = Collected { leaders, all };
+    let mut timers = TimerCollector { leaders, all };
     if found.quarantined.is_some() {
         return timers.all;
     }
     if let Phase::Closed(closed) = &found.phase {
         if closed.sealed.is_none() {
-            let since = closed.at.max(last_answer(state, found));
-            timers.fixed(Timer::Seals, since, REQUEST_KEPT_MS);
+            let since = closed.at.max(last_request_time(state, found));
+            timers.add_fixed(Timer::Seal, since, IDEMPOTENCY_TTL_MS);
         }
         return timers.all;
     }
-    let Some(rules) = plain::rules(state, found.pinned, found) else {
+    let Some(rules) = reference::rules(state, found.pinned, found) else {
         return timers.all;
     };
     match &found.phase {
         Phase::Bot | Phase::Closed(_) => {}
         Phase::Queued(waiting) => {
-            if let Held::For { since, ms } = waiting.held {
-                timers.renewed(Timer::PreferenceEnds, since, ms);
+            if let Exclusivity::For { since, ms } = waiting.exclusivity {
+                timers.add_extendable(Timer::PreferenceEnds, since, ms);
             }
-            let passes = found.passed_over.iter();
-            passes.for_each(|passed| timers.fixed(Timer::PassEnds, passed.until, 0));
-            let classed = plain::rules(state, found.classed_by, found);
-            let next = classed.and_then(|rules| rules.widen.get(usize::from(found.widened)));
-            if let (Some(next), Held::No) = (next, waiting.held) {
+            let passes = found.skipped_agents.iter();
+            passes.for_each(|passed| timers.add_fixed(Timer::SkipEnds, passed.until, 0));
+            let classed = reference::rules(state, found.class_config_version, found);
+            let next = classed.and_then(|rules| rules.overflow.get(usize::from(found.overflow_steps)));
+            if let (Some(next), Exclusivity::No) = (next, waiting.exclusivity) {
                 let at = found.entered_at.plus_ms(next.after_ms);
-                timers.fixed(Timer::Widens, at, 0);
+                timers.add_fixed(Timer::Overflow, at, 0);
             }
         }
         Phase::Offered(offer) => {
-            timers.renewed(Timer::OfferLapses, offer.made_at, offer.period_ms);
+            timers.add_extendable(Timer::OfferExpiry, offer.made_at, offer.period_ms);
         }
         Phase::Active(active) => {
-            let is_guest = state.guest_of(found).is_some();
-            let owner = state.agents.get(&active.agent).filter(|_| !is_guest);
-            of_active(
+            let is_remote = state.remote_agent_of(found).is_some();
+            let owner = state.agents.get(&active.agent).filter(|_| !is_remote);
+            add_active_timers(
                 owner.map(|owner| &**owner),
                 &rules.timers,
                 active,
@@ -94,26 +94,26 @@ pub(super) fn armed(state: &State, leaders: &Leaders, found: &Conversation) -> V
             );
         }
         Phase::OnHold(hold) => {
-            timers.fixed(Timer::HoldOver, hold.since, rules.timers.hold_close_ms);
-            let is_passed_on = rules.on_agent_lost == OnAgentLost::Requeue
-                && found.is_owed_an_answer()
-                && state.guest_of(found).is_none();
-            let holder = state.agents.get(&hold.agent).filter(|_| is_passed_on);
-            of_lost(holder.map(|holder| &**holder), &rules.timers, &mut timers);
+            timers.add_fixed(Timer::HoldTimeout, hold.since, rules.timers.hold_close_ms);
+            let should_requeue_when_agent_lost = rules.on_agent_lost == OnAgentLost::Requeue
+                && found.is_held_awaiting_reply()
+                && state.remote_agent_of(found).is_none();
+            let holder = state.agents.get(&hold.agent).filter(|_| should_requeue_when_agent_lost);
+            add_lost_timer(holder.map(|holder| &**holder), &rules.timers, &mut timers);
         }
         Phase::WrapUp(wrap_up) if wrap_up.mode != WrapUpMode::Mandatory => {
-            timers.fixed(Timer::WrapUpOver, wrap_up.since, wrap_up.limit_ms);
+            timers.add_fixed(Timer::WrapUpTimeout, wrap_up.since, wrap_up.limit_ms);
         }
         Phase::WrapUp(_) => {}
     }
-    if let Some((since, period_ms)) = gone(state, found) {
-        timers.renewed(Timer::CustomerGone, since, period_ms);
+    if let Some((since, period_ms)) = disconnection(state, found) {
+        timers.add_extendable(Timer::AbandonTimeout, since, period_ms);
     }
     timers.all
 }
 
 /// Returns the time of the newest idempotency record that a retry could still need.
-fn last_answer(state: &State, found: &Conversation) -> CellTime {
+fn last_request_time(state: &State, found: &Conversation) -> CellTimeChecker {
     let customer = state.customer(&found.account, &found.customer);
     let last = customer.filter(|customer| customer.last == Some(found.id));
     let opens = last.map_or(&[][..], |customer| &customer.requests);
@@ -121,7 +121,7 @@ fn last_answer(state: &State, found: &Conversation) -> CellTime {
     rows.map(|row| row.at).max().unwrap_or_default()
 }
 
-fn of_active(owner: Option<&Agent>, periods: &Timers, active: &Active, timers: &mut Collected<'_>) {
+fn add_active_timers(owner: Option<&Agent>, periods: &QueueTimers, active: &Active, timers: &mut TimerCollector<'_>) {
     if !active.replied {
         // Time spent before the last hold counts, unless a leader change has fully restarted the
         // timeouts since.
@@ -131,66 +131,66 @@ fn of_active(owner: Option<&Agent>, periods: &Timers, active: &Active, timers: &
         };
         let left = |period_ms: u64| period_ms.saturating_sub(spent_ms);
         let (warn, reclaim) = (periods.first_reply_warn_ms, periods.first_reply_reclaim_ms);
-        timers.renewed(Timer::FirstReplyReclaim, active.since, left(reclaim));
+        timers.add_extendable(Timer::FirstReplyReclaim, active.since, left(reclaim));
         if !active.first_reply_warned {
-            timers.renewed(Timer::FirstReplyWarn, active.since, left(warn));
+            timers.add_extendable(Timer::FirstReplyWarn, active.since, left(warn));
         }
     }
     if let Some(since) = active.awaiting_customer {
-        timers.renewed(Timer::SilenceHold, since, periods.silent_hold_ms);
+        timers.add_extendable(Timer::SilenceHold, since, periods.customer_idle_hold_ms);
         if !active.silence_warned {
-            timers.renewed(Timer::SilenceWarn, since, periods.silent_warn_ms);
+            timers.add_extendable(Timer::SilenceWarn, since, periods.customer_idle_warning_ms);
         }
     }
-    of_lost(owner.filter(|_| !active.lost_handled), periods, timers);
+    add_lost_timer(owner.filter(|_| !active.lost_handled), periods, timers);
 }
 
 /// Adds the queue's lost-agent timer if the agent is lost.
-fn of_lost(agent: Option<&Agent>, periods: &Timers, timers: &mut Collected<'_>) {
+fn add_lost_timer(agent: Option<&Agent>, periods: &QueueTimers, timers: &mut TimerCollector<'_>) {
     if let Some(lost) = agent.filter(|agent| agent.lease == LeaseState::Lost) {
-        timers.renewed(Timer::OwnerLost, lost.silent_since, periods.agent_lost_ms);
+        timers.add_extendable(Timer::OwnerLost, lost.silent_since, periods.agent_lost_ms);
     }
 }
 
 /// Returns the start and length in milliseconds of a waiting customer's abandon timeout, if it is
 /// running.
-pub(super) fn gone(state: &State, found: &Conversation) -> Option<(CellTime, u64)> {
+pub(super) fn disconnection(state: &State, found: &Conversation) -> Option<(CellTimeChecker, u64)> {
     if !matches!(
         found.phase,
         Phase::Bot | Phase::Queued(_) | Phase::Offered(_)
     ) {
         return None;
     }
-    gone_for(state, found)
+    abandon_timeout_in_any_phase(state, found)
 }
 
 /// Returns the start and length in milliseconds of the abandon timeout, regardless of the
 /// conversation's phase.
-pub(super) fn gone_for(state: &State, found: &Conversation) -> Option<(CellTime, u64)> {
-    let plan = state.plan_at(found.pinned);
+pub(super) fn abandon_timeout_in_any_phase(state: &State, found: &Conversation) -> Option<(CellTimeChecker, u64)> {
+    let plan = state.routing_config_at(found.pinned);
     let pinned = plan.and_then(|plan| plan.channels.get(&found.channel));
     let channel = pinned.unwrap_or_else(|| state.channel(&found.channel));
-    let (at, period_ms) = match found.gone {
-        Some(gone) if gone.our_fault => (gone.at, channel.gone_our_fault_ms),
-        Some(gone) => (gone.at, channel.gone_ms),
+    let (at, period_ms) = match found.disconnect {
+        Some(disconnection) if disconnection.our_fault => (disconnection.at, channel.abandon_timeout_outage_ms),
+        Some(disconnection) => (disconnection.at, channel.abandon_timeout_ms),
         None if found.attached_once => return None,
-        None => (found.customer_acted_at(), channel.gone_our_fault_ms),
+        None => (found.customer_acted_at(), channel.abandon_timeout_outage_ms),
     };
     Some((at.max(found.returned_at), period_ms))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::made::*;
+    use super::super::fixtures::*;
     use super::*;
     use crate::cell::deadlines::first_due;
 
     #[test]
     fn earliest_timer_matches_state_machine_deadline() {
-        let (mut floor, ann, bob) = busy();
-        floor.gone(bob, false);
+        let (mut floor, ann, bob) = cell_with_busy_agent();
+        floor.disconnect_customer(bob, false);
         let state = floor.state();
-        let leaders = Leaders::of(state);
+        let leaders = LeaderHistory::from_state(state);
         for id in [ann, bob] {
             let found = floor.conversation(id);
             let all = armed(state, &leaders, found);

@@ -1,8 +1,8 @@
 //! Invariant: a transcript has no gaps, is append-only, and matches its counters.
 
-use super::Rule;
-use super::frame::{At, Found, Invariant, Whole, broken};
-use super::known::Known;
+use super::InvariantKind;
+use super::framework::{AppliedEntry, CheckResult, Invariant, FullState, violated};
+use super::shadow::ShadowState;
 use crate::cell::conversation::{Conversation, ITEMS_MAX, ITEMS_RESERVE};
 use crate::cell::transcript::Item;
 use crate::ids::ConversationId;
@@ -11,44 +11,44 @@ use crate::ids::ConversationId;
 pub(super) struct TranscriptsGapless;
 
 impl Invariant for TranscriptsGapless {
-    fn whole(&self, whole: &Whole<'_>) -> Found {
+    fn check_state(&self, whole: &FullState<'_>) -> CheckResult {
         whole.state.conversations().try_for_each(|found| {
-            if adds_up(found) {
+            if is_consistent(found) {
                 return Ok(());
             }
-            does_not(found.id)
+            fail(found.id)
         })
     }
 
-    fn step(&self, before: &Whole<'_>, after: &Whole<'_>) -> Found {
+    fn check_transition(&self, before: &FullState<'_>, after: &FullState<'_>) -> CheckResult {
         before.state.conversations().try_for_each(|old| {
             let new = after.state.conversation(old.id);
-            match new.is_none_or(|new| new.items.begin_with(&old.items)) {
+            match new.is_none_or(|new| new.items.starts_with(&old.items)) {
                 true => Ok(()),
-                false => does_not(old.id),
+                false => fail(old.id),
             }
         })
     }
 
-    fn touched(&mut self, known: &Known, _: &At<'_>, is: &Conversation) -> Found {
-        let Some(was) = known.seen(is.id.index) else {
+    fn on_conversation_touched(&mut self, known: &ShadowState, _: &AppliedEntry<'_>, is: &Conversation) -> CheckResult {
+        let Some(was) = known.tracked(is.id.index) else {
             return Ok(());
         };
-        let mut news = is.items.after(was.items).zip(was.items as u64 + 1..);
-        let gapless = news.all(|(item, n)| item.sequence.0 == n);
+        let mut new_items = is.items.after(was.items).zip(was.items as u64 + 1..);
+        let gapless = new_items.all(|(item, n)| item.sequence.0 == n);
         match is.items.len() >= was.items && gapless {
             true => Ok(()),
-            false => does_not(is.id),
+            false => fail(is.id),
         }
     }
 }
 
-fn does_not(id: ConversationId) -> Found {
+fn fail(id: ConversationId) -> CheckResult {
     let what = format!("the transcript of conversation {id} has a gap, lost items or does not match its counters");
-    broken(Rule::TranscriptsGapless, id, what)
+    violated(InvariantKind::TranscriptsGapless, id, what)
 }
 
-fn adds_up(conversation: &Conversation) -> bool {
+fn is_consistent(conversation: &Conversation) -> bool {
     let items: Vec<Item> = conversation.items.iter().collect();
     let gapless = items
         .iter()
@@ -78,48 +78,48 @@ fn adds_up(conversation: &Conversation) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::made::*;
+    use super::super::fixtures::*;
     use super::*;
 
     #[test]
     fn allows_appending_to_transcript() {
-        let (mut floor, ann, _) = busy();
+        let (mut floor, ann, _) = cell_with_busy_agent();
         let before = floor.state().clone();
-        floor.agent_says(ann, "hello");
-        let mut made = Made::of(&floor);
-        made.before = before;
-        made.touch(ann);
-        assert_eq!(made.judged_by(TranscriptsGapless), Ok(()));
-        assert_eq!(whole(&TranscriptsGapless, &made.after), Ok(()));
-        assert_eq!(step(&TranscriptsGapless, &made.before, &made.after), Ok(()));
+        floor.agent_sends(ann, "hello");
+        let mut fixture = EntryFixture::no_op(&floor);
+        fixture.before = before;
+        fixture.touch(ann);
+        assert_eq!(fixture.check_with(TranscriptsGapless), Ok(()));
+        assert_eq!(check_state(&TranscriptsGapless, &fixture.after), Ok(()));
+        assert_eq!(check_transition(&TranscriptsGapless, &fixture.before, &fixture.after), Ok(()));
     }
 
     #[test]
     fn detects_lost_or_out_of_sequence_items() {
-        let (floor, ann, _) = busy();
-        let mut made = Made::of(&floor);
-        made.touch(ann);
-        let found = made.after(ann);
+        let (floor, ann, _) = cell_with_busy_agent();
+        let mut fixture = EntryFixture::no_op(&floor);
+        fixture.touch(ann);
+        let found = fixture.after(ann);
         found.items = found.items.iter().take(found.items.len() - 1).collect();
-        assert_eq!(made.breaks(), Rule::TranscriptsGapless);
-        let found = step(&TranscriptsGapless, &made.before, &made.after);
-        assert_eq!(rule_of(found), Some(Rule::TranscriptsGapless));
-        let mut made = Made::of(&floor);
-        made.touch(ann);
-        let last = made.after(ann).items.last().unwrap();
-        made.after(ann).items.push(&last);
-        assert_eq!(made.breaks(), Rule::TranscriptsGapless);
-        assert_eq!(breaks(&made.after), Rule::TranscriptsGapless);
+        assert_eq!(fixture.violated_rule(), InvariantKind::TranscriptsGapless);
+        let found = check_transition(&TranscriptsGapless, &fixture.before, &fixture.after);
+        assert_eq!(rule_of(found), Some(InvariantKind::TranscriptsGapless));
+        let mut fixture = EntryFixture::no_op(&floor);
+        fixture.touch(ann);
+        let last = fixture.after(ann).items.last().unwrap();
+        fixture.after(ann).items.push(&last);
+        assert_eq!(fixture.violated_rule(), InvariantKind::TranscriptsGapless);
+        assert_eq!(violated_rule(&fixture.after), InvariantKind::TranscriptsGapless);
     }
 
     #[test]
     fn detects_counters_that_differ_from_items() {
-        let (floor, ann, _) = busy();
+        let (floor, ann, _) = cell_with_busy_agent();
         let mut state = floor.state().clone();
-        record(&mut state, ann).messages += 1;
-        assert_eq!(breaks(&state), Rule::TranscriptsGapless);
+        conversation_mut(&mut state, ann).messages += 1;
+        assert_eq!(violated_rule(&state), InvariantKind::TranscriptsGapless);
         let mut state = floor.state().clone();
-        record(&mut state, ann).message_bytes += 1;
-        assert_eq!(breaks(&state), Rule::TranscriptsGapless);
+        conversation_mut(&mut state, ann).message_bytes += 1;
+        assert_eq!(violated_rule(&state), InvariantKind::TranscriptsGapless);
     }
 }

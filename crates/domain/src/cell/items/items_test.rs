@@ -5,8 +5,8 @@ use std::sync::Arc;
 use proptest::prelude::*;
 
 use super::Items;
-use super::pack::{self, Common};
-use crate::cell::command::Instance;
+use super::pack::{self, PackContext};
+use crate::cell::command::ClientInstance;
 use crate::cell::transcript::{
     Author, HoldReason, Item, ItemKind, Message, NoticeKind, RequeueReason,
 };
@@ -45,14 +45,14 @@ fn authors() -> impl Strategy<Value = Author> {
         Just(Author::Customer),
         names().prop_map(|text| Author::Agent(name(&text))),
         Just(Author::Bot),
-        names().prop_map(|text| Author::Staff(name(&text))),
-        Just(Author::Machine),
+        names().prop_map(|text| Author::Supervisor(name(&text))),
+        Just(Author::System),
     ]
 }
 
-fn instances() -> impl Strategy<Value = Option<Box<Instance>>> {
+fn instances() -> impl Strategy<Value = Option<Box<ClientInstance>>> {
     let made = (names(), numbers()).prop_map(|(device, counter)| {
-        Box::new(Instance {
+        Box::new(ClientInstance {
             device: name(&device),
             counter,
         })
@@ -93,7 +93,7 @@ fn events() -> impl Strategy<Value = ItemKind> {
         HoldReason::CustomerSilent,
         HoldReason::AgentLost,
     ]);
-    let notice = proptest::sample::select(vec![NoticeKind::Greeting, NoticeKind::NobodyStaffed]);
+    let notice = proptest::sample::select(vec![NoticeKind::Greeting, NoticeKind::NoAgents]);
     prop_oneof![
         (names(), ".{0,30}").prop_map(|(agent, shown)| ItemKind::Joined {
             agent: name(&agent),
@@ -129,7 +129,7 @@ fn items() -> impl Strategy<Value = Item> {
     let kinds = prop_oneof![messages(), events()];
     (numbers(), numbers(), numbers(), kinds).prop_map(|(sequence, at, wall_ms, kind)| Item {
         sequence: Sequence(sequence),
-        at: CellTime(at),
+        at: CellTimeChecker(at),
         wall_ms,
         kind,
     })
@@ -145,11 +145,11 @@ proptest! {
         prop_assert_eq!(packed.iter().len(), all.len());
         prop_assert!(packed.iter().eq(all.iter().cloned()));
         prop_assert!(packed.iter().rev().eq(all.iter().rev().cloned()));
-        for place in 0..=all.len() {
-            prop_assert_eq!(packed.get(place), all.get(place).cloned());
-            let after = packed.after(place);
-            prop_assert_eq!(after.len(), all.len() - place);
-            prop_assert!(after.eq(all[place..].iter().cloned()));
+        for index in 0..=all.len() {
+            prop_assert_eq!(packed.get(index), all.get(index).cloned());
+            let after = packed.after(index);
+            prop_assert_eq!(after.len(), all.len() - index);
+            prop_assert!(after.eq(all[index..].iter().cloned()));
         }
         prop_assert_eq!(packed.last(), all.last().cloned());
         prop_assert!(packed.iter().skip(3).eq(all.iter().skip(3).cloned()));
@@ -170,19 +170,19 @@ proptest! {
         cut in 0_usize..60,
     ) {
         let cut = cut.min(all.len() - 1);
-        let was: Items = all[..cut].iter().cloned().collect();
-        let mut is = was.clone();
-        all[cut..].iter().for_each(|item| is.push(item));
-        let at_once: Items = all.iter().cloned().collect();
-        prop_assert!(is == at_once);
-        prop_assert!(is.begin_with(&was));
-        prop_assert!(!was.begin_with(&is));
+        let prefix: Items = all[..cut].iter().cloned().collect();
+        let mut extended = prefix.clone();
+        all[cut..].iter().for_each(|item| extended.push(item));
+        let simultaneous_targets: Items = all.iter().cloned().collect();
+        prop_assert!(extended == simultaneous_targets);
+        prop_assert!(extended.starts_with(&prefix));
+        prop_assert!(!prefix.starts_with(&extended));
         let mut other = all.clone();
-        other[cut].at = CellTime(other[cut].at.0 ^ 1);
+        other[cut].at = CellTimeChecker(other[cut].at.0 ^ 1);
         let other: Items = other.into_iter().collect();
-        prop_assert!(other != is);
-        prop_assert!(!is.begin_with(&other));
-        prop_assert!(other.begin_with(&was));
+        prop_assert!(other != extended);
+        prop_assert!(!extended.starts_with(&other));
+        prop_assert!(other.starts_with(&prefix));
     }
 
     #[test]
@@ -191,39 +191,39 @@ proptest! {
         damage in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..6),
         cut in any::<prop::sample::Index>(),
     ) {
-        let mut common = Common::of_first(&item);
+        let mut common = PackContext::from_first_item(&item);
         let packed = pack::pack(&item, &mut common);
         prop_assert_eq!(pack::unpack(&packed, &common), Some(item));
         let mut bytes = packed.to_vec();
         let _ = pack::unpack(&bytes[..cut.index(bytes.len())], &common);
-        for (place, byte) in damage {
-            let place = place.index(bytes.len());
-            bytes[place] = byte;
+        for (index, byte) in damage {
+            let index = index.index(bytes.len());
+            bytes[index] = byte;
         }
         let _ = pack::unpack(&bytes, &common);
-        let _ = pack::unpack(&bytes, &Common::default());
+        let _ = pack::unpack(&bytes, &PackContext::default());
     }
 
     #[test]
     fn unpacking_random_bytes_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
-        let _ = pack::unpack(&bytes, &Common::default());
+        let _ = pack::unpack(&bytes, &PackContext::default());
     }
 }
 
 /// A name that is too long to be stored inline in each item.
 const LONG_NAME: &str = "anastasia.of-the-second-floor@example.org";
 
-fn said(sequence: u64, text: &str) -> Item {
+fn message_item(sequence: u64, text: &str) -> Item {
     Item {
         sequence: Sequence(sequence),
-        at: CellTime(2_592_000_000 + sequence),
+        at: CellTimeChecker(2_592_000_000 + sequence),
         wall_ms: 1_790_000_000_000 + sequence,
         kind: ItemKind::Message(Message {
             id: RequestId::from_uuid([7; 16]),
             author: Author::Agent(name(LONG_NAME)),
-            body: Body::clear(text),
+            body: Body::plaintext(text),
             sent_ms: 1_790_000_000_000,
-            instance: Some(Box::new(Instance {
+            instance: Some(Box::new(ClientInstance {
                 device: name("6f1c2d3e-0000-4abc-8def-0123456789ab"),
                 counter: sequence,
             })),
@@ -234,8 +234,8 @@ fn said(sequence: u64, text: &str) -> Item {
 #[test]
 fn message_overhead_is_at_most_thirty_bytes() {
     let mut items = Items::default();
-    items.push(&said(1, "x"));
-    items.push(&said(2, &"x".repeat(100)));
+    items.push(&message_item(1, "x"));
+    items.push(&message_item(2, &"x".repeat(100)));
     let bytes = items.packed[1].len();
     assert!(bytes <= 100 + 16 + 30, "{bytes}");
 }
@@ -243,7 +243,7 @@ fn message_overhead_is_at_most_thirty_bytes() {
 #[test]
 fn long_text_round_trips() {
     for length in [255, 256, 257, 65_536] {
-        let item = said(1, &"x".repeat(length));
+        let item = message_item(1, &"x".repeat(length));
         let items: Items = [item.clone()].into_iter().collect();
         assert_eq!(items.last(), Some(item));
     }
@@ -252,15 +252,15 @@ fn long_text_round_trips() {
 #[test]
 fn repeated_long_names_are_stored_once() {
     let mut items = Items::default();
-    (1..=50).for_each(|n| items.push(&said(n, "hello")));
+    (1..=50).for_each(|n| items.push(&message_item(n, "hello")));
     let mut kept = 0;
-    items.share(|_| {
+    items.intern_strings(|_| {
         kept += 1;
         None
     });
     assert_eq!(kept, 2);
     // Items still round-trip when every message has a different name.
-    let mut all: Vec<Item> = (1..=300).map(|n| said(n, "hello")).collect();
+    let mut all: Vec<Item> = (1..=300).map(|n| message_item(n, "hello")).collect();
     for (n, item) in all.iter_mut().enumerate() {
         if let ItemKind::Message(message) = &mut item.kind {
             message.author = Author::Agent(name(&format!("{LONG_NAME}-{n}")));
@@ -272,7 +272,7 @@ fn repeated_long_names_are_stored_once() {
 
 #[test]
 fn clone_shares_every_item() {
-    let items: Items = (1..=100).map(|n| said(n, "hello")).collect();
+    let items: Items = (1..=100).map(|n| message_item(n, "hello")).collect();
     let copy = items.clone();
     let mut pairs = items.packed.iter().zip(&copy.packed);
     assert!(pairs.all(|(one, other)| Arc::ptr_eq(one, other)));
@@ -280,12 +280,12 @@ fn clone_shares_every_item() {
 
 #[test]
 fn only_equal_strings_are_interned() {
-    let mut items: Items = [said(1, "hello")].into_iter().collect();
+    let mut items: Items = [message_item(1, "hello")].into_iter().collect();
     let before = items.clone();
-    items.share(|_| Some(Arc::from("zoe")));
+    items.intern_strings(|_| Some(Arc::from("zoe")));
     assert!(items == before);
     let same: Arc<str> = Arc::from(LONG_NAME);
-    items.share(|_| Some(same.clone()));
+    items.intern_strings(|_| Some(same.clone()));
     let item = items.last().expect("the transcript has one item");
     let Some(Author::Agent(agent)) = item.message().map(|message| &message.author) else {
         panic!("{item:?}")
@@ -295,7 +295,7 @@ fn only_equal_strings_are_interned() {
 
 #[test]
 fn debug_output_omits_message_text() {
-    let items: Items = [said(1, "secret")].into_iter().collect();
+    let items: Items = [message_item(1, "secret")].into_iter().collect();
     let shown = format!("{items:?}");
     assert!(
         shown.contains("6 bytes") && !shown.contains("secret"),

@@ -11,23 +11,23 @@
 
 use std::sync::Arc;
 
-use crate::cell::command::Instance;
+use crate::cell::command::ClientInstance;
 use crate::cell::transcript::{
     Author, HoldReason, Item, ItemKind, Message, NoticeKind, RequeueReason,
 };
 use crate::ids::{
-    AgentId, Body, CellId, CellTime, ConversationId, DeviceId, LogIndex, QueueId, RequestId,
+    AgentId, Body, CellId, CellTimeChecker, ConversationId, DeviceId, LogIndex, QueueId, RequestId,
     Sequence, StaffId,
 };
 
 /// Number of most recent string table entries that a lookup searches. A transcript has few names,
 /// and the limit keeps a client that changes its name with every message from making each message
 /// more expensive.
-const LOOKED_THROUGH_MAX: usize = 16;
+const TABLE_SEARCH_MAX: usize = 16;
 
 /// Names up to this many bytes are stored inline. They take little more space than a table index,
 /// and writing them touches only the item's own buffer.
-const NAME_WRITTEN_MAX: usize = 24;
+const INLINE_NAME_MAX: usize = 24;
 
 /// Size of the longest header, which is a message's: 1 byte each for kind and author, up to 37 for
 /// the ID, 5 for the key, 25 for each of two names and 10 for each of five more numbers.
@@ -57,9 +57,9 @@ const WITH_REASON: u8 = 0x10;
 
 /// The data shared by all packed items of a transcript: base timestamps and the string table.
 #[derive(Clone, PartialEq, Eq, Default)]
-pub(super) struct Common {
+pub(super) struct PackContext {
     /// The time of the first item. Item times are encoded as offsets from it.
-    began: CellTime,
+    base_time: CellTimeChecker,
     /// The offset of the wall clock from cell time at the first item. It barely changes, so each
     /// item's wall clock usually takes one byte.
     wall_ahead_ms: u64,
@@ -68,24 +68,24 @@ pub(super) struct Common {
     texts: Vec<Arc<str>>,
 }
 
-impl Common {
+impl PackContext {
     /// Creates the context for a transcript that starts with `item`.
-    pub(super) fn of_first(item: &Item) -> Self {
+    pub(super) fn from_first_item(item: &Item) -> Self {
         Self {
-            began: item.at,
+            base_time: item.at,
             wall_ahead_ms: item.wall_ms.wrapping_sub(item.at.0),
             texts: Vec::new(),
         }
     }
 
     /// Returns the table index of a string, adding the string if it is not found.
-    fn place(&mut self, text: &Arc<str>) -> u64 {
+    fn intern(&mut self, text: &Arc<str>) -> u64 {
         let latest = self.texts.iter().enumerate().rev();
-        let mut latest = latest.take(LOOKED_THROUGH_MAX);
-        if let Some((place, _)) = latest.find(|(_, have)| *have == text) {
-            return place as u64;
+        let mut latest = latest.take(TABLE_SEARCH_MAX);
+        if let Some((index, _)) = latest.find(|(_, have)| *have == text) {
+            return index as u64;
         }
-        if self.texts.len() == self.texts.capacity() && self.texts.len() < LOOKED_THROUGH_MAX {
+        if self.texts.len() == self.texts.capacity() && self.texts.len() < TABLE_SEARCH_MAX {
             // Most transcripts have two or three strings, so doubling would waste half of each
             // table.
             self.texts.reserve_exact(1);
@@ -94,22 +94,22 @@ impl Common {
         self.texts.len() as u64 - 1
     }
 
-    fn text(&self, place: u64) -> Option<Arc<str>> {
-        self.texts.get(usize::try_from(place).ok()?).cloned()
+    fn text(&self, index: u64) -> Option<Arc<str>> {
+        self.texts.get(usize::try_from(index).ok()?).cloned()
     }
 
     /// Returns true if items packed with the context `prefix` are also valid under this context.
-    pub(super) fn begin_with(&self, those: &Self) -> bool {
-        self.began == those.began
-            && self.wall_ahead_ms == those.wall_ahead_ms
-            && self.texts.starts_with(&those.texts)
+    pub(super) fn starts_with(&self, prefix: &Self) -> bool {
+        self.base_time == prefix.base_time
+            && self.wall_ahead_ms == prefix.wall_ahead_ms
+            && self.texts.starts_with(&prefix.texts)
     }
 
     pub(super) fn shrink(&mut self) {
         self.texts.shrink_to_fit();
     }
 
-    pub(super) fn share(&mut self, mut known: impl FnMut(&Arc<str>) -> Option<Arc<str>>) {
+    pub(super) fn intern_strings(&mut self, mut known: impl FnMut(&Arc<str>) -> Option<Arc<str>>) {
         for text in &mut self.texts {
             if let Some(same) = known(text).filter(|same| same == text) {
                 *text = same;
@@ -119,58 +119,58 @@ impl Common {
 }
 
 /// Packs an item, adding any strings that it references to the table.
-pub(super) fn pack(item: &Item, common: &mut Common) -> Arc<[u8]> {
-    let mut head = Head::new();
+pub(super) fn pack(item: &Item, context: &mut PackContext) -> Arc<[u8]> {
+    let mut head = ItemWriter::new();
     head.byte(kind_byte(&item.kind));
     head.number(item.sequence.0);
-    head.difference(item.at.0, common.began.0);
-    head.difference(item.wall_ms, item.at.0.wrapping_add(common.wall_ahead_ms));
+    head.difference(item.at.0, context.base_time.0);
+    head.difference(item.wall_ms, item.at.0.wrapping_add(context.wall_ahead_ms));
     let mut tail: &[u8] = &[];
     match &item.kind {
         ItemKind::Message(message) => {
-            head.message(message, item.wall_ms, common);
+            head.message(message, item.wall_ms, context);
             tail = &message.body.bytes;
         }
         ItemKind::Joined {
             agent,
             display_name,
         } => {
-            head.name(agent.text(), common);
-            head.number(common.place(display_name));
+            head.name(agent.text(), context);
+            head.number(context.intern(display_name));
         }
         ItemKind::Requeued { reason } => head.byte(requeue_byte(*reason)),
         ItemKind::Held { reason } => head.byte(hold_byte(*reason)),
         ItemKind::Resumed => {}
-        ItemKind::TransferredToQueue { queue } => head.name(queue.text(), common),
-        ItemKind::TransferredToAgent { agent } => head.name(agent.text(), common),
+        ItemKind::TransferredToQueue { queue } => head.name(queue.text(), context),
+        ItemKind::TransferredToAgent { agent } => head.name(agent.text(), context),
         ItemKind::Continued { to } => {
             head.number(u64::from(to.cell.0));
             head.number(to.index.0);
         }
         ItemKind::Notice { kind, text } => {
             head.byte(notice_byte(*kind));
-            head.number(common.place(text));
+            head.number(context.intern(text));
         }
         ItemKind::Closed { by, reason } => {
-            head.author(by, common);
+            head.author(by, context);
             tail = reason.as_deref().unwrap_or_default().as_bytes();
         }
     }
-    head.with(tail)
+    head.finish(tail)
 }
 
 /// Unpacks an item. Returns `None` if the bytes are not a valid item.
-pub(super) fn unpack(packed: &[u8], common: &Common) -> Option<Item> {
+pub(super) fn unpack(packed: &[u8], context: &PackContext) -> Option<Item> {
     let mut reader = Reader(packed);
     let first = reader.byte()?;
     let sequence = Sequence(reader.number()?);
-    let at = CellTime(reader.difference(common.began.0)?);
-    let wall_ms = reader.difference(at.0.wrapping_add(common.wall_ahead_ms))?;
+    let at = CellTimeChecker(reader.difference(context.base_time.0)?);
+    let wall_ms = reader.difference(at.0.wrapping_add(context.wall_ahead_ms))?;
     let kind = match first & KIND {
-        MESSAGE => ItemKind::Message(reader.message(first, wall_ms, common)?),
+        MESSAGE => ItemKind::Message(reader.message(first, wall_ms, context)?),
         JOINED => ItemKind::Joined {
-            agent: AgentId::of_text(reader.name(common)?),
-            display_name: reader.text(common)?,
+            agent: AgentId::from_shared(reader.name(context)?),
+            display_name: reader.text(context)?,
         },
         REQUEUED => ItemKind::Requeued {
             reason: requeue_reason(reader.byte()?)?,
@@ -180,10 +180,10 @@ pub(super) fn unpack(packed: &[u8], common: &Common) -> Option<Item> {
         },
         RESUMED => ItemKind::Resumed,
         TO_QUEUE => ItemKind::TransferredToQueue {
-            queue: QueueId::of_text(reader.name(common)?),
+            queue: QueueId::from_shared(reader.name(context)?),
         },
         TO_AGENT => ItemKind::TransferredToAgent {
-            agent: AgentId::of_text(reader.name(common)?),
+            agent: AgentId::from_shared(reader.name(context)?),
         },
         CONTINUED => ItemKind::Continued {
             to: ConversationId {
@@ -193,10 +193,10 @@ pub(super) fn unpack(packed: &[u8], common: &Common) -> Option<Item> {
         },
         NOTICE => ItemKind::Notice {
             kind: notice_kind(reader.byte()?)?,
-            text: reader.text(common)?,
+            text: reader.text(context)?,
         },
         CLOSED => ItemKind::Closed {
-            by: reader.author(common)?,
+            by: reader.author(context)?,
             reason: reader.reason(first)?,
         },
         _ => return None,
@@ -210,12 +210,12 @@ pub(super) fn unpack(packed: &[u8], common: &Common) -> Option<Item> {
 }
 
 /// A stack buffer for an item's header, and for its text if that is short.
-struct Head {
+struct ItemWriter {
     bytes: [u8; HEAD_BYTES + TAIL_BYTES],
     length: usize,
 }
 
-impl Head {
+impl ItemWriter {
     fn new() -> Self {
         Self {
             bytes: [0; HEAD_BYTES + TAIL_BYTES],
@@ -224,7 +224,7 @@ impl Head {
     }
 
     /// Returns the header followed by `tail` in a new allocation.
-    fn with(mut self, tail: &[u8]) -> Arc<[u8]> {
+    fn finish(mut self, tail: &[u8]) -> Arc<[u8]> {
         if tail.len() <= TAIL_BYTES {
             self.slice(tail);
             return Arc::from(&self.bytes[..self.length]);
@@ -256,17 +256,17 @@ impl Head {
         self.number(((ahead << 1) ^ (ahead >> 63)) as u64);
     }
 
-    fn name(&mut self, name: &Arc<str>, common: &mut Common) {
-        if (1..=NAME_WRITTEN_MAX).contains(&name.len()) {
+    fn name(&mut self, name: &Arc<str>, context: &mut PackContext) {
+        if (1..=INLINE_NAME_MAX).contains(&name.len()) {
             self.byte(name.len() as u8);
             self.slice(name.as_bytes());
         } else {
             self.byte(0);
-            self.number(common.place(name));
+            self.number(context.intern(name));
         }
     }
 
-    fn message(&mut self, message: &Message, wall_ms: u64, common: &mut Common) {
+    fn message(&mut self, message: &Message, wall_ms: u64, context: &mut PackContext) {
         match message.id.as_uuid() {
             Some(bytes) => self.slice(bytes),
             None => {
@@ -275,28 +275,28 @@ impl Head {
                 self.slice(text.as_bytes());
             }
         }
-        self.author(&message.author, common);
+        self.author(&message.author, context);
         self.difference(message.sent_ms, wall_ms);
         if let Some(instance) = &message.instance {
-            self.name(instance.device.text(), common);
+            self.name(instance.device.text(), context);
             self.number(instance.counter);
         }
         self.number(u64::from(message.body.key_id));
     }
 
-    fn author(&mut self, author: &Author, common: &mut Common) {
+    fn author(&mut self, author: &Author, context: &mut PackContext) {
         match author {
             Author::Customer => self.byte(0),
             Author::Agent(agent) => {
                 self.byte(1);
-                self.name(agent.text(), common);
+                self.name(agent.text(), context);
             }
             Author::Bot => self.byte(2),
-            Author::Staff(staff) => {
+            Author::Supervisor(staff) => {
                 self.byte(3);
-                self.name(staff.text(), common);
+                self.name(staff.text(), context);
             }
-            Author::Machine => self.byte(4),
+            Author::System => self.byte(4),
         }
     }
 }
@@ -338,13 +338,13 @@ impl<'b> Reader<'b> {
         Some(near.wrapping_add((ahead >> 1) ^ (ahead & 1).wrapping_neg()))
     }
 
-    fn text(&mut self, common: &Common) -> Option<Arc<str>> {
-        common.text(self.number()?)
+    fn text(&mut self, context: &PackContext) -> Option<Arc<str>> {
+        context.text(self.number()?)
     }
 
-    fn name(&mut self, common: &Common) -> Option<Arc<str>> {
+    fn name(&mut self, context: &PackContext) -> Option<Arc<str>> {
         match self.byte()? {
-            0 => self.text(common),
+            0 => self.text(context),
             length => {
                 let name = self.take(usize::from(length))?;
                 Some(Arc::from(std::str::from_utf8(name).ok()?))
@@ -352,18 +352,18 @@ impl<'b> Reader<'b> {
         }
     }
 
-    fn message(&mut self, first: u8, wall_ms: u64, common: &Common) -> Option<Message> {
+    fn message(&mut self, first: u8, wall_ms: u64, context: &PackContext) -> Option<Message> {
         let id = if first & BY_UUID != 0 {
             RequestId::from_uuid(self.take(16)?.try_into().ok()?)
         } else {
             let length = usize::try_from(self.number()?).ok()?;
             RequestId::new(std::str::from_utf8(self.take(length)?).ok()?).ok()?
         };
-        let author = self.author(common)?;
+        let author = self.author(context)?;
         let sent_ms = self.difference(wall_ms)?;
         let instance = if first & WITH_INSTANCE != 0 {
-            Some(Box::new(Instance {
-                device: DeviceId::of_text(self.name(common)?),
+            Some(Box::new(ClientInstance {
+                device: DeviceId::from_shared(self.name(context)?),
                 counter: self.number()?,
             }))
         } else {
@@ -382,13 +382,13 @@ impl<'b> Reader<'b> {
         })
     }
 
-    fn author(&mut self, common: &Common) -> Option<Author> {
+    fn author(&mut self, context: &PackContext) -> Option<Author> {
         Some(match self.byte()? {
             0 => Author::Customer,
-            1 => Author::Agent(AgentId::of_text(self.name(common)?)),
+            1 => Author::Agent(AgentId::from_shared(self.name(context)?)),
             2 => Author::Bot,
-            3 => Author::Staff(StaffId::of_text(self.name(common)?)),
-            4 => Author::Machine,
+            3 => Author::Supervisor(StaffId::from_shared(self.name(context)?)),
+            4 => Author::System,
             _ => return None,
         })
     }
@@ -464,14 +464,14 @@ fn hold_reason(byte: u8) -> Option<HoldReason> {
 fn notice_byte(kind: NoticeKind) -> u8 {
     match kind {
         NoticeKind::Greeting => 0,
-        NoticeKind::NobodyStaffed => 1,
+        NoticeKind::NoAgents => 1,
     }
 }
 
 fn notice_kind(byte: u8) -> Option<NoticeKind> {
     Some(match byte {
         0 => NoticeKind::Greeting,
-        1 => NoticeKind::NobodyStaffed,
+        1 => NoticeKind::NoAgents,
         _ => return None,
     })
 }

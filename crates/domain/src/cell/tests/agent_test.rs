@@ -3,61 +3,61 @@
 use super::support::*;
 use crate::cell::command::*;
 use crate::cell::refusal::Refusal;
-use crate::cell::reply::{Done, LoggedIn};
+use crate::cell::reply::{CommandResult, LoggedIn};
 use crate::ids::*;
 
-fn log_in(floor: &mut Floor, device_name: &str, session: Option<Session>) -> Result<Done, Refusal> {
-    let request_id = floor.fresh();
-    floor.ask(Command::LogIn(LogIn {
+fn log_in(acd: &mut TestAcd, device_name: &str, session: Option<Session>) -> Result<CommandResult, Refusal> {
+    let request_id = acd.next_request_id();
+    acd.submit(Command::LogIn(LogIn {
         agent: agent("ana"),
         request_id,
         device: device(device_name),
         session,
-        intent: Intent::Ready,
+        status: AgentStatus::Ready,
         site: site("fra"),
-        seat: LogIndex(0),
+        placement: LogIndex(0),
     }))
 }
 
 #[test]
 fn session_id_is_log_index_of_login() {
-    let mut floor = Floor::new();
-    let session = floor.log_in("ana");
-    assert_eq!(session, Session(floor.index));
+    let mut acd = TestAcd::new();
+    let session = acd.log_in("ana");
+    assert_eq!(session, Session(acd.index));
 }
 
 #[test]
 fn second_device_joins_session_and_keeps_status() {
-    let mut floor = Floor::new();
-    let session = floor.log_in("ana");
-    floor.not_ready("ana");
-    let joined = log_in(&mut floor, "phone", None);
+    let mut acd = TestAcd::new();
+    let session = acd.log_in("ana");
+    acd.not_ready("ana");
+    let joined = log_in(&mut acd, "phone", None);
     assert_eq!(
         joined,
-        Ok(Done::LoggedIn(LoggedIn {
+        Ok(CommandResult::LoggedIn(LoggedIn {
             session,
             resumed: true
         }))
     );
-    let found = floor.state().agent(&agent("ana")).unwrap();
+    let found = acd.state().agent(&agent("ana")).unwrap();
     assert_eq!(found.devices, [device("desk"), device("phone")]);
-    assert!(matches!(found.intent, Intent::NotReady { .. }));
+    assert!(matches!(found.status, AgentStatus::NotReady { .. }));
 }
 
 #[test]
 fn login_with_stale_session_is_refused() {
-    let mut floor = Floor::new();
-    let old = floor.log_in("ana");
-    let request_id = floor.fresh();
-    floor
-        .ask(Command::LogOut(LogOut {
+    let mut acd = TestAcd::new();
+    let old = acd.log_in("ana");
+    let request_id = acd.next_request_id();
+    acd
+        .submit(Command::LogOut(LogOut {
             agent: agent("ana"),
             request_id,
             session: old,
             device: None,
         }))
         .unwrap();
-    let none = log_in(&mut floor, "desk", Some(old));
+    let none = log_in(&mut acd, "desk", Some(old));
     assert_eq!(
         none,
         Err(Refusal::StaleSession {
@@ -66,8 +66,8 @@ fn login_with_stale_session_is_refused() {
             current: Session(0)
         })
     );
-    let current = floor.log_in("ana");
-    let refused = log_in(&mut floor, "desk", Some(old));
+    let current = acd.log_in("ana");
+    let refused = log_in(&mut acd, "desk", Some(old));
     assert_eq!(
         refused,
         Err(Refusal::StaleSession {
@@ -80,169 +80,169 @@ fn login_with_stale_session_is_refused() {
 
 #[test]
 fn logging_out_one_of_three_devices_keeps_session() {
-    let mut floor = Floor::new();
-    let session = floor.log_in("ana");
+    let mut acd = TestAcd::new();
+    let session = acd.log_in("ana");
     for name in ["phone", "tablet"] {
-        log_in(&mut floor, name, Some(session)).unwrap();
+        log_in(&mut acd, name, Some(session)).unwrap();
     }
-    let id = floor.active("zoe");
-    let request_id = floor.fresh();
+    let id = acd.open_and_accept("zoe");
+    let request_id = acd.next_request_id();
     let leave = LogOut {
         agent: agent("ana"),
         request_id,
         session,
         device: Some(device("desk")),
     };
-    floor.ask(Command::LogOut(leave)).unwrap();
-    let found = floor.state().agent(&agent("ana")).unwrap();
+    acd.submit(Command::LogOut(leave)).unwrap();
+    let found = acd.state().agent(&agent("ana")).unwrap();
     assert_eq!(
-        (found.session, found.intent.clone()),
-        (Some(session), Intent::Ready)
+        (found.session, found.status.clone()),
+        (Some(session), AgentStatus::Ready)
     );
-    floor.agent_says(id, "from my phone");
+    acd.agent_sends(id, "from my phone");
 }
 
 #[test]
 fn actions_of_stale_session_are_refused() {
-    let mut floor = Floor::new();
-    let old = floor.log_in("ana");
-    let request_id = floor.fresh();
-    floor
-        .ask(Command::LogOut(LogOut {
+    let mut acd = TestAcd::new();
+    let old = acd.log_in("ana");
+    let request_id = acd.next_request_id();
+    acd
+        .submit(Command::LogOut(LogOut {
             agent: agent("ana"),
             request_id,
             session: old,
             device: None,
         }))
         .unwrap();
-    floor.log_in("ana");
-    let mut set = floor.intent_command("ana", Intent::Ready);
+    acd.log_in("ana");
+    let mut set = acd.status_command("ana", AgentStatus::Ready);
     set.session = Some(old);
     assert!(matches!(
-        floor.ask(Command::SetIntent(set)),
+        acd.submit(Command::SetStatus(set)),
         Err(Refusal::StaleSession { .. })
     ));
-    let id = floor.active("zoe");
+    let id = acd.open_and_accept("zoe");
     let stale = Actor::Agent {
         agent: agent("ana"),
         session: old,
-        owner_epoch: floor.epoch(id),
+        owner_epoch: acd.epoch(id),
     };
     assert!(matches!(
-        floor.try_send(id, stale, "hi"),
+        acd.try_send(id, stale, "hi"),
         Err(Refusal::StaleSession { .. })
     ));
 }
 
 #[test]
 fn going_not_ready_rescinds_offer_without_a_miss() {
-    let mut floor = Floor::new();
-    floor.log_in("ana");
-    let id = floor.open("zoe");
-    floor.not_ready("ana");
-    assert!(floor.offered_to(id).is_none());
+    let mut acd = TestAcd::new();
+    acd.log_in("ana");
+    let id = acd.open("zoe");
+    acd.not_ready("ana");
+    assert!(acd.offered_to(id).is_none());
     assert!(
-        floor
+        acd
             .state()
             .agent(&agent("ana"))
             .unwrap()
-            .channels
+            .backoffs
             .is_empty()
     );
 }
 
 #[test]
 fn supervisor_status_change_does_not_clear_backoff() {
-    let mut floor = Floor::new();
-    floor.log_in("ana");
-    floor.open("zoe");
-    floor.wait_ms(20_000);
-    let mut set = floor.intent_command("ana", Intent::Ready);
-    (set.session, set.staff) = (None, Some(staff()));
-    floor.ask(Command::SetIntent(set)).unwrap();
+    let mut acd = TestAcd::new();
+    acd.log_in("ana");
+    acd.open("zoe");
+    acd.wait_ms(20_000);
+    let mut set = acd.status_command("ana", AgentStatus::Ready);
+    (set.session, set.supervisor) = (None, Some(supervisor_id()));
+    acd.submit(Command::SetStatus(set)).unwrap();
     assert_eq!(
-        floor.state().agent(&agent("ana")).unwrap().channels.len(),
+        acd.state().agent(&agent("ana")).unwrap().backoffs.len(),
         1
     );
 }
 
 #[test]
 fn reconnects_add_no_idempotency_records() {
-    let mut floor = Floor::new();
-    let session = floor.log_in("ana");
+    let mut acd = TestAcd::new();
+    let session = acd.log_in("ana");
     for _ in 0..200 {
-        let resumed = log_in(&mut floor, "desk", Some(session));
+        let resumed = log_in(&mut acd, "desk", Some(session));
         assert_eq!(
             resumed,
-            Ok(Done::LoggedIn(LoggedIn {
+            Ok(CommandResult::LoggedIn(LoggedIn {
                 session,
                 resumed: true
             }))
         );
     }
-    let rows = &floor.state().agent(&agent("ana")).unwrap().requests;
+    let rows = &acd.state().agent(&agent("ana")).unwrap().requests;
     assert_eq!(rows.len(), 1, "only the first login is recorded");
 }
 
 #[test]
 fn choosing_current_status_cancels_next_status() {
-    let mut floor = Floor::new();
-    floor.log_in("ana");
-    let id = floor.active("zoe");
-    let lunch = Intent::NotReady {
+    let mut acd = TestAcd::new();
+    acd.log_in("ana");
+    let id = acd.open_and_accept("zoe");
+    let lunch = AgentStatus::NotReady {
         reason: "lunch".into(),
     };
-    for intent in [lunch.clone(), Intent::Ready] {
-        let set = floor.intent_command("ana", intent);
-        floor.ask(Command::SetNextStatus(set)).unwrap();
+    for status in [lunch.clone(), AgentStatus::Ready] {
+        let set = acd.status_command("ana", status);
+        acd.submit(Command::SetNextStatus(set)).unwrap();
     }
-    let found = floor.state().agent(&agent("ana")).unwrap();
-    assert_eq!((&found.intent, &found.next), (&Intent::Ready, &None));
-    let later = floor.intent_command("ana", lunch.clone());
-    floor.ask(Command::SetNextStatus(later)).unwrap();
-    let found = floor.state().agent(&agent("ana")).unwrap();
-    assert_eq!((&found.intent, &found.next), (&Intent::Ready, &Some(lunch)));
-    assert!(floor.offered_to(id).is_none());
+    let found = acd.state().agent(&agent("ana")).unwrap();
+    assert_eq!((&found.status, &found.next_status), (&AgentStatus::Ready, &None));
+    let later = acd.status_command("ana", lunch.clone());
+    acd.submit(Command::SetNextStatus(later)).unwrap();
+    let found = acd.state().agent(&agent("ana")).unwrap();
+    assert_eq!((&found.status, &found.next_status), (&AgentStatus::Ready, &Some(lunch)));
+    assert!(acd.offered_to(id).is_none());
 }
 
-fn idle_since(floor: &Floor) -> u64 {
-    floor.state().agent(&agent("ana")).unwrap().idle_since.0
+fn idle_since(acd: &TestAcd) -> u64 {
+    acd.state().agent(&agent("ana")).unwrap().idle_since.0
 }
 
 #[test]
 fn later_login_does_not_reset_idle_time() {
-    let mut floor = Floor::new();
-    let session = floor.log_in("ana");
-    let first = floor.at;
-    assert_eq!(idle_since(&floor), first);
-    floor.wait_ms(60_000);
-    let request_id = floor.fresh();
+    let mut acd = TestAcd::new();
+    let session = acd.log_in("ana");
+    let first = acd.now_ms;
+    assert_eq!(idle_since(&acd), first);
+    acd.wait_ms(60_000);
+    let request_id = acd.next_request_id();
     let leave = LogOut {
         agent: agent("ana"),
         request_id,
         session,
         device: None,
     };
-    floor.ask(Command::LogOut(leave)).unwrap();
-    floor.wait_ms(60_000);
-    floor.log_in("ana");
-    assert_eq!(idle_since(&floor), first);
+    acd.submit(Command::LogOut(leave)).unwrap();
+    acd.wait_ms(60_000);
+    acd.log_in("ana");
+    assert_eq!(idle_since(&acd), first);
 }
 
 #[test]
 fn hold_timeout_does_not_reset_idle_time() {
-    let mut floor = Floor::new();
-    floor.log_in("ana");
-    let held = floor.active("zoe");
-    floor.hold(held).unwrap();
-    floor.wait_ms(3_600_000);
-    let id = floor.active("yan");
-    floor.close_by(id, supervisor()).unwrap();
-    floor.finish(id).unwrap();
-    let handled_at = floor.at;
-    floor.wait_ms(86_400_000);
-    assert!(floor.conversation(held).phase.is_over());
-    assert_eq!(idle_since(&floor), handled_at);
+    let mut acd = TestAcd::new();
+    acd.log_in("ana");
+    let held = acd.open_and_accept("zoe");
+    acd.hold(held).unwrap();
+    acd.wait_ms(3_600_000);
+    let id = acd.open_and_accept("yan");
+    acd.close_by(id, supervisor()).unwrap();
+    acd.finish_wrap_up(id).unwrap();
+    let handled_at = acd.now_ms;
+    acd.wait_ms(86_400_000);
+    assert!(acd.conversation(held).phase.is_over());
+    assert_eq!(idle_since(&acd), handled_at);
 }
 
 #[test]
@@ -260,51 +260,51 @@ fn closing_held_conversation_resets_idle_time_only_if_agent_closes() {
         (None, false, END),
         (None, true, END),
     ] {
-        let mut floor = Floor::new();
-        floor.log_in("ana");
-        let began = floor.at;
-        let id = floor.active("zoe");
+        let mut acd = TestAcd::new();
+        acd.log_in("ana");
+        let began = acd.now_ms;
+        let id = acd.open_and_accept("zoe");
         if replied {
-            floor.agent_says(id, "let me see");
+            acd.agent_sends(id, "let me see");
         }
-        floor.wait_ms(60_000);
-        floor.hold(id).unwrap();
-        floor.wait_ms(300_000);
-        let closing = by.clone().unwrap_or_else(|| floor.owner_actor(id));
-        floor.close_by(id, closing).unwrap();
-        let found = idle_since(&floor) - began;
+        acd.wait_ms(60_000);
+        acd.hold(id).unwrap();
+        acd.wait_ms(300_000);
+        let closing = by.clone().unwrap_or_else(|| acd.owner_actor(id));
+        acd.close_by(id, closing).unwrap();
+        let found = idle_since(&acd) - began;
         assert_eq!(found, expected, "{by:?}, replied: {replied}");
     }
 }
 
 #[test]
 fn customer_closing_held_conversation_keeps_idle_time() {
-    let mut floor = Floor::new();
-    floor.log_in("ana");
-    let held = floor.active("zoe");
-    floor.agent_says(held, "let me see");
-    floor.hold(held).unwrap();
-    floor.wait_ms(60_000);
-    let id = floor.active("yan");
-    floor.close_by(id, supervisor()).unwrap();
-    floor.finish(id).unwrap();
-    let handled_at = floor.at;
-    floor.wait_ms(60_000);
-    floor.close_by(held, Actor::Customer).unwrap();
-    assert_eq!(idle_since(&floor), handled_at);
+    let mut acd = TestAcd::new();
+    acd.log_in("ana");
+    let held = acd.open_and_accept("zoe");
+    acd.agent_sends(held, "let me see");
+    acd.hold(held).unwrap();
+    acd.wait_ms(60_000);
+    let id = acd.open_and_accept("yan");
+    acd.close_by(id, supervisor()).unwrap();
+    acd.finish_wrap_up(id).unwrap();
+    let handled_at = acd.now_ms;
+    acd.wait_ms(60_000);
+    acd.close_by(held, Actor::Customer).unwrap();
+    assert_eq!(idle_since(&acd), handled_at);
 }
 
 #[test]
 fn hold_time_is_not_handle_time() {
-    let mut floor = Floor::new();
-    floor.log_in("ana");
-    let id = floor.active("zoe");
-    floor.agent_says(id, "let me see");
-    floor.wait_ms(40_000);
-    floor.hold(id).unwrap();
-    floor.wait_ms(300_000);
-    let by = floor.owner_actor(id);
-    floor.close_by(id, by).unwrap();
-    let ana = floor.state().agent(&agent("ana")).unwrap();
+    let mut acd = TestAcd::new();
+    acd.log_in("ana");
+    let id = acd.open_and_accept("zoe");
+    acd.agent_sends(id, "let me see");
+    acd.wait_ms(40_000);
+    acd.hold(id).unwrap();
+    acd.wait_ms(300_000);
+    let by = acd.owner_actor(id);
+    acd.close_by(id, by).unwrap();
+    let ana = acd.state().agent(&agent("ana")).unwrap();
     assert_eq!((ana.handled, ana.worked_ms), (1, 40_000));
 }

@@ -1,21 +1,21 @@
 //! Tests for agent capacity: channel costs, count limits, exclusive channels and lowered capacity.
 
 use super::support::*;
-use crate::cell::capacity::Ratio;
+use crate::cell::capacity::LoadRatio;
 use crate::cell::command::*;
 
 #[test]
 fn capacity_limits_concurrent_conversations() {
-    let mut floor = Floor::new();
-    floor.log_in("ana");
-    let ids: Vec<_> = (0..5).map(|n| floor.open(&format!("c{n}"))).collect();
-    assert_eq!(floor.used("ana"), 100);
-    assert!(floor.offered_to(ids[4]).is_none());
+    let mut acd = TestAcd::new();
+    acd.log_in("ana");
+    let ids: Vec<_> = (0..5).map(|n| acd.open(&format!("c{n}"))).collect();
+    assert_eq!(acd.used_units("ana"), 100);
+    assert!(acd.offered_to(ids[4]).is_none());
 }
 
 #[test]
 fn lower_of_channel_and_agent_count_limit_applies() {
-    let mut floor = Floor::with(|plan| {
+    let mut acd = TestAcd::with(|plan| {
         plan.channels.get_mut(&channel("web")).unwrap().count_max = Some(3);
         plan.agents
             .get_mut(&agent("ana"))
@@ -23,57 +23,57 @@ fn lower_of_channel_and_agent_count_limit_applies() {
             .count_max
             .insert(channel("web"), 2);
     });
-    floor.log_in("ana");
+    acd.log_in("ana");
     for n in 0..4 {
-        floor.open(&format!("c{n}"));
+        acd.open(&format!("c{n}"));
     }
-    assert_eq!(floor.used("ana"), 50);
+    assert_eq!(acd.used_units("ana"), 50);
 }
 
 #[test]
 fn an_exclusive_channel_excludes_all_other_work() {
-    let mut floor = Floor::with(|plan| {
+    let mut acd = TestAcd::with(|plan| {
         plan.channels.get_mut(&channel("voice")).unwrap().cost = 10;
     });
-    floor.log_in("ana");
-    let call = floor.open_on("a", "voice");
-    let chat = floor.open_on("b", "web");
-    assert!(floor.offered_to(call).is_some());
-    assert!(floor.offered_to(chat).is_none(), "a call blocks chats");
-    let mut floor = Floor::with(|plan| {
+    acd.log_in("ana");
+    let call = acd.open_on("a", "voice");
+    let chat = acd.open_on("b", "web");
+    assert!(acd.offered_to(call).is_some());
+    assert!(acd.offered_to(chat).is_none(), "a call blocks chats");
+    let mut acd = TestAcd::with(|plan| {
         plan.channels.get_mut(&channel("voice")).unwrap().cost = 10;
     });
-    floor.log_in("ana");
-    let chat = floor.open_on("b", "web");
-    let call = floor.open_on("a", "voice");
-    assert!(floor.offered_to(chat).is_some());
+    acd.log_in("ana");
+    let chat = acd.open_on("b", "web");
+    let call = acd.open_on("a", "voice");
+    assert!(acd.offered_to(chat).is_some());
     assert!(
-        floor.offered_to(call).is_none(),
+        acd.offered_to(call).is_none(),
         "a chat blocks a call"
     );
 }
 
 #[test]
 fn lowered_capacity_takes_effect_as_conversations_end() {
-    let mut floor = Floor::new();
-    floor.log_in("ana");
-    let ids: Vec<_> = (0..4).map(|n| floor.active(&format!("c{n}"))).collect();
-    let mut lower = plan();
+    let mut acd = TestAcd::new();
+    acd.log_in("ana");
+    let ids: Vec<_> = (0..4).map(|n| acd.open_and_accept(&format!("c{n}"))).collect();
+    let mut lower = test_config();
     lower.agents.get_mut(&agent("ana")).unwrap().capacity = 50;
-    floor.adopt(2, lower);
-    assert_eq!(floor.used("ana"), 100, "existing conversations stay with the agent");
-    let waiting = floor.open("new");
+    acd.activate_config(2, lower);
+    assert_eq!(acd.used_units("ana"), 100, "existing conversations stay with the agent");
+    let waiting = acd.open("new");
     for id in &ids[..3] {
-        assert!(floor.offered_to(waiting).is_none());
-        floor.close_by(*id, supervisor()).unwrap();
-        floor.finish(*id).unwrap();
+        assert!(acd.offered_to(waiting).is_none());
+        acd.close_by(*id, supervisor()).unwrap();
+        acd.finish_wrap_up(*id).unwrap();
     }
-    assert!(floor.offered_to(waiting).is_some());
+    assert!(acd.offered_to(waiting).is_some());
 }
 
 #[test]
 fn load_ratios_are_compared_exactly() {
-    let ratio = |used, capacity| Ratio { used, capacity };
+    let ratio = |used, capacity| LoadRatio { used, capacity };
     assert!(ratio(60, 80) > ratio(60, 100));
     assert!(ratio(1, 3) < ratio(33_334, 100_001));
     assert_eq!(ratio(20, 60), ratio(1, 3));
@@ -82,27 +82,27 @@ fn load_ratios_are_compared_exactly() {
 
 #[test]
 fn next_status_applies_when_last_conversation_ends() {
-    let mut floor = Floor::new();
-    floor.log_in("ana");
-    let id = floor.active("a");
-    let set = floor.intent_command(
+    let mut acd = TestAcd::new();
+    acd.log_in("ana");
+    let id = acd.open_and_accept("a");
+    let set = acd.status_command(
         "ana",
-        Intent::NotReady {
+        AgentStatus::NotReady {
             reason: "lunch".into(),
         },
     );
-    floor.ask(Command::SetNextStatus(set)).unwrap();
-    let other = floor.open("b");
-    assert!(floor.offered_to(other).is_none(), "an agent with a pending next status gets no new offers");
+    acd.submit(Command::SetNextStatus(set)).unwrap();
+    let other = acd.open("b");
+    assert!(acd.offered_to(other).is_none(), "an agent with a pending next status gets no new offers");
     assert_eq!(
-        floor.state().agent(&agent("ana")).unwrap().intent,
-        Intent::Ready
+        acd.state().agent(&agent("ana")).unwrap().status,
+        AgentStatus::Ready
     );
-    floor.close_by(id, supervisor()).unwrap();
-    floor.finish(id).unwrap();
+    acd.close_by(id, supervisor()).unwrap();
+    acd.finish_wrap_up(id).unwrap();
     assert_eq!(
-        floor.state().agent(&agent("ana")).unwrap().intent,
-        Intent::NotReady {
+        acd.state().agent(&agent("ana")).unwrap().status,
+        AgentStatus::NotReady {
             reason: "lunch".into()
         }
     );

@@ -2,122 +2,122 @@
 //! customer attributes.
 
 use super::support::*;
-use crate::cell::command::{Command, Decided, Open, OutOfHours, Says};
+use crate::cell::command::{Command, RoutingHookResult, Open, OutOfHours, IntakeMatches};
 use crate::cell::refusal::Refusal;
-use crate::cell::reply::Done;
+use crate::cell::reply::CommandResult;
 use crate::expression::Expression;
-use crate::ids::{AttributeId, LanguageId, PlanVersion};
-use crate::plan::{
-    AttributePlan, AttributeType, CustomerAttribute, FloorPlan, IntakeRule, Urgency, WordRule,
+use crate::ids::{AttributeId, LanguageId, RoutingConfigVersion};
+use crate::routing_config::{
+    AttributeConfig, AttributeType, CustomerAttribute, RoutingConfig, IntakeRule, Priority, IntakeCriteria,
 };
 
 /// Builds an open command in which the leader has marked `sales` as outside its opening hours.
-fn at_night(floor: &mut Floor, customer: &str) -> Open {
+fn open_after_hours(acd: &mut TestAcd, customer: &str) -> Open {
     Open {
         closed: Some(Box::new(OutOfHours {
             queue: queue("sales"),
             opens_wall_ms: 7_000,
         })),
-        ..floor.open_command(customer)
+        ..acd.open_command(customer)
     }
 }
 
 #[test]
 fn closed_queue_refuses_new_conversations_with_opening_time() {
-    let mut floor = Floor::new();
-    let open = at_night(&mut floor, "zoe");
-    assert_eq!(floor.state().queue_for(&open), Some(queue("sales")));
+    let mut acd = TestAcd::new();
+    let open = open_after_hours(&mut acd, "zoe");
+    assert_eq!(acd.state().queue_for(&open), Some(queue("sales")));
     let refused = Refusal::QueueClosed {
         queue: queue("sales"),
         opens_wall_ms: 7_000,
         text: "Closed".into(),
     };
-    assert_eq!(floor.ask(Command::Open(open)), Err(refused));
+    assert_eq!(acd.submit(Command::Open(open)), Err(refused));
 }
 
 #[test]
 fn existing_and_bot_conversations_ignore_opening_hours() {
-    let mut floor = Floor::new();
-    let id = floor.open("zoe");
-    let open = at_night(&mut floor, "zoe");
+    let mut acd = TestAcd::new();
+    let id = acd.open("zoe");
+    let open = open_after_hours(&mut acd, "zoe");
     assert!(matches!(
-        floor.ask(Command::Open(open)),
-        Ok(Done::Opened(opened)) if opened.conversation == id && opened.existing
+        acd.submit(Command::Open(open)),
+        Ok(CommandResult::Opened(opened)) if opened.conversation == id && opened.existing
     ));
-    let mut open = at_night(&mut floor, "yan");
+    let mut open = open_after_hours(&mut acd, "yan");
     open.bot_first = true;
-    assert!(floor.ask(Command::Open(open)).is_ok());
+    assert!(acd.submit(Command::Open(open)).is_ok());
 }
 
 #[test]
 fn opening_hours_of_other_queue_are_ignored() {
-    let mut floor = Floor::new();
-    let mut open = at_night(&mut floor, "zoe");
+    let mut acd = TestAcd::new();
+    let mut open = open_after_hours(&mut acd, "zoe");
     open.queue = Some(queue("billing"));
-    assert!(floor.ask(Command::Open(open)).is_ok());
+    assert!(acd.submit(Command::Open(open)).is_ok());
 }
 
 #[test]
 fn keyword_rule_requires_matching_channel_and_config_version() {
-    let mut floor = Floor::with(|plan| {
-        let words = WordRule {
+    let mut acd = TestAcd::with(|config_version| {
+        let words = IntakeCriteria {
             keywords: vec!["invoice".into()],
-            ..WordRule::default()
+            ..IntakeCriteria::default()
         };
-        plan.intake = vec![IntakeRule {
+        config_version.intake = vec![IntakeRule {
             channel: Some(channel("web")),
-            words: Some(Box::new(words)),
-            ..IntakeRule::to(queue("billing"))
+            criteria: Some(Box::new(words)),
+            ..IntakeRule::catch_all(queue("billing"))
         }];
     });
-    let mut goes_to = |account: &str, says: Option<(u64, Vec<u32>)>| {
-        let mut open = floor.open_command(&format!("{account} {says:?}"));
+    let mut routed_to = |account: &str, matched: Option<(u64, Vec<u32>)>| {
+        let mut open = acd.open_command(&format!("{account} {matched:?}"));
         open.account = account.parse().unwrap();
-        open.says = says.map(|(plan, rows)| {
-            let plan = PlanVersion(plan);
-            Box::new(Says { plan, rows })
+        open.intake_matches = matched.map(|(config_version, rows)| {
+            let config_version = RoutingConfigVersion(config_version);
+            Box::new(IntakeMatches { config_version, rows })
         });
-        floor.opened(open).queue.to_string()
+        acd.opened(open).queue.to_string()
     };
-    assert_eq!(goes_to("web", Some((1, vec![0]))), "billing");
-    assert_eq!(goes_to("web", None), "sales");
-    assert_eq!(goes_to("web", Some((1, vec![1]))), "sales");
+    assert_eq!(routed_to("web", Some((1, vec![0]))), "billing");
+    assert_eq!(routed_to("web", None), "sales");
+    assert_eq!(routed_to("web", Some((1, vec![1]))), "sales");
     assert_eq!(
-        goes_to("web", Some((7, vec![0]))),
+        routed_to("web", Some((7, vec![0]))),
         "sales",
         "the match is for another configuration version"
     );
     assert_eq!(
-        goes_to("app", Some((1, vec![0]))),
+        routed_to("app", Some((1, vec![0]))),
         "sales",
         "the rule is for another channel"
     );
 }
 
 /// Returns a cell that routes gold customers in Frankfurt with at least three orders to `billing`.
-fn for_good_customers() -> Floor {
-    Floor::with(|plan| {
+fn with_gold_customer_rule() -> TestAcd {
+    TestAcd::with(|plan| {
         let levels = ["gold", "silver"].map(str::to_owned).into();
         let declared = [
-            ("level", AttributePlan::Listed(levels)),
-            ("orders", AttributePlan::Any(AttributeType::Number)),
+            ("level", AttributeConfig::Listed(levels)),
+            ("orders", AttributeConfig::Any(AttributeType::Number)),
         ];
         let declared = declared.map(|(name, values)| (AttributeId::new(name).unwrap(), values));
         plan.attributes = declared.into();
-        let asked = [("level", "gold"), ("orders", "3.."), ("region", "fra")];
-        let asked = asked.map(|(name, value)| (name.to_owned(), vec![value.to_owned()]));
-        let words = WordRule {
-            attributes: asked.into(),
-            ..WordRule::default()
+        let required = [("level", "gold"), ("orders", "3.."), ("region", "fra")];
+        let required = required.map(|(name, value)| (name.to_owned(), vec![value.to_owned()]));
+        let words = IntakeCriteria {
+            attributes: required.into(),
+            ..IntakeCriteria::default()
         };
         plan.intake = vec![IntakeRule {
-            words: Some(Box::new(words)),
-            ..IntakeRule::to(queue("billing"))
+            criteria: Some(Box::new(words)),
+            ..IntakeRule::catch_all(queue("billing"))
         }];
     })
 }
 
-fn known(name: &str, value: &str) -> CustomerAttribute {
+fn attribute(name: &str, value: &str) -> CustomerAttribute {
     CustomerAttribute {
         name: AttributeId::new(name).unwrap(),
         value: value.into(),
@@ -126,26 +126,26 @@ fn known(name: &str, value: &str) -> CustomerAttribute {
 
 #[test]
 fn intake_rule_can_combine_conditions() {
-    let mut floor = Floor::with(|plan| {
+    let mut acd = TestAcd::with(|plan| {
         let declared = [
-            ("level", AttributePlan::Listed(vec!["gold".to_owned()])),
-            ("orders", AttributePlan::Any(AttributeType::Number)),
+            ("level", AttributeConfig::Listed(vec!["gold".to_owned()])),
+            ("orders", AttributeConfig::Any(AttributeType::Number)),
         ];
         let declared = declared.map(|(name, values)| (AttributeId::new(name).unwrap(), values));
         plan.attributes = declared.into();
         plan.languages = [(LanguageId::new("en").unwrap(), "English".to_owned())].into();
         let source = "language == \"en\" and not topics has \"survey\" \
                       and (customer.level has \"gold\" or number.orders >= 3)";
-        let words = WordRule {
+        let words = IntakeCriteria {
             condition: Some(Expression::compile(source).unwrap()),
-            ..WordRule::default()
+            ..IntakeCriteria::default()
         };
         plan.intake = vec![IntakeRule {
-            words: Some(Box::new(words)),
-            ..IntakeRule::to(queue("billing"))
+            criteria: Some(Box::new(words)),
+            ..IntakeRule::catch_all(queue("billing"))
         }];
     });
-    for (language, topic, (name, value), goes_to) in [
+    for (language, topic, (name, value), routed_to) in [
         ("en-US", "invoice", ("level", "gold"), "billing"),
         ("en", "invoice", ("orders", "3"), "billing"),
         ("en", "invoice", ("orders", "2"), "sales"),
@@ -154,62 +154,62 @@ fn intake_rule_can_combine_conditions() {
         // The routing configuration does not list this level.
         ("en", "invoice", ("level", "silver"), "sales"),
     ] {
-        let mut open = floor.open_command(&format!("{language} {topic} {value}"));
+        let mut open = acd.open_command(&format!("{language} {topic} {value}"));
         open.language = Some(LanguageId::new(language).unwrap());
         open.topics = vec![topic.to_owned()];
-        open.attributes = vec![known(name, value)];
-        let found = floor.opened(open).queue;
-        assert_eq!(found, queue(goes_to), "{language} {topic} {name} {value}");
+        open.attributes = vec![attribute(name, value)];
+        let found = acd.opened(open).queue;
+        assert_eq!(found, queue(routed_to), "{language} {topic} {name} {value}");
     }
 }
 
 #[test]
 fn customer_attributes_select_queue_and_are_stored() {
-    let mut floor = for_good_customers();
-    for (level, orders, goes_to) in [
+    let mut acd = with_gold_customer_rule();
+    for (level, orders, routed_to) in [
         ("gold", "3", "billing"),
         ("gold", "2", "sales"),
         ("silver", "7", "sales"),
     ] {
-        let said = vec![known("level", level), known("orders", orders)];
-        let mut open = floor.open_command(&format!("{level} {orders}"));
-        open.attributes = said.clone();
-        let opened = floor.opened(open);
-        assert_eq!(opened.queue, queue(goes_to), "{level}, {orders}");
-        assert_eq!(*floor.conversation(opened.conversation).attributes, *said);
+        let attributes = vec![attribute("level", level), attribute("orders", orders)];
+        let mut open = acd.open_command(&format!("{level} {orders}"));
+        open.attributes = attributes.clone();
+        let opened = acd.opened(open);
+        assert_eq!(opened.queue, queue(routed_to), "{level}, {orders}");
+        assert_eq!(*acd.conversation(opened.conversation).attributes, *attributes);
     }
 }
 
 #[test]
 fn undeclared_attribute_is_dropped_and_noted_in_routing_decision() {
-    let mut floor = for_good_customers();
+    let mut acd = with_gold_customer_rule();
     for (name, value) in [("levle", "gold"), ("level", "golden"), ("orders", "many")] {
-        let mut open = floor.open_command(&format!("{name} {value}"));
-        open.attributes = vec![known(name, value), known("orders", "7")];
-        let id = floor.opened(open.clone()).conversation;
-        let found = floor.conversation(id);
-        assert_eq!(*found.attributes, [known("orders", "7")]);
-        let told = found.receipts.iter().find_map(|one| one.ordered.as_ref());
-        assert_eq!(*told.unwrap().why, *format!("{name} = {value}"));
+        let mut open = acd.open_command(&format!("{name} {value}"));
+        open.attributes = vec![attribute(name, value), attribute("orders", "7")];
+        let id = acd.opened(open.clone()).conversation;
+        let found = acd.conversation(id);
+        assert_eq!(*found.attributes, [attribute("orders", "7")]);
+        let directive = found.routing_decisions.iter().find_map(|one| one.directive.as_ref());
+        assert_eq!(*directive.unwrap().reason, *format!("{name} = {value}"));
         // A retry is still recognized after a new configuration declares the attribute.
-        let mut plan = FloorPlan::clone(floor.state().plan().unwrap());
-        let any = AttributePlan::Any(AttributeType::Text);
+        let mut plan = RoutingConfig::clone(acd.state().routing_config().unwrap());
+        let any = AttributeConfig::Any(AttributeType::Text);
         plan.attributes.insert(AttributeId::new(name).unwrap(), any);
         plan.intake.clear();
-        let next = floor.state().meta().plan.0 + 1;
-        floor.adopt(next, plan);
-        let again = floor.opened(open);
+        let next = acd.state().meta().config_version.0 + 1;
+        acd.activate_config(next, plan);
+        let again = acd.opened(open);
         assert_eq!((again.conversation, again.existing), (id, false));
-        floor = for_good_customers();
+        acd = with_gold_customer_rule();
     }
 }
 
 #[test]
 fn oversized_customer_attribute_is_refused() {
-    let mut floor = for_good_customers();
-    let mut open = floor.open_command("zoe");
-    open.attributes = vec![known("level", &"x".repeat(129))];
-    let refused = floor.ask(Command::Open(open));
+    let mut acd = with_gold_customer_rule();
+    let mut open = acd.open_command("zoe");
+    open.attributes = vec![attribute("level", &"x".repeat(129))];
+    let refused = acd.submit(Command::Open(open));
     assert!(
         matches!(refused, Err(Refusal::FieldTooLong { .. })),
         "{refused:?}"
@@ -218,50 +218,50 @@ fn oversized_customer_attribute_is_refused() {
 
 #[test]
 fn routing_hook_overrides_only_the_fields_it_sets() {
-    let mut floor = Floor::with(|plan| {
+    let mut acd = TestAcd::with(|plan| {
         plan.intake = vec![IntakeRule {
-            urgency: Some(Urgency::Background),
+            priority: Some(Priority::Background),
             boost_ms: 10_000,
-            ..IntakeRule::to(queue("billing"))
+            ..IntakeRule::catch_all(queue("billing"))
         }];
     });
-    let mut goes = |named: Option<&str>, decided: Decided| {
-        let mut open = floor.open_command(&format!("{named:?} {decided:?}"));
+    let mut route = |named: Option<&str>, hook_result: RoutingHookResult| {
+        let mut open = acd.open_command(&format!("{named:?} {hook_result:?}"));
         open.queue = named.map(queue);
-        open.decided = Some(Box::new(decided));
-        let id = floor.opened(open).conversation;
-        let found = floor.conversation(id);
-        (found.queue.to_string(), found.urgency, found.boost_ms)
+        open.hook_result = Some(Box::new(hook_result));
+        let id = acd.opened(open).conversation;
+        let found = acd.conversation(id);
+        (found.queue.to_string(), found.priority, found.boost_ms)
     };
-    let says = |name: Option<&str>, urgency: Option<Urgency>, boost_ms: u64| Decided {
+    let matched = |name: Option<&str>, priority: Option<Priority>, boost_ms: u64| RoutingHookResult {
         queue: name.map(queue),
-        urgency,
+        priority,
         boost_ms,
     };
-    let (normal, urgent) = (Urgency::Normal, Urgency::Emergency);
-    let sales = |urgency, boost_ms| ("sales".to_owned(), urgency, boost_ms);
-    let billing = |urgency, boost_ms| ("billing".to_owned(), urgency, boost_ms);
-    assert_eq!(goes(None, says(Some("sales"), None, 0)), sales(normal, 0));
+    let (normal, urgent) = (Priority::Normal, Priority::Emergency);
+    let sales = |priority, boost_ms| ("sales".to_owned(), priority, boost_ms);
+    let billing = |priority, boost_ms| ("billing".to_owned(), priority, boost_ms);
+    assert_eq!(route(None, matched(Some("sales"), None, 0)), sales(normal, 0));
     assert_eq!(
-        goes(Some("billing"), says(Some("sales"), Some(urgent), 5_000)),
+        route(Some("billing"), matched(Some("sales"), Some(urgent), 5_000)),
         sales(urgent, 5_000)
     );
     assert_eq!(
-        goes(None, says(None, None, 0)),
-        billing(Urgency::Background, 10_000)
+        route(None, matched(None, None, 0)),
+        billing(Priority::Background, 10_000)
     );
     assert_eq!(
-        goes(None, says(None, Some(urgent), 5_000)),
+        route(None, matched(None, Some(urgent), 5_000)),
         billing(urgent, 15_000)
     );
     assert_eq!(
-        goes(None, says(Some("billing"), None, 5_000)),
-        billing(Urgency::Background, 15_000),
+        route(None, matched(Some("billing"), None, 5_000)),
+        billing(Priority::Background, 15_000),
         "the rule's priority and boost apply when the hook picks the same queue"
     );
     assert_eq!(
-        goes(None, says(Some("closed down"), None, 0)),
-        billing(Urgency::Background, 10_000),
+        route(None, matched(Some("closed down"), None, 0)),
+        billing(Priority::Background, 10_000),
         "a queue that is not configured is ignored"
     );
 }
@@ -269,21 +269,21 @@ fn routing_hook_overrides_only_the_fields_it_sets() {
 #[test]
 fn language_rule_matches_regional_variants() {
     let english = |text: &str| LanguageId::new(text).unwrap();
-    let mut floor = Floor::with(|plan| {
+    let mut acd = TestAcd::with(|plan| {
         plan.intake = vec![IntakeRule {
             language: Some(english("en")),
-            ..IntakeRule::to(queue("billing"))
+            ..IntakeRule::catch_all(queue("billing"))
         }];
     });
-    for (tag, goes_to) in [
+    for (tag, routed_to) in [
         ("en", "billing"),
         ("en-US", "billing"),
         ("EN-gb", "billing"),
         ("eng", "sales"),
         ("e", "sales"),
     ] {
-        let mut open = floor.open_command(tag);
+        let mut open = acd.open_command(tag);
         open.language = Some(english(tag));
-        assert_eq!(floor.opened(open).queue, queue(goes_to), "{tag}");
+        assert_eq!(acd.opened(open).queue, queue(routed_to), "{tag}");
     }
 }

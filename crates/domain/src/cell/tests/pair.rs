@@ -5,143 +5,143 @@
 //! messages are lost.
 
 use super::support::*;
-use crate::cell::across::{Across, ClaimAnswer, Due, InCommon, Stage, Unknown};
+use crate::cell::cross_cell::{CrossCellState, ReservationReply, CrossCellMessage, SharedWork, RemoteRequestStage, UnknownWork};
 use crate::cell::command::*;
-use crate::cell::reply::{Done, Reply};
+use crate::cell::reply::{CommandResult, Reply};
 use crate::ids::*;
-use crate::plan::FloorPlan;
+use crate::routing_config::RoutingConfig;
 
 /// The ID of the cell that provides the remote agents.
 pub(super) const WEST: CellId = CellId(2);
 
 /// A message in flight between the two cells.
 #[derive(Debug, Clone)]
-pub(super) enum Message {
+pub(super) enum PeerMessage {
     /// A pending message from one cell's leader to the other.
-    Due(Due),
+    Outbound(CrossCellMessage),
     /// The reply to a remote agent request.
-    Answer(ClaimAnswered),
+    ReserveReply(RemoteRequestAnswered),
     /// The reply to a presence query.
-    Told(Vec<AgentAway>),
+    PresenceReply(Vec<RemoteAgentPresence>),
     /// The acknowledgment that a reservation was released.
-    Settled(OfferId),
+    Released(OfferId),
     /// A reconciliation request to the given cell, listing the work that the sender shares with it.
-    Compare(CellId, InCommon),
+    Reconcile(CellId, SharedWork),
     /// A reconciliation reply to the given cell, listing the work that the sender does not know.
-    Unknown(CellId, Unknown),
+    ReconcileReply(CellId, UnknownWork),
 }
 
 /// Two test cells: the east has the conversations and the west has the agents.
-pub(super) struct Pair {
+pub(super) struct CellPair {
     /// The cell in which customers wait.
-    pub(super) east: Floor,
+    pub(super) east: TestAcd,
     /// The cell that provides the remote agents.
-    pub(super) west: Floor,
+    pub(super) west: TestAcd,
     /// True while the cells may be inconsistent because one has lost part of its log.
-    pub(super) differs: bool,
+    pub(super) diverged: bool,
     /// The number of log entries that reconciliation has written.
-    pub(super) mended: usize,
+    pub(super) repairs: usize,
 }
 
-impl Pair {
+impl CellPair {
     /// Creates both cells with the default test configuration.
     pub(super) fn new() -> Self {
         Self::with(|_| {})
     }
 
     /// Creates both cells with the default test configuration, modified by `change`.
-    pub(super) fn with(change: fn(&mut FloorPlan)) -> Self {
+    pub(super) fn with(change: fn(&mut RoutingConfig)) -> Self {
         Self {
-            east: Floor::with(change),
-            west: Floor::in_cell(WEST, change),
-            differs: false,
-            mended: 0,
+            east: TestAcd::with(change),
+            west: TestAcd::in_cell(WEST, change),
+            diverged: false,
+            repairs: 0,
         }
     }
 
     /// Returns the east cell's conversations that can request a remote agent, in service order
     /// across all queues.
-    pub(super) fn claimable(&self) -> Vec<ConversationId> {
-        let lines = self.east.state().claimable();
-        let mut waiting: Vec<_> = lines.flat_map(|(_, line)| line).collect();
-        waiting.sort_by_key(|(place, _)| *place);
+    pub(super) fn remote_candidates(&self) -> Vec<ConversationId> {
+        let queues = self.east.state().remote_candidates();
+        let mut waiting: Vec<_> = queues.flat_map(|(_, line)| line).collect();
+        waiting.sort_by_key(|(position, _)| *position);
         waiting.into_iter().map(|(_, found)| found.id).collect()
     }
 
     /// Returns the pending messages of both cells.
-    pub(super) fn due(&self) -> Vec<Message> {
-        self.due_after(0)
+    pub(super) fn pending_messages(&self) -> Vec<PeerMessage> {
+        self.pending_messages_after(0)
     }
 
     /// Returns the messages that would be pending after `quiet_ms` without any log entry.
-    pub(super) fn due_after(&self, quiet_ms: u64) -> Vec<Message> {
+    pub(super) fn pending_messages_after(&self, quiet_ms: u64) -> Vec<PeerMessage> {
         let both = [&self.east, &self.west].into_iter();
-        let due = both.flat_map(|floor| {
-            let state = floor.state();
-            state.due_across(state.meta().now.plus_ms(quiet_ms))
+        let due = both.flat_map(|acd| {
+            let state = acd.state();
+            state.pending_cross_cell_messages(state.meta().now.plus_ms(quiet_ms))
         });
-        due.map(Message::Due).collect()
+        due.map(PeerMessage::Outbound).collect()
     }
 
     /// Delivers one message and returns the reply, if there is one.
-    pub(super) fn deliver(&mut self, message: Message) -> Option<Message> {
-        let answer = match message {
-            Message::Due(Due::Reserve(asked)) => {
-                let offer = asked.offer;
-                match self.west.ask(Command::Reserve(asked)) {
-                    Ok(Done::Claimed(answer)) => {
-                        Some(Message::Answer(ClaimAnswered { offer, answer }))
+    pub(super) fn deliver(&mut self, message: PeerMessage) -> Option<PeerMessage> {
+        let reply = match message {
+            PeerMessage::Outbound(CrossCellMessage::Reserve(request)) => {
+                let offer = request.offer;
+                match self.west.submit(Command::Reserve(request)) {
+                    Ok(CommandResult::Reservation(reply)) => {
+                        Some(PeerMessage::ReserveReply(RemoteRequestAnswered { offer, reply }))
                     }
                     Ok(other) => panic!("{other:?}"),
                     Err(_) => None,
                 }
             }
-            Message::Due(Due::Settle(said)) => {
-                self.west.ask(Command::Settle(said)).unwrap();
-                Some(Message::Settled(said.offer))
+            PeerMessage::Outbound(CrossCellMessage::Release(payload)) => {
+                self.west.submit(Command::ReleaseReservation(payload)).unwrap();
+                Some(PeerMessage::Released(payload.offer))
             }
-            Message::Due(Due::Ask(cell, asked)) => {
+            PeerMessage::Outbound(CrossCellMessage::PresenceQuery(cell, request)) => {
                 assert_eq!(cell, WEST);
                 let west = self.west.state();
-                let told = asked.into_iter();
-                let told = told.map(|asked| west.whereabouts(asked, west.meta().now));
-                Some(Message::Told(told.collect()))
+                let reported = request.into_iter();
+                let reported = reported.map(|request| west.presence_report(request, west.meta().now));
+                Some(PeerMessage::PresenceReply(reported.collect()))
             }
-            Message::Due(Due::Away(cell, away)) => {
+            PeerMessage::Outbound(CrossCellMessage::PresenceReport(cell, report)) => {
                 assert_eq!(cell, CELL);
-                self.east.ask(Command::AgentAway(away)).unwrap();
+                self.east.submit(Command::RemoteAgentPresence(report)).unwrap();
                 None
             }
-            Message::Told(told) => {
-                for away in told {
-                    self.east.ask(Command::AgentAway(away)).unwrap();
+            PeerMessage::PresenceReply(reported) => {
+                for report in reported {
+                    self.east.submit(Command::RemoteAgentPresence(report)).unwrap();
                 }
                 None
             }
-            Message::Answer(said) => {
-                self.east.ask(Command::ClaimAnswered(said)).unwrap();
+            PeerMessage::ReserveReply(payload) => {
+                self.east.submit(Command::RemoteRequestAnswered(payload)).unwrap();
                 None
             }
-            Message::Settled(offer) => {
-                self.east.ask(Command::ClaimSettled(offer)).unwrap();
+            PeerMessage::Released(offer) => {
+                self.east.submit(Command::RemoteRequestReleased(offer)).unwrap();
                 None
             }
-            Message::Compare(asked, common) => {
-                let (floor, asking) = self.side(asked);
-                let unknown = floor.state().unknown_of(asking, &common);
-                Some(Message::Unknown(asking, unknown))
+            PeerMessage::Reconcile(request, shared) => {
+                let (acd, requester) = self.side(request);
+                let unknown = acd.state().unknown_work(requester, &shared);
+                Some(PeerMessage::ReconcileReply(requester, unknown))
             }
-            Message::Unknown(told, unknown) => {
-                self.mend(told, &unknown);
+            PeerMessage::ReconcileReply(reported, unknown) => {
+                self.repair(reported, &unknown);
                 None
             }
         };
         self.check();
-        answer
+        reply
     }
 
     /// Returns the given cell and the ID of its peer.
-    fn side(&mut self, cell: CellId) -> (&mut Floor, CellId) {
+    fn side(&mut self, cell: CellId) -> (&mut TestAcd, CellId) {
         match cell {
             WEST => (&mut self.west, CELL),
             _ => (&mut self.east, WEST),
@@ -149,28 +149,28 @@ impl Pair {
     }
 
     /// Applies the commands that repair a cell after its peer reported unknown work.
-    fn mend(&mut self, told: CellId, unknown: &Unknown) {
-        let (floor, other) = self.side(told);
-        let due = floor.state().due_without(other, unknown);
+    fn repair(&mut self, reported: CellId, unknown: &UnknownWork) {
+        let (acd, other) = self.side(reported);
+        let due = acd.state().commands_for_unknown_work(other, unknown);
         let entries = due.len();
         for command in due {
-            floor.ask(command).unwrap();
+            acd.submit(command).unwrap();
         }
-        self.mended += entries;
+        self.repairs += entries;
     }
 
     /// Returns a reconciliation request in each direction.
-    pub(super) fn questions(&self) -> [Message; 2] {
-        let of = |floor: &Floor, other| floor.state().in_common_with(other);
+    pub(super) fn reconcile_requests(&self) -> [PeerMessage; 2] {
+        let of = |acd: &TestAcd, other| acd.state().shared_work_with(other);
         [
-            Message::Compare(WEST, of(&self.east, WEST)),
-            Message::Compare(CELL, of(&self.west, CELL)),
+            PeerMessage::Reconcile(WEST, of(&self.east, WEST)),
+            PeerMessage::Reconcile(CELL, of(&self.west, CELL)),
         ]
     }
 
     /// Runs one round of reconciliation in both directions.
-    pub(super) fn compare(&mut self) {
-        for question in self.questions() {
+    pub(super) fn reconcile(&mut self) {
+        for question in self.reconcile_requests() {
             let answer = self.deliver(question).unwrap();
             self.deliver(answer);
         }
@@ -178,17 +178,17 @@ impl Pair {
 
     /// Applies the commands that the east cell issues after the west cell has been unreachable for
     /// `ms`.
-    pub(super) fn west_silent_for(&mut self, ms: u64) {
+    pub(super) fn west_unreachable_for(&mut self, ms: u64) {
         let state = self.east.state();
-        let heard_at = state.meta().now;
-        for command in state.due_with_silent(WEST, heard_at, heard_at.plus_ms(ms)) {
-            self.east.ask(command).unwrap();
+        let refreshed_at = state.meta().now;
+        for command in state.commands_for_unreachable_cell(WEST, refreshed_at, refreshed_at.plus_ms(ms)) {
+            self.east.submit(command).unwrap();
         }
     }
 
     /// Delivers every pending message once, along with its reply.
-    pub(super) fn talk(&mut self) {
-        for message in self.due() {
+    pub(super) fn exchange(&mut self) {
+        for message in self.pending_messages() {
             if let Some(answer) = self.deliver(message) {
                 self.deliver(answer);
             }
@@ -196,27 +196,27 @@ impl Pair {
     }
 
     /// Starts a request to the west cell for an idle agent.
-    pub(super) fn claim(&mut self, conversation: ConversationId) -> Reply {
-        self.claim_or_wait(conversation, false)
+    pub(super) fn request_agent(&mut self, conversation: ConversationId) -> Reply {
+        self.request_agent_or_queue(conversation, false)
     }
 
     /// Starts a request to the west cell for an agent, which can optionally wait in that cell's
     /// queue if no agent is idle.
-    pub(super) fn claim_or_wait(&mut self, conversation: ConversationId, in_line: bool) -> Reply {
-        self.east.ask(Command::StartClaim(StartClaim {
+    pub(super) fn request_agent_or_queue(&mut self, conversation: ConversationId, queued: bool) -> Reply {
+        self.east.submit(Command::RequestRemoteAgent(RequestRemoteAgent {
             conversation,
             agent_cell: WEST,
-            in_line,
-            choice: None,
+            queued,
+            selection: None,
         }))
     }
 
     /// Opens a conversation in the east cell and gets it offered to an agent in the west cell.
     pub(super) fn offered(&mut self, customer: &str) -> ConversationId {
         let id = self.east.open(customer);
-        self.claim(id).unwrap();
-        self.talk();
-        self.know_guests();
+        self.request_agent(id).unwrap();
+        self.exchange();
+        self.sync_remote_sessions();
         assert!(
             self.east.offered_to(id).is_some(),
             "{:?}",
@@ -234,66 +234,66 @@ impl Pair {
 
     /// Copies the sessions of remote agents to the east test cell, so that tests can act as those
     /// agents.
-    pub(super) fn know_guests(&mut self) {
-        let guests = self.east.state().across().guests.values();
-        let guests: Vec<_> = guests
-            .map(|guest| (guest.agent.clone(), guest.session))
+    pub(super) fn sync_remote_sessions(&mut self) {
+        let remote_agents = self.east.state().cross_cell().remote_agents.values();
+        let remote_agents: Vec<_> = remote_agents
+            .map(|remote_agent| (remote_agent.agent.clone(), remote_agent.session))
             .collect();
-        self.east.sessions.extend(guests);
+        self.east.sessions.extend(remote_agents);
     }
 
     /// Asserts that every reserved request in the east cell has a reservation in the west cell, and
     /// that no reservation outlives its request.
     pub(super) fn check(&self) {
-        if self.differs {
+        if self.diverged {
             return;
         }
-        let (claims, slots) = (self.east.state().across(), self.west.state().across());
-        for (offer, claim) in claims.all_claims(CELL) {
-            let slot = slots.slot(offer);
+        let (requests, reservations) = (self.east.state().cross_cell(), self.west.state().cross_cell());
+        for (offer, claim) in requests.all_remote_requests(CELL) {
+            let reservation = reservations.reservation(offer);
             assert!(
-                claim.stage != Stage::Held || slot.is_some(),
+                claim.stage != RemoteRequestStage::Reserved || reservation.is_some(),
                 "request {offer} is reserved but has no reservation"
             );
         }
-        for (offer, slot) in slots.all_slots(WEST) {
-            let claim = claims.claim(offer);
+        for (offer, reservation) in reservations.all_reservations(WEST) {
+            let claim = requests.remote_request(offer);
             assert!(
                 claim.is_some(),
                 "request {offer} was released but still has a reservation"
             );
-            let guest = claim.and_then(|claim| claims.guests.get(&claim.conversation));
-            if let Some(guest) = guest.filter(|guest| guest.claim == Some(offer.n)) {
-                assert_eq!((&guest.agent, guest.session), (&slot.agent, slot.session));
+            let remote_agent = claim.and_then(|claim| requests.remote_agents.get(&claim.conversation));
+            if let Some(remote_agent) = remote_agent.filter(|remote_agent| remote_agent.request_number == Some(offer.n)) {
+                assert_eq!((&remote_agent.agent, remote_agent.session), (&reservation.agent, reservation.session));
             }
         }
     }
 
     /// Returns true if no messages are pending and the cells have equally many live requests and
     /// reservations.
-    pub(super) fn is_settled(&self) -> bool {
-        let live = |across: &Across| across.claims.values().map(|all| all.live.len()).sum();
-        let live: usize = live(self.east.state().across());
-        let slots = self.west.state().across().slots.get(&CELL);
-        let slots = slots.map_or(0, |slots| slots.live.len());
-        self.due().is_empty() && live == slots
+    pub(super) fn is_quiescent(&self) -> bool {
+        let live = |cross_cell: &CrossCellState| cross_cell.remote_requests.values().map(|all| all.live.len()).sum();
+        let live: usize = live(self.east.state().cross_cell());
+        let reservations = self.west.state().cross_cell().reservations.get(&CELL);
+        let reservations = reservations.map_or(0, |reservations| reservations.live.len());
+        self.pending_messages().is_empty() && live == reservations
     }
 }
 
 /// Returns a transfer target for an agent in the west cell.
-pub(super) fn to_guest(name: &str, wait: bool) -> Target {
-    Target::Agent(AgentTarget {
+pub(super) fn to_remote_agent(name: &str, wait: bool) -> TransferTarget {
+    TransferTarget::Agent(AgentTarget {
         cell: Some(WEST),
         ..AgentTarget::new(agent(name), wait)
     })
 }
 
 /// Returns true if the message is a reply that reserved an agent.
-pub(super) fn found(message: &Message) -> bool {
+pub(super) fn found(message: &PeerMessage) -> bool {
     matches!(
         message,
-        Message::Answer(ClaimAnswered {
-            answer: ClaimAnswer::Reserved { .. },
+        PeerMessage::ReserveReply(RemoteRequestAnswered {
+            reply: ReservationReply::Reserved { .. },
             ..
         })
     )

@@ -1,34 +1,34 @@
 //! Tests for residency restrictions, which limit the sites that can serve a customer. They cover
 //! local routing, remote agent requests and transfers to a named agent.
 
-use super::pair::{Pair, to_guest};
+use super::pair::{CellPair, to_remote_agent};
 use super::support::*;
 use crate::cell::command::*;
 use crate::cell::conversation::Phase;
-use crate::cell::explain::{WaitCause, WorkWhy};
-use crate::cell::receipts::Exclusion;
+use crate::cell::explain::{WaitCause, NotOfferedReason};
+use crate::cell::routing_decisions::Exclusion;
 use crate::cell::refusal::Refusal;
 use crate::cell::state::State;
-use crate::cell::version::RETURNS_SINCE;
+use crate::cell::version::LAST_AGENT_SINCE;
 use crate::ids::*;
-use crate::plan::*;
+use crate::routing_config::*;
 
 /// Restricts customers of `web` to the sites `fra` and `muc`. Ana works at `fra`, and ben and cem
 /// work at `iad`.
-fn bound(plan: &mut FloorPlan) {
+fn restrict_residency(plan: &mut RoutingConfig) {
     for name in ["ben", "cem"] {
         plan.agents.get_mut(&agent(name)).unwrap().site = site("iad");
     }
-    let web = plan.accounts.get_mut(&AccountId::new("web").unwrap());
+    let web = plan.channel_accounts.get_mut(&AccountId::new("web").unwrap());
     web.unwrap().residency = fra_and_muc();
 }
 
 fn fra_and_muc() -> Residency {
-    Residency::at([site("fra"), site("muc")].into())
+    Residency::restricted_to([site("fra"), site("muc")].into())
 }
 
-fn outside(name: &str) -> Refusal {
-    Refusal::AgentOutside {
+fn outside_residency(name: &str) -> Refusal {
+    Refusal::AgentOutsideResidency {
         agent: agent(name),
         site: site("iad"),
         residency: fra_and_muc(),
@@ -37,107 +37,107 @@ fn outside(name: &str) -> Refusal {
 
 #[test]
 fn agent_outside_residency_is_skipped_with_reason() {
-    let mut floor = Floor::with(bound);
-    floor.log_in("ben");
-    let id = floor.open("ann");
-    let other = floor.open_on("bob", "app");
-    assert_eq!(floor.offered_to(other).as_deref(), Some("ben"));
-    assert_eq!(floor.offered_to(id), None);
-    let waits = floor.state().waits(floor.conversation(id)).unwrap();
+    let mut acd = TestAcd::with(restrict_residency);
+    acd.log_in("ben");
+    let id = acd.open("ann");
+    let other = acd.open_on("bob", "app");
+    assert_eq!(acd.offered_to(other).as_deref(), Some("ben"));
+    assert_eq!(acd.offered_to(id), None);
+    let waits = acd.state().explain_wait(acd.conversation(id)).unwrap();
     assert_eq!(waits.residency, &fra_and_muc());
     let within = fra_and_muc();
-    let causes = [WaitCause::NobodyLoggedIn, WaitCause::KeptWithin(&within)];
+    let causes = [WaitCause::NoAgentsLoggedIn, WaitCause::RestrictedTo(&within)];
     assert_eq!((&waits.causes[..], waits.eligible), (&causes[..], 1));
-    let why: Vec<_> = waits.agents.iter().map(|standing| standing.why).collect();
+    let why: Vec<_> = waits.agents.iter().map(|candidate| candidate.exclusion).collect();
     assert_eq!(why, [Some(Exclusion::Residency)]);
-    let idle = floor.state().idle(&agent("ben")).unwrap();
-    assert_eq!(idle.work[0].why, WorkWhy::Busy(Exclusion::Residency, None));
-    floor.log_in("ana");
-    assert_eq!(floor.offered_to(id).as_deref(), Some("ana"));
-    let receipt = floor.conversation(id).receipts.last().unwrap();
-    assert_eq!(receipt.excluded, [(agent("ben"), Exclusion::Residency)]);
-    assert_eq!(receipt.candidates, 1);
+    let idle = acd.state().explain_idle(&agent("ben")).unwrap();
+    assert_eq!(idle.work[0].reason, NotOfferedReason::Excluded(Exclusion::Residency, None));
+    acd.log_in("ana");
+    assert_eq!(acd.offered_to(id).as_deref(), Some("ana"));
+    let decision = acd.conversation(id).routing_decisions.last().unwrap();
+    assert_eq!(decision.excluded, [(agent("ben"), Exclusion::Residency)]);
+    assert_eq!(decision.candidates, 1);
 }
 
 #[test]
 fn transfer_to_agent_outside_residency_is_refused() {
-    let mut floor = Floor::with(bound);
-    floor.log_in("ana");
-    let id = floor.active("ann");
-    floor.log_in("ben");
-    let by = floor.owner_actor(id);
+    let mut acd = TestAcd::with(restrict_residency);
+    acd.log_in("ana");
+    let id = acd.open_and_accept("ann");
+    acd.log_in("ben");
+    let by = acd.owner_actor(id);
     for wait in [false, true] {
-        let to = Target::Agent(AgentTarget::new(agent("ben"), wait));
-        assert_eq!(floor.transfer(id, by.clone(), to), Err(outside("ben")));
+        let to = TransferTarget::Agent(AgentTarget::new(agent("ben"), wait));
+        assert_eq!(acd.transfer(id, by.clone(), to), Err(outside_residency("ben")));
     }
     assert_eq!(
-        floor.transfer(id, by.clone(), to_guest("cem", true)),
-        Err(outside("cem"))
+        acd.transfer(id, by.clone(), to_remote_agent("cem", true)),
+        Err(outside_residency("cem"))
     );
     // Moving to another queue does not change the residency restriction.
-    floor.not_ready("ana");
-    floor
-        .transfer(id, by, Target::Queue(queue("billing")))
+    acd.not_ready("ana");
+    acd
+        .transfer(id, by, TransferTarget::Queue(queue("billing")))
         .unwrap();
-    assert_eq!(floor.offered_to(id), None);
-    let request_id = floor.fresh();
-    let assigned = floor.ask(Command::Assign(Assign {
+    assert_eq!(acd.offered_to(id), None);
+    let request_id = acd.next_request_id();
+    let assigned = acd.submit(Command::Assign(Assign {
         conversation: id,
         request_id,
-        staff: staff(),
+        supervisor: supervisor_id(),
         to: AgentTarget::new(agent("ben"), false),
         reason: "short of people".into(),
     }));
-    assert_eq!(assigned, Err(outside("ben")));
+    assert_eq!(assigned, Err(outside_residency("ben")));
 }
 
 #[test]
 fn remote_cell_enforces_residency_missing_from_its_own_config() {
-    let mut pair = Pair::with(|plan| {
+    let mut pair = CellPair::with(|plan| {
         for name in ["ben", "cem"] {
             plan.agents.get_mut(&agent(name)).unwrap().site = site("iad");
         }
     });
-    let mut bounded = plan();
-    bound(&mut bounded);
+    let mut restricted = test_config();
+    restrict_residency(&mut restricted);
     pair.west
-        .adopt(2, (**pair.west.state().plan().unwrap()).clone());
-    pair.east.adopt(2, bounded);
+        .activate_config(2, (**pair.west.state().routing_config().unwrap()).clone());
+    pair.east.activate_config(2, restricted);
     pair.west.log_in("ben");
     let id = pair.east.open("ann");
-    let room = |pair: &Pair, residency: &Residency| {
+    let load = |pair: &CellPair, residency: &Residency| {
         let state = pair.west.state();
         let (queue, channel) = (queue("sales"), channel("web"));
-        let room = state.room_for((&queue, &channel, 0, residency), state.now());
-        (room.idle, room.staffed_from, room.served_from)
+        let load = state.cell_load_for((&queue, &channel, 0, residency), state.now());
+        (load.idle, load.staffed_from, load.served_from)
     };
-    assert_eq!(room(&pair, Residency::ANYWHERE), (4, Some(0), Some(0)));
-    assert_eq!(room(&pair, &fra_and_muc()), (0, None, None));
-    pair.claim(id).unwrap();
-    pair.talk();
+    assert_eq!(load(&pair, Residency::ANYWHERE), (4, Some(0), Some(0)));
+    assert_eq!(load(&pair, &fra_and_muc()), (0, None, None));
+    pair.request_agent(id).unwrap();
+    pair.exchange();
     assert_eq!(pair.east.offered_to(id), None);
-    pair.claim_or_wait(id, true).unwrap();
-    pair.talk();
-    let in_line = |pair: &Pair| {
-        let slots = pair.west.state().across().slots.get(&CELL);
-        slots.map_or(0, |slots| slots.in_line.len())
+    pair.request_agent_or_queue(id, true).unwrap();
+    pair.exchange();
+    let queued_count = |pair: &CellPair| {
+        let reservations = pair.west.state().cross_cell().reservations.get(&CELL);
+        reservations.map_or(0, |reservations| reservations.queued.len())
     };
     assert_eq!(
-        in_line(&pair),
+        queued_count(&pair),
         0,
         "the request is not queued because no eligible agent is signed in"
     );
     pair.west.log_in("ana");
-    pair.claim(id).unwrap();
-    pair.talk();
+    pair.request_agent(id).unwrap();
+    pair.exchange();
     assert_eq!(pair.east.offered_to(id).as_deref(), Some("ana"));
-    let receipt = pair.east.conversation(id).receipts.last().unwrap();
-    assert_eq!(receipt.excluded, [(agent("ben"), Exclusion::Residency)]);
+    let decision = pair.east.conversation(id).routing_decisions.last().unwrap();
+    assert_eq!(decision.excluded, [(agent("ben"), Exclusion::Residency)]);
 }
 
 #[test]
 fn queued_remote_request_respects_residency() {
-    let mut pair = Pair::with(bound);
+    let mut pair = CellPair::with(restrict_residency);
     pair.west.log_in("ana");
     pair.west.not_ready("ana");
     let first = pair.east.open("ann");
@@ -145,177 +145,177 @@ fn queued_remote_request_respects_residency() {
     // A call uses all of ana's capacity, so she is busy but can become available.
     let busy = pair.west.open_on("zoe", "voice");
     assert_eq!(pair.west.offered_to(busy).as_deref(), Some("ana"));
-    pair.claim_or_wait(first, true).unwrap();
-    pair.talk();
+    pair.request_agent_or_queue(first, true).unwrap();
+    pair.exchange();
     pair.west.log_in("ben");
-    pair.talk();
+    pair.exchange();
     assert_eq!(pair.east.offered_to(first), None, "ben's site is not allowed");
     pair.west.decline(busy).unwrap();
-    pair.talk();
+    pair.exchange();
     assert_eq!(pair.east.offered_to(first).as_deref(), Some("ana"));
 }
 
 #[test]
 fn new_residency_applies_to_waiting_work_and_last_agent_routing() {
-    let mut floor = Floor::with(|plan| {
+    let mut acd = TestAcd::with(|plan| {
         let sales = plan.queues.get_mut(&queue("sales")).unwrap();
-        sales.sticky = Some(Sticky {
+        sales.sticky = Some(StickyRouting {
             within_ms: 86_400_000,
             wait_ms: 600_000,
-            only_if: StickyIf::LoggedIn,
+            only_if: StickyCondition::LoggedIn,
         });
     });
-    floor.log_in("ben");
-    floor.not_ready("ben");
-    let mut open = floor.open_command("ann");
-    open.served_by = Some(agent("ben"));
-    let kept = floor.opened(open).conversation;
-    assert_eq!(floor.conversation(kept).kept_for(), Some(&agent("ben")));
-    let waits = floor.open("bob");
-    let mut bounded = plan();
-    bound(&mut bounded);
-    floor.adopt(2, bounded);
-    floor.ready("ben");
-    assert_eq!(floor.conversation(kept).kept_for(), None);
-    assert_eq!([kept, waits].map(|id| floor.offered_to(id)), [None, None]);
-    floor.log_in("ana");
+    acd.log_in("ben");
+    acd.not_ready("ben");
+    let mut open = acd.open_command("ann");
+    open.last_agent = Some(agent("ben"));
+    let exclusive = acd.opened(open).conversation;
+    assert_eq!(acd.conversation(exclusive).exclusive_agent(), Some(&agent("ben")));
+    let waits = acd.open("bob");
+    let mut restricted = test_config();
+    restrict_residency(&mut restricted);
+    acd.activate_config(2, restricted);
+    acd.ready("ben");
+    assert_eq!(acd.conversation(exclusive).exclusive_agent(), None);
+    assert_eq!([exclusive, waits].map(|id| acd.offered_to(id)), [None, None]);
+    acd.log_in("ana");
     let ana = Some("ana".to_owned());
     assert_eq!(
-        [kept, waits].map(|id| floor.offered_to(id)),
+        [exclusive, waits].map(|id| acd.offered_to(id)),
         [ana.clone(), ana]
     );
 }
 
 #[test]
 fn new_residency_requeues_work_of_outside_agents_with_remark() {
-    let mut floor = Floor::new();
-    floor.log_in("ben");
-    let active = floor.active("ann");
-    let held = floor.active("bob");
-    floor.hold(held).unwrap();
-    let offered = floor.open("eve");
-    assert_eq!(floor.offered_to(offered).as_deref(), Some("ben"));
-    let mut bounded = plan();
-    bound(&mut bounded);
-    floor.adopt(2, bounded);
+    let mut acd = TestAcd::new();
+    acd.log_in("ben");
+    let active = acd.open_and_accept("ann");
+    let held = acd.open_and_accept("bob");
+    acd.hold(held).unwrap();
+    let offered = acd.open("eve");
+    assert_eq!(acd.offered_to(offered).as_deref(), Some("ben"));
+    let mut restricted = test_config();
+    restrict_residency(&mut restricted);
+    acd.activate_config(2, restricted);
     let all = [active, held, offered];
-    assert_eq!(floor.line("sales"), all, "each conversation keeps its queue position");
-    assert_eq!(floor.used("ben"), 0);
-    let remarks = all.map(|id| floor.conversation(id).remarks.len());
+    assert_eq!(acd.queued_ids("sales"), all, "each conversation keeps its queue position");
+    assert_eq!(acd.used_units("ben"), 0);
+    let remarks = all.map(|id| acd.conversation(id).remarks.len());
     assert_eq!(remarks, [1, 1, 0]);
-    floor.log_in("ana");
+    acd.log_in("ana");
     let ana = Some("ana".to_owned());
     assert_eq!(
-        all.map(|id| floor.offered_to(id)),
+        all.map(|id| acd.offered_to(id)),
         [ana.clone(), ana.clone(), ana]
     );
 }
 
 #[test]
 fn new_residency_requeues_work_of_removed_agent() {
-    let mut floor = Floor::with(|plan| {
+    let mut acd = TestAcd::with(|plan| {
         plan.agents.get_mut(&agent("ben")).unwrap().site = site("iad");
     });
-    floor.log_in("ben");
-    let id = floor.active("ann");
-    let mut bounded = plan();
-    bound(&mut bounded);
-    bounded.agents.remove(&agent("ben"));
-    floor.adopt(2, bounded);
-    assert_eq!(floor.line("sales"), [id]);
-    assert_eq!(floor.used("ben"), 0);
+    acd.log_in("ben");
+    let id = acd.open_and_accept("ann");
+    let mut restricted = test_config();
+    restrict_residency(&mut restricted);
+    restricted.agents.remove(&agent("ben"));
+    acd.activate_config(2, restricted);
+    assert_eq!(acd.queued_ids("sales"), [id]);
+    assert_eq!(acd.used_units("ben"), 0);
 }
 
 /// Removes the channel account `web` from the routing configuration.
-fn without_web(floor: &mut Floor, version: u64) {
-    let mut content = (**floor.state().plan().unwrap()).clone();
-    content.accounts.remove(&AccountId::new("web").unwrap());
-    floor.adopt(version, content);
+fn without_web(acd: &mut TestAcd, version: u64) {
+    let mut config = (**acd.state().routing_config().unwrap()).clone();
+    config.channel_accounts.remove(&AccountId::new("web").unwrap());
+    acd.activate_config(version, config);
 }
 
 #[test]
 fn open_conversation_keeps_residency_after_account_is_removed() {
-    let mut floor = Floor::with(bound);
-    floor.log_in("ben");
-    let id = floor.open("ann");
-    without_web(&mut floor, 2);
-    assert_eq!(floor.offered_to(id), None);
-    let again = (**floor.state().plan().unwrap()).clone();
-    floor.adopt(3, again);
-    floor.log_in("ana");
-    floor.accept(id);
-    let by = floor.owner_actor(id);
-    let to = Target::Agent(AgentTarget::new(agent("ben"), false));
-    assert_eq!(floor.transfer(id, by.clone(), to), Err(outside("ben")));
-    let parts = floor.cell.freeze().parts().collect::<Vec<_>>();
-    assert_eq!(&State::from_parts(parts).unwrap(), floor.state());
-    floor.close_by(id, by).unwrap();
-    drop(floor.finish(id));
-    floor.adopt(4, (**floor.state().plan().unwrap()).clone());
-    assert!(floor.state().meta().bounds.is_empty(), "the restriction is dropped once no conversation needs it");
+    let mut acd = TestAcd::with(restrict_residency);
+    acd.log_in("ben");
+    let id = acd.open("ann");
+    without_web(&mut acd, 2);
+    assert_eq!(acd.offered_to(id), None);
+    let again = (**acd.state().routing_config().unwrap()).clone();
+    acd.activate_config(3, again);
+    acd.log_in("ana");
+    acd.accept(id);
+    let by = acd.owner_actor(id);
+    let to = TransferTarget::Agent(AgentTarget::new(agent("ben"), false));
+    assert_eq!(acd.transfer(id, by.clone(), to), Err(outside_residency("ben")));
+    let records = acd.cell.freeze().records().collect::<Vec<_>>();
+    assert_eq!(&State::from_records(records).unwrap(), acd.state());
+    acd.close_by(id, by).unwrap();
+    drop(acd.finish_wrap_up(id));
+    acd.activate_config(4, (**acd.state().routing_config().unwrap()).clone());
+    assert!(acd.state().meta().retained_residency.is_empty(), "the restriction is dropped once no conversation needs it");
 }
 
 #[test]
 fn new_residency_requeues_work_of_remote_agents() {
-    let mut pair = Pair::new();
+    let mut pair = CellPair::new();
     pair.west.log_in("ben");
     let id = pair.active("ann");
-    let mut bounded = plan();
-    bound(&mut bounded);
-    pair.east.adopt(2, bounded);
-    pair.talk();
-    assert_eq!(pair.east.line("sales"), [id]);
-    assert_eq!(pair.west.used("ben"), 0);
+    let mut restricted = test_config();
+    restrict_residency(&mut restricted);
+    pair.east.activate_config(2, restricted);
+    pair.exchange();
+    assert_eq!(pair.east.queued_ids("sales"), [id]);
+    assert_eq!(pair.west.used_units("ben"), 0);
 }
 
 #[test]
 fn agent_moved_outside_residency_by_newer_config_cannot_resume_held_work() {
-    let mut pair = Pair::with(bound);
-    pair.west.apply(Command::RaiseVersion(RETURNS_SINCE));
+    let mut pair = CellPair::with(restrict_residency);
+    pair.west.apply(Command::RaiseVersion(LAST_AGENT_SINCE));
     pair.west.log_in("ana");
     let id = pair.active("ann");
     pair.east.hold(id).unwrap();
-    pair.talk();
-    let mut moved = plan();
-    bound(&mut moved);
+    pair.exchange();
+    let mut moved = test_config();
+    restrict_residency(&mut moved);
     moved.agents.get_mut(&agent("ana")).unwrap().site = site("iad");
-    pair.west.adopt(2, moved);
-    pair.east.customer_says(id, "well?");
-    pair.talk();
+    pair.west.activate_config(2, moved);
+    pair.east.customer_sends(id, "well?");
+    pair.exchange();
     assert!(matches!(pair.east.phase(id), Phase::Queued(_)));
-    assert_eq!(pair.west.used("ana"), 0);
-    assert!(pair.is_settled());
+    assert_eq!(pair.west.used_units("ana"), 0);
+    assert!(pair.is_quiescent());
 }
 
 #[test]
 fn returning_agent_outside_residency_does_not_reclaim_offer() {
-    let mut floor = Floor::new();
-    floor.apply(Command::RaiseVersion(RETURNS_SINCE));
-    floor.log_in("ben");
-    let id = floor.active("ann");
-    floor.lease("ben", LeaseState::Lost).unwrap();
-    floor.log_in("ana");
-    assert_eq!(floor.offered_to(id).as_deref(), Some("ana"));
-    let mut bounded = plan();
-    bound(&mut bounded);
-    floor.adopt(2, bounded);
-    floor.lease("ben", LeaseState::Alive).unwrap();
-    assert_eq!(floor.offered_to(id).as_deref(), Some("ana"));
+    let mut acd = TestAcd::new();
+    acd.apply(Command::RaiseVersion(LAST_AGENT_SINCE));
+    acd.log_in("ben");
+    let id = acd.open_and_accept("ann");
+    acd.lease("ben", LeaseState::Lost).unwrap();
+    acd.log_in("ana");
+    assert_eq!(acd.offered_to(id).as_deref(), Some("ana"));
+    let mut restricted = test_config();
+    restrict_residency(&mut restricted);
+    acd.activate_config(2, restricted);
+    acd.lease("ben", LeaseState::Alive).unwrap();
+    assert_eq!(acd.offered_to(id).as_deref(), Some("ana"));
 }
 
 /// Opens more conversations than one log entry can move to the routing classes of a new
 /// configuration.
-fn open_many(floor: &mut Floor, name: &str) {
+fn open_many(acd: &mut TestAcd, name: &str) {
     for n in 0..1_100 {
-        let mut open = floor.open_command(&format!("c{n}"));
+        let mut open = acd.open_command(&format!("c{n}"));
         open.queue = Some(queue(name));
-        floor.index += 1;
+        acd.index += 1;
         let entry = Entry {
-            at: CellTime(floor.at),
+            at: CellTimeChecker(acd.now_ms),
             wall_ms: 0,
             command: Command::Open(open),
         };
-        let applied = floor.cell.apply(LogIndex(floor.index), &entry);
+        let applied = acd.cell.apply(LogIndex(acd.index), &entry);
         applied.reply.unwrap();
     }
 }
@@ -324,44 +324,44 @@ fn open_many(floor: &mut Floor, name: &str) {
 /// eve arrives after them.
 #[test]
 fn simultaneous_offers_respect_new_residency() {
-    let asks_two = |plan: &mut FloorPlan| {
-        plan.queues.get_mut(&queue("sales")).unwrap().offer_to = 2;
+    let offers_to_two = |plan: &mut RoutingConfig| {
+        plan.queues.get_mut(&queue("sales")).unwrap().simultaneous_offers = 2;
         let billing = plan.queues.get_mut(&queue("billing")).unwrap();
         billing.waiting_max = 5_000;
         billing.requires = vec![Requirement::Skill(skill("refunds"), Level(2))];
     };
-    let mut floor = Floor::with(|plan| {
-        asks_two(plan);
+    let mut acd = TestAcd::with(|plan| {
+        offers_to_two(plan);
         for name in ["ana", "ben"] {
             plan.agents.get_mut(&agent(name)).unwrap().capacity = 25;
         }
     });
-    floor.log_in("ana");
-    floor.log_in("ben");
-    floor.active("ann");
-    floor.active("bob");
-    open_many(&mut floor, "billing");
-    let eve = floor.open("eve");
-    let mut bounded = plan();
-    asks_two(&mut bounded);
-    bound(&mut bounded);
-    floor.adopt(2, bounded);
-    let asked = floor.offer_refs(eve).into_iter().map(|offer| offer.agent);
-    assert_eq!(asked.collect::<Vec<_>>(), [agent("ana")]);
+    acd.log_in("ana");
+    acd.log_in("ben");
+    acd.open_and_accept("ann");
+    acd.open_and_accept("bob");
+    open_many(&mut acd, "billing");
+    let eve = acd.open("eve");
+    let mut restricted = test_config();
+    offers_to_two(&mut restricted);
+    restrict_residency(&mut restricted);
+    acd.activate_config(2, restricted);
+    let offered = acd.offer_refs(eve).into_iter().map(|offer| offer.agent);
+    assert_eq!(offered.collect::<Vec<_>>(), [agent("ana")]);
 }
 
 #[test]
 fn new_residency_applies_to_tail_of_long_queue() {
-    let mut floor = Floor::with(|plan| {
+    let mut acd = TestAcd::with(|plan| {
         plan.queues.get_mut(&queue("sales")).unwrap().waiting_max = 5_000;
     });
-    floor.log_in("ben");
+    acd.log_in("ben");
     for customer in ["ann", "bob", "eve", "max"] {
-        floor.active(customer);
+        acd.open_and_accept(customer);
     }
-    open_many(&mut floor, "sales");
-    let mut bounded = plan();
-    bound(&mut bounded);
-    floor.adopt(2, bounded);
-    assert_eq!(floor.used("ben"), 0, "ben should have no conversations or offers left");
+    open_many(&mut acd, "sales");
+    let mut restricted = test_config();
+    restrict_residency(&mut restricted);
+    acd.activate_config(2, restricted);
+    assert_eq!(acd.used_units("ben"), 0, "ben should have no conversations or offers left");
 }

@@ -2,68 +2,68 @@
 
 use super::support::*;
 use crate::cell::agent::Shift;
-use crate::cell::command::{AgentTarget, Command, SetShift, Target};
+use crate::cell::command::{AgentTarget, Command, SetShift, TransferTarget};
 use crate::cell::refusal::Refusal;
 use crate::cell::transcript::Author;
 
-fn stands(floor: &mut Floor, name: &str, shift: Shift) {
+fn set_shift(acd: &mut TestAcd, name: &str, shift: Shift) {
     let set = SetShift {
         agent: agent(name),
         shift,
-        too_long: Vec::new(),
+        no_time_queues: Vec::new(),
     };
-    floor.ask(Command::SetShift(set)).unwrap();
+    acd.submit(Command::SetShift(set)).unwrap();
 }
 
 #[test]
 fn near_shift_end_agent_only_gets_work_that_fits() {
     // Both queues have the same requirements, so their conversations share a routing class.
-    let mut floor = Floor::new();
-    floor.log_in("ana");
-    let has_no_time_for = |floor: &mut Floor, too_long: &[&str]| {
+    let mut acd = TestAcd::new();
+    acd.log_in("ana");
+    let has_no_time_for = |acd: &mut TestAcd, no_time_queues: &[&str]| {
         let set = SetShift {
             agent: agent("ana"),
             shift: Shift::On,
-            too_long: too_long.iter().map(|name| queue(name)).collect(),
+            no_time_queues: no_time_queues.iter().map(|name| queue(name)).collect(),
         };
-        floor.ask(Command::SetShift(set)).unwrap();
+        acd.submit(Command::SetShift(set)).unwrap();
     };
-    has_no_time_for(&mut floor, &["sales"]);
-    let (long, short) = (floor.open("zoe"), floor.open_in("max", "billing"));
-    assert_eq!(floor.offered_to(long), None);
-    assert_eq!(floor.offered_to(short).as_deref(), Some("ana"));
-    has_no_time_for(&mut floor, &[]);
-    assert_eq!(floor.offered_to(long).as_deref(), Some("ana"));
+    has_no_time_for(&mut acd, &["sales"]);
+    let (long, short) = (acd.open("zoe"), acd.open_in("max", "billing"));
+    assert_eq!(acd.offered_to(long), None);
+    assert_eq!(acd.offered_to(short).as_deref(), Some("ana"));
+    has_no_time_for(&mut acd, &[]);
+    assert_eq!(acd.offered_to(long).as_deref(), Some("ana"));
 }
 
 #[test]
 fn ending_shift_keeps_current_work_and_gets_no_new_work() {
-    let mut floor = Floor::new();
-    floor.log_in("ana");
-    let owned = floor.active("zoe");
-    stands(&mut floor, "ana", Shift::Ending);
-    let next = floor.open("max");
-    assert_eq!(floor.offered_to(next), None);
-    assert_eq!(floor.owner(owned).as_deref(), Some("ana"));
-    floor.agent_says(owned, "nearly done");
-    stands(&mut floor, "ana", Shift::On);
-    assert_eq!(floor.offered_to(next).as_deref(), Some("ana"));
+    let mut acd = TestAcd::new();
+    acd.log_in("ana");
+    let owned = acd.open_and_accept("zoe");
+    set_shift(&mut acd, "ana", Shift::Ending);
+    let next = acd.open("max");
+    assert_eq!(acd.offered_to(next), None);
+    assert_eq!(acd.owner(owned).as_deref(), Some("ana"));
+    acd.agent_sends(owned, "nearly done");
+    set_shift(&mut acd, "ana", Shift::On);
+    assert_eq!(acd.offered_to(next).as_deref(), Some("ana"));
 }
 
 #[test]
 fn shift_end_requeues_work_with_remark_and_age() {
-    let mut floor = Floor::new();
-    floor.log_in("ana");
-    let owned = floor.active("zoe");
-    let aged_from = floor.conversation(owned).aged_from;
-    floor.log_in("ben");
-    stands(&mut floor, "ana", Shift::Over);
-    assert_eq!(floor.offered_to(owned).as_deref(), Some("ben"));
-    assert_eq!(floor.used("ana"), 0);
-    let found = floor.conversation(owned);
-    assert_eq!(found.aged_from, aged_from);
+    let mut acd = TestAcd::new();
+    acd.log_in("ana");
+    let owned = acd.open_and_accept("zoe");
+    let aged_from = acd.conversation(owned).first_queued_at;
+    acd.log_in("ben");
+    set_shift(&mut acd, "ana", Shift::Over);
+    assert_eq!(acd.offered_to(owned).as_deref(), Some("ben"));
+    assert_eq!(acd.used_units("ana"), 0);
+    let found = acd.conversation(owned);
+    assert_eq!(found.first_queued_at, aged_from);
     let remark = found.remarks.last().unwrap();
-    assert_eq!(remark.author, Author::Machine);
+    assert_eq!(remark.author, Author::System);
     assert_eq!(
         &remark.body.bytes[..],
         b"handed over: the shift of ana is over"
@@ -72,64 +72,64 @@ fn shift_end_requeues_work_with_remark_and_age() {
 
 #[test]
 fn shift_state_persists_across_login() {
-    let mut floor = Floor::new();
-    stands(&mut floor, "ana", Shift::Over);
-    floor.log_in("ana");
-    let waits = floor.open("zoe");
-    assert_eq!(floor.offered_to(waits), None);
-    assert_eq!(floor.queue_view("sales").staffed, 0);
+    let mut acd = TestAcd::new();
+    set_shift(&mut acd, "ana", Shift::Over);
+    acd.log_in("ana");
+    let waiting = acd.open("zoe");
+    assert_eq!(acd.offered_to(waiting), None);
+    assert_eq!(acd.queue_view("sales").staffed, 0);
 }
 
 #[test]
 fn held_conversation_does_not_resume_with_off_shift_agent() {
-    let mut floor = Floor::new();
-    floor.log_in("ana");
-    let held = floor.active("zoe");
-    floor.hold(held).unwrap();
-    stands(&mut floor, "ana", Shift::Over);
-    floor.log_in("ben");
-    floor.customer_says(held, "still there?");
-    assert_eq!(floor.offered_to(held).as_deref(), Some("ben"));
+    let mut acd = TestAcd::new();
+    acd.log_in("ana");
+    let held = acd.open_and_accept("zoe");
+    acd.hold(held).unwrap();
+    set_shift(&mut acd, "ana", Shift::Over);
+    acd.log_in("ben");
+    acd.customer_sends(held, "still there?");
+    assert_eq!(acd.offered_to(held).as_deref(), Some("ben"));
 }
 
 #[test]
 fn transfer_to_personal_queue_of_off_shift_agent_is_refused() {
-    let mut floor = Floor::new();
-    floor.log_in("ana");
-    floor.log_in("ben");
-    stands(&mut floor, "ben", Shift::Over);
-    let owned = floor.active("zoe");
-    let by = floor.owner_actor(owned);
-    let to = Target::Agent(AgentTarget::new(agent("ben"), true));
-    let refused = floor.transfer(owned, by, to);
+    let mut acd = TestAcd::new();
+    acd.log_in("ana");
+    acd.log_in("ben");
+    set_shift(&mut acd, "ben", Shift::Over);
+    let owned = acd.open_and_accept("zoe");
+    let by = acd.owner_actor(owned);
+    let to = TransferTarget::Agent(AgentTarget::new(agent("ben"), true));
+    let refused = acd.transfer(owned, by, to);
     assert_eq!(
         refused,
         Err(Refusal::AgentNotReady {
             agent: agent("ben")
         })
     );
-    assert_eq!(floor.owner(owned).as_deref(), Some("ana"));
+    assert_eq!(acd.owner(owned).as_deref(), Some("ana"));
 }
 
 #[test]
 fn agent_with_ending_shift_does_not_count_as_staffed() {
-    let mut floor = Floor::new();
-    floor.log_in("ana");
-    stands(&mut floor, "ana", Shift::Ending);
-    assert_eq!(floor.queue_view("sales").staffed, 0);
+    let mut acd = TestAcd::new();
+    acd.log_in("ana");
+    set_shift(&mut acd, "ana", Shift::Ending);
+    assert_eq!(acd.queue_view("sales").staffed, 0);
 }
 
 #[test]
 fn personal_queue_is_released_when_shift_is_ending() {
-    let mut floor = Floor::with(|plan| plan.agents.get_mut(&agent("ben")).unwrap().capacity = 25);
-    floor.log_in("ben");
-    floor.active("busy");
-    floor.log_in("ana");
-    let owned = floor.active("zoe");
-    let by = floor.owner_actor(owned);
-    let to = Target::Agent(AgentTarget::new(agent("ben"), true));
-    floor.transfer(owned, by, to).unwrap();
-    assert_eq!(floor.offered_to(owned), None, "it waits for ben");
-    stands(&mut floor, "ben", Shift::Ending);
-    assert_eq!(floor.offered_to(owned).as_deref(), Some("ana"));
+    let mut acd = TestAcd::with(|plan| plan.agents.get_mut(&agent("ben")).unwrap().capacity = 25);
+    acd.log_in("ben");
+    acd.open_and_accept("busy");
+    acd.log_in("ana");
+    let owned = acd.open_and_accept("zoe");
+    let by = acd.owner_actor(owned);
+    let to = TransferTarget::Agent(AgentTarget::new(agent("ben"), true));
+    acd.transfer(owned, by, to).unwrap();
+    assert_eq!(acd.offered_to(owned), None, "it waits for ben");
+    set_shift(&mut acd, "ben", Shift::Ending);
+    assert_eq!(acd.offered_to(owned).as_deref(), Some("ana"));
 }

@@ -10,14 +10,14 @@ use crate::cell::checkpoint::Digest;
 use crate::cell::command::*;
 use crate::cell::conversation::{Conversation, Offer, Phase};
 use crate::cell::event::{Event, OfferMade};
-use crate::cell::invariants::{Watch, check_invariants, check_step};
+use crate::cell::invariants::{InvariantChecker, check_invariants, check_state_transition};
 use crate::cell::refusal::Refusal;
-use crate::cell::reply::{Done, Opened, Owned, Reply, Sent};
+use crate::cell::reply::{CommandResult, Opened, Owned, Reply, Sent};
 use crate::cell::transcript::Item;
 use crate::cell::views::QueueView;
 use crate::cell::{Applied, Cell, State};
 use crate::ids::*;
-use crate::plan::*;
+use crate::routing_config::*;
 
 pub(crate) const CELL: CellId = CellId(1);
 
@@ -37,7 +37,7 @@ pub(crate) fn rid(text: &str) -> RequestId {
     RequestId::new(text).unwrap()
 }
 
-pub(crate) fn staff() -> StaffId {
+pub(crate) fn supervisor_id() -> StaffId {
     StaffId::new("mia").unwrap()
 }
 
@@ -53,34 +53,34 @@ pub(crate) fn skill(name: &str) -> SkillId {
     SkillId::new(name).unwrap()
 }
 
-pub(crate) fn queue_plan() -> QueuePlan {
-    QueuePlan {
+pub(crate) fn queue_config() -> QueueConfig {
+    QueueConfig {
         wrap_up: WrapUpMode::TimeBoxed,
-        boost_ms_max: 60_000,
+        boost_max_ms: 60_000,
         texts: QueueTexts {
             greeting: "Welcome".into(),
             full: "The line is full".into(),
             paused: "Back soon".into(),
-            nobody_staffed: "Nobody is here yet".into(),
+            no_agents: "Nobody is here yet".into(),
             closed: "Closed".into(),
         },
-        ..QueuePlan::default()
+        ..QueueConfig::default()
     }
 }
 
-pub(crate) fn channel_plan(cost: u32) -> ChannelPlan {
-    ChannelPlan {
+pub(crate) fn channel_config(cost: u32) -> ChannelConfig {
+    ChannelConfig {
         cost,
         count_max: None,
         exclusive: false,
-        gone_ms: 120_000,
-        gone_our_fault_ms: 600_000,
+        abandon_timeout_ms: 120_000,
+        abandon_timeout_outage_ms: 600_000,
         short_abandon_ms: 10_000,
     }
 }
 
-pub(crate) fn agent_plan(name: &str, capacity: u32) -> AgentPlan {
-    AgentPlan {
+pub(crate) fn agent_config(name: &str, capacity: u32) -> AgentProfile {
+    AgentProfile {
         display_name: name.to_uppercase(),
         site: site("fra"),
         capacity,
@@ -89,7 +89,7 @@ pub(crate) fn agent_plan(name: &str, capacity: u32) -> AgentPlan {
         count_max: BTreeMap::new(),
         team: String::new(),
         tier: 1,
-        pool: Pool::Floor,
+        pool: Pool::Frontline,
         tags: BTreeSet::new(),
         shift: None,
     }
@@ -97,36 +97,36 @@ pub(crate) fn agent_plan(name: &str, capacity: u32) -> AgentPlan {
 
 /// Returns the default test configuration: queues `sales` and `billing`, channels `web`, `app` and
 /// `voice`, and agents ana, ben and cem with 100 capacity units each.
-pub(crate) fn plan() -> FloorPlan {
-    let account = |name: &str| AccountPlan {
+pub(crate) fn test_config() -> RoutingConfig {
+    let account = |name: &str| ChannelAccountConfig {
         channel: channel(name),
         site: site("fra"),
         queue: queue("sales"),
         boost_ms: 0,
         residency: Residency::default(),
     };
-    let mut app = channel_plan(25);
-    app.gone_ms = 600_000;
-    let mut voice = channel_plan(100);
+    let mut app = channel_config(25);
+    app.abandon_timeout_ms = 600_000;
+    let mut voice = channel_config(100);
     voice.exclusive = true;
     voice.short_abandon_ms = 5_000;
-    let site_plan = SitePlan {
+    let site_config = SiteRoutingConfig {
         display_name: "Frankfurt".into(),
         time_zone: "Europe/Berlin".into(),
         outsourced_max: None,
         outsourced_per_hour: None,
     };
-    FloorPlan {
+    RoutingConfig {
         tenant: TenantId::new("default").unwrap(),
-        sites: BTreeMap::from([(site("fra"), site_plan)]),
+        sites: BTreeMap::from([(site("fra"), site_config)]),
         skills: BTreeMap::new(),
         languages: BTreeMap::new(),
         channels: BTreeMap::from([
-            (channel("web"), channel_plan(25)),
+            (channel("web"), channel_config(25)),
             (channel("app"), app),
             (channel("voice"), voice),
         ]),
-        accounts: ["web", "app", "voice"]
+        channel_accounts: ["web", "app", "voice"]
             .map(|name| (AccountId::new(name).unwrap(), account(name)))
             .into(),
         intake: Vec::new(),
@@ -134,48 +134,48 @@ pub(crate) fn plan() -> FloorPlan {
         attributes: BTreeMap::new(),
         intents: BTreeMap::new(),
         queues: BTreeMap::from([
-            (queue("sales"), queue_plan()),
-            (queue("billing"), queue_plan()),
+            (queue("sales"), queue_config()),
+            (queue("billing"), queue_config()),
         ]),
         agents: ["ana", "ben", "cem"]
-            .map(|name| (agent(name), agent_plan(name, 100)))
+            .map(|name| (agent(name), agent_config(name, 100)))
             .into(),
-        policy: FloorPolicy::default(),
+        policy: RoutingPolicy::default(),
     }
 }
 
 /// A cell under test, with a manual clock, the current log index and the events of the last entry.
-pub(crate) struct Floor {
+pub(crate) struct TestAcd {
     pub cell: Cell,
     pub index: u64,
-    pub at: u64,
+    pub now_ms: u64,
     pub sessions: BTreeMap<AgentId, Session>,
-    pub last: Vec<Event>,
+    pub last_events: Vec<Event>,
     requests: u64,
 }
 
-impl Floor {
+impl TestAcd {
     pub fn new() -> Self {
         Self::with(|_| {})
     }
 
-    pub fn with(change: impl FnOnce(&mut FloorPlan)) -> Self {
+    pub fn with(change: impl FnOnce(&mut RoutingConfig)) -> Self {
         Self::in_cell(CELL, change)
     }
 
-    pub fn in_cell(cell: CellId, change: impl FnOnce(&mut FloorPlan)) -> Self {
-        let mut content = plan();
-        change(&mut content);
-        let mut floor = Self {
+    pub fn in_cell(cell: CellId, change: impl FnOnce(&mut RoutingConfig)) -> Self {
+        let mut config = test_config();
+        change(&mut config);
+        let mut acd = Self {
             cell: Cell::new(cell),
             index: 0,
-            at: 1_000_000,
+            now_ms: 1_000_000,
             sessions: BTreeMap::new(),
-            last: Vec::new(),
+            last_events: Vec::new(),
             requests: 0,
         };
-        floor.adopt(1, content);
-        floor
+        acd.activate_config(1, config);
+        acd
     }
 
     pub fn state(&self) -> &State {
@@ -185,14 +185,14 @@ impl Floor {
     /// Returns the queue's statistics at the test clock's current time, which may be later than the
     /// last entry.
     pub fn queue_view(&self, name: &str) -> QueueView {
-        let view = self.state().queue_view(&queue(name), CellTime(self.at));
+        let view = self.state().queue_view(&queue(name), CellTimeChecker(self.now_ms));
         view.expect("the queue should be configured")
     }
 
-    pub fn adopt(&mut self, version: u64, plan: FloorPlan) -> Applied {
-        self.apply(Command::AdoptPlan(VersionedPlan {
-            version: PlanVersion(version),
-            plan: Arc::new(plan),
+    pub fn activate_config(&mut self, version: u64, test_config: RoutingConfig) -> Applied {
+        self.apply(Command::ActivateRoutingConfig(VersionedRoutingConfig {
+            version: RoutingConfigVersion(version),
+            plan: Arc::new(test_config),
         }))
     }
 
@@ -201,46 +201,46 @@ impl Floor {
         let before = self.cell.state().clone();
         self.index += 1;
         let entry = Entry {
-            at: CellTime(self.at),
-            wall_ms: 1_700_000_000_000 + self.at,
+            at: CellTimeChecker(self.now_ms),
+            wall_ms: 1_700_000_000_000 + self.now_ms,
             command,
         };
         let applied = self.cell.apply(LogIndex(self.index), &entry);
         check_invariants(self.cell.state())
-            .unwrap_or_else(|broken| panic!("{broken} after {entry:?}"));
-        check_step(&before, self.cell.state())
-            .unwrap_or_else(|broken| panic!("{broken} after {entry:?}"));
-        Watch::begin(&before)
+            .unwrap_or_else(|violation| panic!("{violation} after {entry:?}"));
+        check_state_transition(&before, self.cell.state())
+            .unwrap_or_else(|violation| panic!("{violation} after {entry:?}"));
+        InvariantChecker::new(&before)
             .check(self.cell.state(), &entry, &applied)
-            .unwrap_or_else(|broken| panic!("{broken} after {entry:?}"));
-        self.last.clone_from(&applied.events);
+            .unwrap_or_else(|violation| panic!("{violation} after {entry:?}"));
+        self.last_events.clone_from(&applied.events);
         applied
     }
 
-    pub fn ask(&mut self, command: Command) -> Reply {
+    pub fn submit(&mut self, command: Command) -> Reply {
         self.apply(command).reply
     }
 
-    pub fn fresh(&mut self) -> RequestId {
+    pub fn next_request_id(&mut self) -> RequestId {
         self.requests += 1;
         rid(&format!("r{}", self.requests))
     }
 
     /// Advances the clock by `ms`, firing deadlines in order as they become due.
     pub fn wait_ms(&mut self, ms: u64) {
-        let end = self.at + ms;
+        let end = self.now_ms + ms;
         while let Some(due) = self.cell.next_deadline().filter(|due| due.0 <= end) {
-            self.at = self.at.max(due.0);
+            self.now_ms = self.now_ms.max(due.0);
             self.apply(Command::tick());
         }
-        self.at = end;
+        self.now_ms = end;
     }
 
     pub fn open_command(&mut self, customer: &str) -> Open {
         Open {
-            body: Some(Body::clear("hello")),
+            body: Some(Body::plaintext("hello")),
             ..Open::new(
-                self.fresh(),
+                self.next_request_id(),
                 AccountId::new("web").unwrap(),
                 CustomerKey::new(customer).unwrap(),
                 site("fra"),
@@ -249,8 +249,8 @@ impl Floor {
     }
 
     pub fn opened(&mut self, open: Open) -> Opened {
-        match self.ask(Command::Open(open)) {
-            Ok(Done::Opened(opened)) => opened,
+        match self.submit(Command::Open(open)) {
+            Ok(CommandResult::Opened(opened)) => opened,
             other => panic!("{other:?}"),
         }
     }
@@ -273,18 +273,18 @@ impl Floor {
     }
 
     pub fn log_in(&mut self, name: &str) -> Session {
-        let request_id = self.fresh();
+        let request_id = self.next_request_id();
         let log_in = LogIn {
             agent: agent(name),
             request_id,
             device: device("desk"),
             session: None,
-            intent: Intent::Ready,
+            status: AgentStatus::Ready,
             site: site("fra"),
-            seat: LogIndex(0),
+            placement: LogIndex(0),
         };
-        match self.ask(Command::LogIn(log_in)) {
-            Ok(Done::LoggedIn(logged_in)) => {
+        match self.submit(Command::LogIn(log_in)) {
+            Ok(CommandResult::LoggedIn(logged_in)) => {
                 self.sessions.insert(agent(name), logged_in.session);
                 logged_in.session
             }
@@ -339,7 +339,7 @@ impl Floor {
 
     pub fn accept_command(&mut self, id: ConversationId) -> Accept {
         Accept {
-            request_id: self.fresh(),
+            request_id: self.next_request_id(),
             offer: self.offer_ref(id),
             owner_epoch: self.epoch(id),
         }
@@ -347,23 +347,23 @@ impl Floor {
 
     pub fn accept(&mut self, id: ConversationId) -> Owned {
         let accept = self.accept_command(id);
-        match self.ask(Command::Accept(accept)) {
-            Ok(Done::Owned(owned)) => owned,
+        match self.submit(Command::Accept(accept)) {
+            Ok(CommandResult::Owned(owned)) => owned,
             other => panic!("{other:?}"),
         }
     }
 
     pub fn decline(&mut self, id: ConversationId) -> Reply {
         let decline = Decline {
-            request_id: self.fresh(),
+            request_id: self.next_request_id(),
             offer: self.offer_ref(id),
             reason: "busy".into(),
         };
-        self.ask(Command::Decline(decline))
+        self.submit(Command::Decline(decline))
     }
 
     /// Opens a conversation and accepts the resulting offer. Panics if no agent is available.
-    pub fn active(&mut self, customer: &str) -> ConversationId {
+    pub fn open_and_accept(&mut self, customer: &str) -> ConversationId {
         let id = self.open(customer);
         self.accept(id);
         id
@@ -384,12 +384,12 @@ impl Floor {
     }
 
     pub fn send_command(&mut self, id: ConversationId, author: Actor, text: &str) -> Send {
-        let request_id = self.fresh();
+        let request_id = self.next_request_id();
         Send {
             conversation: id,
             request_id,
             author,
-            body: Body::clear(text),
+            body: Body::plaintext(text),
             sent_ms: 0,
             instance: None,
         }
@@ -402,25 +402,25 @@ impl Floor {
         text: &str,
     ) -> Result<Sent, Refusal> {
         let send = self.send_command(id, author, text);
-        match self.ask(Command::Send(send)) {
-            Ok(Done::Sent(sent)) => Ok(sent),
+        match self.submit(Command::Send(send)) {
+            Ok(CommandResult::Sent(sent)) => Ok(sent),
             Ok(other) => panic!("{other:?}"),
             Err(refusal) => Err(refusal),
         }
     }
 
-    pub fn customer_says(&mut self, id: ConversationId, text: &str) -> Sent {
+    pub fn customer_sends(&mut self, id: ConversationId, text: &str) -> Sent {
         self.try_send(id, Actor::Customer, text).unwrap()
     }
 
-    pub fn agent_says(&mut self, id: ConversationId, text: &str) -> Sent {
+    pub fn agent_sends(&mut self, id: ConversationId, text: &str) -> Sent {
         let author = self.owner_actor(id);
         self.try_send(id, author, text).unwrap()
     }
 
     pub fn close_by(&mut self, id: ConversationId, by: Actor) -> Reply {
-        let request_id = self.fresh();
-        self.ask(Command::Close(Close {
+        let request_id = self.next_request_id();
+        self.submit(Command::Close(Close {
             conversation: id,
             request_id,
             by,
@@ -429,35 +429,35 @@ impl Floor {
         }))
     }
 
-    pub fn act(&mut self, id: ConversationId, by: Actor) -> OwnerAct {
-        OwnerAct {
+    pub fn owner_action(&mut self, id: ConversationId, by: Actor) -> OwnerAction {
+        OwnerAction {
             conversation: id,
-            request_id: self.fresh(),
+            request_id: self.next_request_id(),
             by,
         }
     }
 
     pub fn hold(&mut self, id: ConversationId) -> Reply {
         let by = self.owner_actor(id);
-        let act = self.act(id, by);
-        self.ask(Command::Hold(act))
+        let act = self.owner_action(id, by);
+        self.submit(Command::Hold(act))
     }
 
     pub fn resume(&mut self, id: ConversationId) -> Reply {
         let by = self.owner_actor(id);
-        let act = self.act(id, by);
-        self.ask(Command::Resume(act))
+        let act = self.owner_action(id, by);
+        self.submit(Command::Resume(act))
     }
 
-    pub fn finish(&mut self, id: ConversationId) -> Reply {
+    pub fn finish_wrap_up(&mut self, id: ConversationId) -> Reply {
         let by = self.owner_actor(id);
-        let act = self.act(id, by);
-        self.ask(Command::FinishWrapUp(act))
+        let act = self.owner_action(id, by);
+        self.submit(Command::FinishWrapUp(act))
     }
 
-    pub fn transfer(&mut self, id: ConversationId, by: Actor, target: Target) -> Reply {
-        let request_id = self.fresh();
-        self.ask(Command::Transfer(Transfer {
+    pub fn transfer(&mut self, id: ConversationId, by: Actor, target: TransferTarget) -> Reply {
+        let request_id = self.next_request_id();
+        self.submit(Command::Transfer(Transfer {
             conversation: id,
             request_id,
             by,
@@ -468,7 +468,7 @@ impl Floor {
 
     pub fn lease(&mut self, name: &str, state: LeaseState) -> Reply {
         let session = self.session(name);
-        self.ask(Command::Lease(Lease {
+        self.submit(Command::Lease(Lease {
             agent: agent(name),
             session,
             state,
@@ -476,27 +476,27 @@ impl Floor {
         }))
     }
 
-    pub fn intent_command(&mut self, name: &str, intent: Intent) -> SetIntent {
+    pub fn status_command(&mut self, name: &str, status: AgentStatus) -> SetStatus {
         let session = Some(self.session(name));
-        SetIntent {
+        SetStatus {
             agent: agent(name),
-            request_id: self.fresh(),
+            request_id: self.next_request_id(),
             session,
-            staff: None,
-            intent,
-            why: String::new(),
+            supervisor: None,
+            status,
+            reason: String::new(),
         }
     }
 
-    pub fn set_intent(&mut self, name: &str, intent: Intent) -> Reply {
-        let set = self.intent_command(name, intent);
-        self.ask(Command::SetIntent(set))
+    pub fn set_status(&mut self, name: &str, status: AgentStatus) -> Reply {
+        let set = self.status_command(name, status);
+        self.submit(Command::SetStatus(set))
     }
 
     pub fn not_ready(&mut self, name: &str) {
-        self.set_intent(
+        self.set_status(
             name,
-            Intent::NotReady {
+            AgentStatus::NotReady {
                 reason: "lunch".into(),
             },
         )
@@ -504,28 +504,28 @@ impl Floor {
     }
 
     pub fn ready(&mut self, name: &str) {
-        self.set_intent(name, Intent::Ready).unwrap();
+        self.set_status(name, AgentStatus::Ready).unwrap();
     }
 
-    pub fn gone(&mut self, id: ConversationId, our_fault: bool) {
+    pub fn disconnect_customer(&mut self, id: ConversationId, our_fault: bool) {
         let presence = CustomerPresence {
             conversation: id,
             attached: false,
             our_fault,
         };
-        self.ask(Command::CustomerPresence(presence)).unwrap();
+        self.submit(Command::CustomerPresence(presence)).unwrap();
     }
 
-    pub fn attach(&mut self, id: ConversationId) {
+    pub fn connect_customer(&mut self, id: ConversationId) {
         let presence = CustomerPresence {
             conversation: id,
             attached: true,
             our_fault: false,
         };
-        self.ask(Command::CustomerPresence(presence)).unwrap();
+        self.submit(Command::CustomerPresence(presence)).unwrap();
     }
 
-    pub fn leader_starts(&mut self, without_leader_ms: u64) -> Applied {
+    pub fn start_leader(&mut self, without_leader_ms: u64) -> Applied {
         let started = LeaderStarted {
             wall_ms: 0,
             without_leader_ms,
@@ -541,13 +541,13 @@ impl Floor {
         ArchivedUpto {
             upto,
             count: state.sealed_between(after, upto, usize::MAX).len() as u64,
-            day: (self.at / 86_400_000) as u32,
+            day: (self.now_ms / 86_400_000) as u32,
             digest: Digest([self.index as u8; 16]),
             keep_from_day: 0,
         }
     }
 
-    pub fn used(&self, name: &str) -> u32 {
+    pub fn used_units(&self, name: &str) -> u32 {
         self.state().agent_view(&agent(name)).unwrap().load.used
     }
 
@@ -560,7 +560,7 @@ impl Floor {
     }
 
     pub fn last_items(&self) -> Vec<&Item> {
-        let items = self.last.iter().filter_map(|event| match event {
+        let items = self.last_events.iter().filter_map(|event| match event {
             Event::ItemAdded { item, .. } => Some(&**item),
             _ => None,
         });
@@ -568,18 +568,18 @@ impl Floor {
     }
 
     pub fn last_offers(&self) -> Vec<&OfferMade> {
-        let offers = self.last.iter().filter_map(|event| match event {
+        let offers = self.last_events.iter().filter_map(|event| match event {
             Event::OfferMade(made) => Some(&**made),
             _ => None,
         });
         offers.collect()
     }
 
-    pub fn line(&self, name: &str) -> Vec<ConversationId> {
-        self.state().line(&queue(name)).collect()
+    pub fn queued_ids(&self, name: &str) -> Vec<ConversationId> {
+        self.state().queued_conversations(&queue(name)).collect()
     }
 }
 
 pub(crate) fn supervisor() -> Actor {
-    Actor::Staff { staff: staff() }
+    Actor::Supervisor { staff: supervisor_id() }
 }

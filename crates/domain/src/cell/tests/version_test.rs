@@ -7,18 +7,18 @@ use super::support::*;
 use crate::cell::Cell;
 use crate::cell::command::*;
 use crate::cell::event::Event;
-use crate::cell::version::{FIRST_VERSION, NEWEST_VERSION, TooNew};
+use crate::cell::version::{FIRST_VERSION, NEWEST_VERSION, CommandTooNew};
 use crate::ids::*;
 
-fn newer() -> Command {
-    Command::HoldBuckets(Arc::default())
+fn version_2_command() -> Command {
+    Command::AssignBuckets(Arc::default())
 }
 
 #[test]
 fn a_version_is_raised_once_and_never_lowered() {
-    let mut floor = Floor::new();
-    assert_eq!(floor.cell.version(), FIRST_VERSION);
-    let raised = floor.apply(Command::RaiseVersion(MachineVersion(2)));
+    let mut acd = TestAcd::new();
+    assert_eq!(acd.cell.version(), FIRST_VERSION);
+    let raised = acd.apply(Command::RaiseVersion(MachineVersion(2)));
     assert_eq!(
         raised.events,
         [Event::VersionRaised {
@@ -26,43 +26,43 @@ fn a_version_is_raised_once_and_never_lowered() {
         }]
     );
     for repeated in [2, 1] {
-        let again = floor.apply(Command::RaiseVersion(MachineVersion(repeated)));
+        let again = acd.apply(Command::RaiseVersion(MachineVersion(repeated)));
         assert!(again.events.is_empty());
-        assert_eq!(floor.cell.version(), MachineVersion(2));
+        assert_eq!(acd.cell.version(), MachineVersion(2));
     }
 }
 
 #[test]
 fn command_is_too_new_until_its_version_is_active() {
-    let mut floor = Floor::new();
+    let mut acd = TestAcd::new();
     assert_eq!(
-        floor.cell.check_version(&newer()),
-        Err(TooNew {
-            needs: MachineVersion(2),
-            in_force: FIRST_VERSION
+        acd.cell.check_version(&version_2_command()),
+        Err(CommandTooNew {
+            required: MachineVersion(2),
+            active: FIRST_VERSION
         })
     );
-    assert_eq!(floor.cell.check_version(&Command::MatchMore), Ok(()));
-    floor.apply(Command::RaiseVersion(NEWEST_VERSION));
-    assert_eq!(floor.cell.check_version(&newer()), Ok(()));
+    assert_eq!(acd.cell.check_version(&Command::MatchMore), Ok(()));
+    acd.apply(Command::RaiseVersion(NEWEST_VERSION));
+    assert_eq!(acd.cell.check_version(&version_2_command()), Ok(()));
 }
 
 #[test]
 fn version_raise_is_always_proposable_but_readable_only_by_new_version() {
     let raise = Command::RaiseVersion(MachineVersion(7));
-    assert_eq!(raise.since(), FIRST_VERSION);
+    assert_eq!(raise.required_version(), FIRST_VERSION);
     assert_eq!(raise.readable_since(), MachineVersion(7));
-    assert_eq!(newer().readable_since(), newer().since());
+    assert_eq!(version_2_command().readable_since(), version_2_command().required_version());
 }
 
 #[test]
 fn version_and_buckets_survive_snapshot() {
-    let mut floor = Floor::new();
-    let first = floor.cell.clone();
-    floor.apply(Command::RaiseVersion(MachineVersion(2)));
-    floor.apply(newer());
-    let restored = Cell::from_parts(floor.cell.freeze().parts()).unwrap();
+    let mut acd = TestAcd::new();
+    let first = acd.cell.clone();
+    acd.apply(Command::RaiseVersion(MachineVersion(2)));
+    acd.apply(version_2_command());
+    let restored = Cell::from_records(acd.cell.freeze().records()).unwrap();
     assert_eq!(restored.version(), MachineVersion(2));
-    assert_eq!(restored, floor.cell);
+    assert_eq!(restored, acd.cell);
     assert_ne!(restored, first);
 }

@@ -3,51 +3,51 @@
 
 use std::time::Duration;
 
-use client::{AgentDesk, Client, DeskEvent, DeskLogin};
+use client::{AgentSession, Client, AgentSessionEvent, AgentLogin};
 use pb::api::v1::{
     AcceptOfferRequest, AcceptOfferResponse, AssignConversationRequest, AssignConversationResponse,
-    CloseConversationRequest, CloseRequest, ErrorReason as R, FinishWrapUpRequest, Intent,
+    CloseConversationRequest, CloseRequest, ErrorReason as R, FinishWrapUpRequest, AgentStatus,
     LogInRequest, LogInResponse, Offer, ReplyRequest, ReplyResponse,
 };
 use tokio::time::{sleep, timeout};
 use tonic::{Response, Status};
 
-use super::{Heard, formed};
+use super::{ObservedReasons, formed};
 use crate::dev::stubs_test::Stubs;
 use crate::dev::talk_test::{WAIT, client_of};
 
 /// After this time without a heartbeat, an agent is suspect but not yet lost.
 const SILENT: Duration = Duration::from_secs(30);
 /// After this time, an offer has expired.
-const LAPSED: Duration = Duration::from_secs(21);
+const OFFER_EXPIRED: Duration = Duration::from_secs(21);
 
 type Answer<T> = Result<Response<T>, Status>;
 
-pub(super) async fn play() -> Heard {
+pub(super) async fn trigger_reasons() -> ObservedReasons {
     let (env, dev) = formed(62).await;
     let client = client_of(&env, &dev.api_addresses());
-    let (mut node, mut heard) = (Stubs::at(&env, &dev.nodes()[1]).await, Heard::default());
-    let (id, mut ben) = nobody_who_can(&client, &mut node, &mut heard).await;
+    let (mut node, mut observed) = (Stubs::at(&env, &dev.nodes()[1]).await, ObservedReasons::default());
+    let (id, mut ben) = ineligible_agents(&client, &mut node, &mut observed).await;
     let mut ana = seat(&client, "ana", true).await;
-    let epoch = an_offer(&mut node, &mut heard, (&mut ana, &ben), &id).await;
-    an_owner(&mut node, &mut heard, (&ana, &ben), (&id, epoch)).await;
-    a_late_answer(&mut node, &mut heard, &mut ana).await;
+    let epoch = offer_refusals(&mut node, &mut observed, (&mut ana, &ben), &id).await;
+    ownership_refusals(&mut node, &mut observed, (&ana, &ben), (&id, epoch)).await;
+    expired_offer(&mut node, &mut observed, &mut ana).await;
     ready(&ana, false).await;
     ready(&ben, true).await;
-    a_full_desk(&mut node, &mut heard, &mut ben).await;
+    capacity_refusals(&mut node, &mut observed, &mut ben).await;
     dev.shutdown().await;
-    heard
+    observed
 }
 
 /// A signed-in agent and their session.
-struct Seat {
-    desk: AgentDesk,
+struct SignedInAgent {
+    desk: AgentSession,
     agent: &'static str,
     session: u64,
 }
 
-async fn seat(client: &Client, agent: &'static str, ready: bool) -> Seat {
-    let mut desk = client.agent().desk(DeskLogin {
+async fn seat(client: &Client, agent: &'static str, ready: bool) -> SignedInAgent {
+    let mut desk = client.agent().start_session(AgentLogin {
         agent: agent.to_owned(),
         device_id: String::new(),
         session: 0,
@@ -56,9 +56,9 @@ async fn seat(client: &Client, agent: &'static str, ready: bool) -> Seat {
     let mut session = 0;
     loop {
         match event(&mut desk).await {
-            DeskEvent::Resumed { session: now, .. } => session = now,
-            DeskEvent::Ready => {
-                return Seat {
+            AgentSessionEvent::Resumed { session: now, .. } => session = now,
+            AgentSessionEvent::Ready => {
+                return SignedInAgent {
                     desk,
                     agent,
                     session,
@@ -69,25 +69,25 @@ async fn seat(client: &Client, agent: &'static str, ready: bool) -> Seat {
     }
 }
 
-async fn event(desk: &mut AgentDesk) -> DeskEvent {
+async fn event(desk: &mut AgentSession) -> AgentSessionEvent {
     let event = timeout(WAIT, desk.next()).await;
     event
         .expect("an event arrives in time")
         .expect("the session stays open")
 }
 
-async fn offer(seat: &mut Seat) -> Offer {
+async fn offer(seat: &mut SignedInAgent) -> Offer {
     loop {
-        if let DeskEvent::Offer(offer) = event(&mut seat.desk).await {
+        if let AgentSessionEvent::Offer(offer) = event(&mut seat.desk).await {
             return offer;
         }
     }
 }
 
-async fn ready(seat: &Seat, ready: bool) {
+async fn ready(seat: &SignedInAgent, ready: bool) {
     let reason = String::new();
     seat.desk
-        .set_intent(Intent { ready, reason })
+        .set_status(AgentStatus { ready, reason })
         .await
         .unwrap();
 }
@@ -97,7 +97,7 @@ async fn log_in(node: &mut Stubs, agent: &str) -> Answer<LogInResponse> {
         agent: agent.to_owned(),
         request_id: node.id(),
         device_id: "phone".to_owned(),
-        intent: Some(Intent {
+        status: Some(AgentStatus {
             ready: true,
             reason: String::new(),
         }),
@@ -110,34 +110,34 @@ async fn assign(node: &mut Stubs, id: &str, agent: &str) -> Answer<AssignConvers
     let request = AssignConversationRequest {
         conversation_id: id.to_owned(),
         request_id: node.id(),
-        staff: "mia".to_owned(),
+        supervisor: "mia".to_owned(),
         agent: agent.to_owned(),
         wait: false,
         reason: "she asked for you".to_owned(),
     };
-    node.floor.assign_conversation(request).await
+    node.supervisor.assign_conversation(request).await
 }
 
 /// Assigns a conversation to agents who are each ineligible for a different reason, including
 /// missed heartbeats.
-async fn nobody_who_can(client: &Client, node: &mut Stubs, heard: &mut Heard) -> (String, Seat) {
-    heard.call(R::AgentNotFound, log_in(node, "nobody").await);
+async fn ineligible_agents(client: &Client, node: &mut Stubs, observed: &mut ObservedReasons) -> (String, SignedInAgent) {
+    observed.expect_refusal(R::AgentNotFound, log_in(node, "nobody").await);
     log_in(node, "eve").await.unwrap();
     // tidy: allow(sleep) the calling test runs with a paused clock
     sleep(SILENT).await;
-    let id = node.opened("one").await;
-    heard.call(R::AgentNotFound, assign(node, &id, "nobody").await);
-    heard.call(R::AgentUnreachable, assign(node, &id, "eve").await);
-    heard.call(R::AgentNotLoggedIn, assign(node, &id, "ben").await);
+    let id = node.open_conversation("one").await;
+    observed.expect_refusal(R::AgentNotFound, assign(node, &id, "nobody").await);
+    observed.expect_refusal(R::AgentUnreachable, assign(node, &id, "eve").await);
+    observed.expect_refusal(R::AgentNotLoggedIn, assign(node, &id, "ben").await);
     log_in(node, "kim").await.unwrap();
-    let said = heard.call(R::AgentNotSkilled, assign(node, &id, "kim").await);
-    assert_eq!(said["queue"], "desk");
+    let metadata = observed.expect_refusal(R::AgentNotEligible, assign(node, &id, "kim").await);
+    assert_eq!(metadata["queue"], "desk");
     let ben = seat(client, "ben", false).await;
-    heard.call(R::AgentNotReady, assign(node, &id, "ben").await);
+    observed.expect_refusal(R::AgentNotReady, assign(node, &id, "ben").await);
     (id, ben)
 }
 
-fn accept(node: &mut Stubs, seat: &Seat, offer: &Offer) -> AcceptOfferRequest {
+fn accept(node: &mut Stubs, seat: &SignedInAgent, offer: &Offer) -> AcceptOfferRequest {
     AcceptOfferRequest {
         agent: seat.agent.to_owned(),
         session: seat.session,
@@ -153,27 +153,27 @@ async fn accepted(node: &mut Stubs, request: AcceptOfferRequest) -> Answer<Accep
 
 /// Accepts offers that belong to another agent, are stale, do not exist or have ended. Returns the
 /// owner epoch after the valid acceptance.
-async fn an_offer(
+async fn offer_refusals(
     node: &mut Stubs,
-    heard: &mut Heard,
-    (ana, ben): (&mut Seat, &Seat),
+    observed: &mut ObservedReasons,
+    (ana, ben): (&mut SignedInAgent, &SignedInAgent),
     id: &str,
 ) -> u64 {
     let offer = offer(ana).await;
     let others = accept(node, ben, &offer);
-    heard.call(R::OfferNotYours, accepted(node, others).await);
-    for made_up in ["o1-1-999", "o0-1-1"] {
+    observed.expect_refusal(R::OfferAgentMismatch, accepted(node, others).await);
+    for unknown_id in ["o1-1-999", "o0-1-1"] {
         let mut unknown = accept(node, ana, &offer);
-        unknown.offer_id = made_up.to_owned();
-        heard.call(R::OfferNotFound, accepted(node, unknown).await);
+        unknown.offer_id = unknown_id.to_owned();
+        observed.expect_refusal(R::OfferNotFound, accepted(node, unknown).await);
     }
     let mut old = accept(node, ana, &offer);
     old.owner_epoch -= 1;
-    heard.call(R::StaleOwnerEpoch, accepted(node, old).await);
+    observed.expect_refusal(R::StaleOwnerEpoch, accepted(node, old).await);
     let mut other = accept(node, ana, &offer);
     other.session += 7;
-    let said = heard.call(R::StaleSession, accepted(node, other).await);
-    assert_eq!(said["currentSession"], ana.session.to_string());
+    let metadata = observed.expect_refusal(R::StaleSession, accepted(node, other).await);
+    assert_eq!(metadata["currentSession"], ana.session.to_string());
 
     let first = accept(node, ana, &offer);
     let taken = accepted(node, first.clone()).await.unwrap().into_inner();
@@ -181,14 +181,14 @@ async fn an_offer(
     let again = accepted(node, first).await.unwrap().into_inner();
     assert_eq!(again, taken, "a retry returns the original response");
     let twice = accept(node, ana, &offer);
-    let said = heard.call(R::OfferEnded, accepted(node, twice).await);
-    assert_eq!((&*said["outcome"], &*said["by"]), ("accepted", "ana"));
+    let metadata = observed.expect_refusal(R::OfferEnded, accepted(node, twice).await);
+    assert_eq!((&*metadata["outcome"], &*metadata["by"]), ("accepted", "ana"));
     taken.owner_epoch
 }
 
 async fn reply(
     node: &mut Stubs,
-    seat: &Seat,
+    seat: &SignedInAgent,
     (id, owner_epoch): (&str, u64),
 ) -> Answer<ReplyResponse> {
     let request = ReplyRequest {
@@ -203,28 +203,28 @@ async fn reply(
     node.agents.reply(request).await
 }
 
-async fn an_owner(
+async fn ownership_refusals(
     node: &mut Stubs,
-    heard: &mut Heard,
-    (ana, ben): (&Seat, &Seat),
+    observed: &mut ObservedReasons,
+    (ana, ben): (&SignedInAgent, &SignedInAgent),
     (id, epoch): (&str, u64),
 ) {
-    let said = heard.call(R::NotOwner, reply(node, ben, (id, epoch)).await);
-    assert_eq!(said["owner"], "ana");
-    let said = heard.call(R::StaleOwnerEpoch, reply(node, ana, (id, epoch - 1)).await);
-    assert_eq!(said["currentOwnerEpoch"], epoch.to_string());
+    let metadata = observed.expect_refusal(R::NotOwner, reply(node, ben, (id, epoch)).await);
+    assert_eq!(metadata["owner"], "ana");
+    let metadata = observed.expect_refusal(R::StaleOwnerEpoch, reply(node, ana, (id, epoch - 1)).await);
+    assert_eq!(metadata["currentOwnerEpoch"], epoch.to_string());
     reply(node, ana, (id, epoch)).await.unwrap();
 }
 
-async fn a_late_answer(node: &mut Stubs, heard: &mut Heard, ana: &mut Seat) {
-    let id = node.opened("late").await;
+async fn expired_offer(node: &mut Stubs, observed: &mut ObservedReasons, ana: &mut SignedInAgent) {
+    let id = node.open_conversation("late").await;
     let offer = offer(ana).await;
     // tidy: allow(sleep) the calling test runs with a paused clock
-    sleep(LAPSED).await;
+    sleep(OFFER_EXPIRED).await;
     let late = accept(node, ana, &offer);
-    let said = heard.call(R::OfferEnded, accepted(node, late).await);
-    assert_eq!(said["outcome"], "expired");
-    assert_ne!(said["lateMs"], "0");
+    let metadata = observed.expect_refusal(R::OfferEnded, accepted(node, late).await);
+    assert_eq!(metadata["outcome"], "expired");
+    assert_ne!(metadata["lateMs"], "0");
     let close = CloseRequest {
         conversation_id: id,
         request_id: node.id(),
@@ -234,14 +234,14 @@ async fn a_late_answer(node: &mut Stubs, heard: &mut Heard, ana: &mut Seat) {
 }
 
 /// Fills Ben's capacity with one conversation, then tries to finish its wrap-up too early.
-async fn a_full_desk(node: &mut Stubs, heard: &mut Heard, ben: &mut Seat) {
-    node.opened_in("strict", "strict").await;
+async fn capacity_refusals(node: &mut Stubs, observed: &mut ObservedReasons, ben: &mut SignedInAgent) {
+    node.open_in_queue("strict", "strict").await;
     let offer = offer(ben).await;
     let request = accept(node, ben, &offer);
     let taken = accepted(node, request).await.unwrap().into_inner();
-    let waits = node.opened("more").await;
-    let said = heard.call(R::AgentAtCapacity, assign(node, &waits, "ben").await);
-    assert_eq!((&*said["free"], &*said["needed"]), ("0", "25"));
+    let waits = node.open_conversation("more").await;
+    let metadata = observed.expect_refusal(R::AgentAtCapacity, assign(node, &waits, "ben").await);
+    assert_eq!((&*metadata["free"], &*metadata["needed"]), ("0", "25"));
     let close = CloseConversationRequest {
         agent: ben.agent.to_owned(),
         session: ben.session,
@@ -258,6 +258,6 @@ async fn a_full_desk(node: &mut Stubs, heard: &mut Heard, ben: &mut Seat) {
         conversation_id: taken.conversation_id,
         owner_epoch: taken.owner_epoch,
     };
-    let said = heard.call(R::WrapUpNotOver, node.agents.finish_wrap_up(finish).await);
-    assert_ne!(said["remainingMs"], "0");
+    let metadata = observed.expect_refusal(R::WrapUpTooEarly, node.agents.finish_wrap_up(finish).await);
+    assert_ne!(metadata["remainingMs"], "0");
 }

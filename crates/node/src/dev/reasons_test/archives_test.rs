@@ -10,11 +10,11 @@ use runtime::memory;
 use tokio::time::sleep;
 use tonic::transport::Channel;
 
-use super::{FLOOR, Heard};
-use crate::dev::archive_test::{Block, RESTED, archives, damage, left, whole};
+use super::{ROUTING_CONFIG, ObservedReasons};
+use crate::dev::archive_test::{Block, SEAL_WAIT, archives, damage, evicted, until_complete};
 use crate::dev::stubs_test::{Stubs, opening};
-use crate::dev::talk_test::{formed_with, patient};
-use crate::dev::{Dev, DevOptions};
+use crate::dev::talk_test::{formed_with, slow_heartbeat_options};
+use crate::dev::{DevCluster, DevOptions};
 
 /// The maximum message size.
 const TEXT_BYTES: usize = 64 * 1024;
@@ -22,50 +22,50 @@ const TEXT_BYTES: usize = 64 * 1024;
 /// conversation holds 1 MiB and then continues in a new one.
 const TEXTS: usize = 1_100;
 /// Number of concurrent sends.
-const AT_ONCE: usize = 16;
+const CONCURRENCY: usize = 16;
 
-pub(super) async fn play() -> Heard {
+pub(super) async fn trigger_reasons() -> ObservedReasons {
     let env = memory::env(67);
     // Disable the customer rate limit.
-    let floor = FLOOR.replace("customer_commands_max = 40", "customer_commands_max = 0");
+    let routing_config = ROUTING_CONFIG.replace("customer_commands_max = 40", "customer_commands_max = 0");
     let options = DevOptions {
-        floor: Some(floor),
-        ..patient()
+        routing_config: Some(routing_config),
+        ..slow_heartbeat_options()
     };
     let dev = formed_with(&env, options).await;
-    let mut heard = Heard::default();
+    let mut observed = ObservedReasons::default();
     let mut node = Stubs::at(&env, &dev.nodes()[0]).await;
-    let lost = ended(&mut node, &dev, "ann").await;
+    let lost = archived_conversation(&mut node, &dev, "ann").await;
     for (site, archive) in archives(&dev).iter().enumerate() {
         damage(archive, site, Block::Last).await;
-        archive.doubt();
+        archive.invalidate();
     }
     for archive in archives(&dev) {
-        whole(&archive).await;
+        until_complete(&archive).await;
     }
-    heard.call(R::ConversationLost, read(&mut node, &lost).await);
-    let id = ended(&mut node, &dev, "dan").await;
+    observed.expect_refusal(R::ConversationLost, read(&mut node, &lost).await);
+    let id = archived_conversation(&mut node, &dev, "dan").await;
     read(&mut node, &id).await.unwrap();
     for archive in archives(&dev) {
-        archive.shared.of.store.close().await;
+        archive.shared.node_archive.store.close().await;
     }
-    heard.call(R::ArchiveUnreachable, read(&mut node, &id).await);
+    observed.expect_refusal(R::ArchiveUnreachable, read(&mut node, &id).await);
 
-    let talks = node.opened("bob").await;
-    talk(&node.channel, &talks).await;
+    let talks = node.open_conversation("bob").await;
+    fill_archive_backlog(&node.channel, &talks).await;
     let request = OpenRequest {
         request_id: node.id(),
         ..opening("eve")
     };
-    let said = heard.call(R::ArchiveBehind, node.customers.open(request).await);
-    assert_ne!(said["waiting"], "0");
+    let metadata = observed.expect_refusal(R::ArchiveBacklogFull, node.customers.open(request).await);
+    assert_ne!(metadata["waiting"], "0");
     dev.shutdown().await;
-    heard
+    observed
 }
 
 /// Opens and closes a conversation, then waits until it is evicted to the archive.
-async fn ended(node: &mut Stubs, dev: &Dev, customer: &str) -> String {
-    let id = node.opened(customer).await;
+async fn archived_conversation(node: &mut Stubs, dev: &DevCluster, customer: &str) -> String {
+    let id = node.open_conversation(customer).await;
     let close = CloseRequest {
         conversation_id: id.clone(),
         request_id: node.id(),
@@ -73,8 +73,8 @@ async fn ended(node: &mut Stubs, dev: &Dev, customer: &str) -> String {
     };
     node.customers.close(close).await.unwrap();
     // tidy: allow(sleep) the calling test runs with a paused clock
-    sleep(RESTED).await;
-    left(dev, &id).await;
+    sleep(SEAL_WAIT).await;
+    evicted(dev, &id).await;
     id
 }
 
@@ -90,7 +90,7 @@ async fn read(
 }
 
 /// Sends more data from one customer than the archive backlog allows.
-async fn talk(channel: &Channel, id: &str) {
+async fn fill_archive_backlog(channel: &Channel, id: &str) {
     let text = "x".repeat(TEXT_BYTES);
     let sending = (0..TEXTS).map(|number| {
         let request = SendRequest {
@@ -102,7 +102,7 @@ async fn talk(channel: &Channel, id: &str) {
         let mut stub = ConversationServiceClient::new(channel.clone());
         async move { stub.send(request).await }
     });
-    let mut sending = futures::stream::iter(sending).buffer_unordered(AT_ONCE);
+    let mut sending = futures::stream::iter(sending).buffer_unordered(CONCURRENCY);
     while let Some(sent) = sending.next().await {
         let sent: SendResponse = sent.unwrap().into_inner();
         assert!(sent.sequence > 0);

@@ -9,14 +9,14 @@ use pb::raft::v1::JoinRequest;
 use rpc::raft::v1::forward_service_client::ForwardServiceClient;
 use runtime::memory;
 
-use super::Heard;
+use super::ObservedReasons;
 use crate::dev::stubs_test::{Stubs, opening};
 use crate::dev::{DevOptions, config};
-use crate::doors::link;
-use crate::found::{InitOptions, init};
+use crate::forward::link;
+use crate::bootstrap::{InitOptions, init};
 use crate::start::run;
 
-pub(super) async fn play() -> Heard {
+pub(super) async fn trigger_reasons() -> ObservedReasons {
     let env = memory::env(65);
     let options = DevOptions {
         port: 0,
@@ -25,13 +25,13 @@ pub(super) async fn play() -> Heard {
     let config = config(&options, 0);
     init(&config, &env, InitOptions::default()).await.unwrap();
     let node = run(config, env.clone()).await.unwrap();
-    let mut heard = Heard::default();
+    let mut observed = ObservedReasons::default();
     let mut stubs = Stubs::at(&env, &node).await;
     let request = OpenRequest {
         request_id: stubs.id(),
         ..opening("ann")
     };
-    heard.call(R::ClusterForming, stubs.customers.open(request).await);
+    observed.expect_refusal(R::ClusterForming, stubs.customers.open(request).await);
 
     let peer = node.addresses().peer.to_string();
     let channel = link::channel(Arc::clone(&env.network), peer).await.unwrap();
@@ -49,20 +49,20 @@ pub(super) async fn play() -> Heard {
         cluster_id: "another".to_owned(),
         ..joining.clone()
     };
-    heard.call(R::WrongCluster, nodes.join(other).await);
+    observed.expect_refusal(R::WrongCluster, nodes.join(other).await);
     let named = JoinRequest {
         node: node.identity().node_name.clone(),
         ..joining.clone()
     };
-    let said = heard.call(R::NodeNameTaken, nodes.join(named).await);
-    assert_eq!((&*said["name"], &*said["node"]), ("sha-n1", "1"));
+    let metadata = observed.expect_refusal(R::NodeNameTaken, nodes.join(named).await);
+    assert_eq!((&*metadata["name"], &*metadata["node"]), ("sha-n1", "1"));
     let slow = JoinRequest {
         profile: "global".to_owned(),
         ..joining.clone()
     };
-    let said = heard.call(R::ProfileDiffers, nodes.join(slow).await);
-    assert_eq!((&*said["cluster"], &*said["node"]), ("lan", "global"));
+    let metadata = observed.expect_refusal(R::ProfileMismatch, nodes.join(slow).await);
+    assert_eq!((&*metadata["cluster"], &*metadata["node"]), ("lan", "global"));
     nodes.join(joining).await.unwrap();
     node.kill().await;
-    heard
+    observed
 }

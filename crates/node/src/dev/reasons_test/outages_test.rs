@@ -6,63 +6,63 @@ use pb::api::v1::{
 };
 use tonic::{Response, Status};
 
-use super::{Heard, formed};
-use crate::dev::Dev;
+use super::{ObservedReasons, formed};
+use crate::dev::DevCluster;
 use crate::dev::stubs_test::Stubs;
-use crate::dev::talk_test::by_role;
+use crate::dev::talk_test::addresses_leader_last;
 
 /// A cluster with open conversations in which only one node, the leader or a follower, is still
 /// running.
-struct Left {
-    dev: Dev,
+struct LoneSurvivor {
+    dev: DevCluster,
     at: usize,
     node: Stubs,
     id: String,
     /// A conversation in a queue that spools messages at an isolated site.
-    stored: String,
+    spooling_id: String,
 }
 
-pub(super) async fn play() -> Heard {
-    let mut heard = Heard::default();
-    let mut leader = left(66, 0).await;
+pub(super) async fn trigger_reasons() -> ObservedReasons {
+    let mut observed = ObservedReasons::default();
+    let mut leader = lone_survivor(66, 0).await;
     // The node still believes that it is the leader, so the first write is appended to its log and
     // may yet commit.
-    heard.call(R::OutcomeUnknown, leader.send().await);
-    heard.call(R::QuorumLost, leader.send().await);
-    heard.call(R::QuorumLost, leader.read().await);
+    observed.expect_refusal(R::OutcomeUnknown, leader.send().await);
+    observed.expect_refusal(R::QuorumLost, leader.send().await);
+    observed.expect_refusal(R::QuorumLost, leader.read().await);
     leader.end().await;
-    let mut follower = left(69, 1).await;
+    let mut follower = lone_survivor(69, 1).await;
     // Read first, because a read is retried when its connection breaks. A write on a connection
     // that still looked healthy would have an unknown outcome.
-    heard.call(R::NotLeader, follower.read().await);
-    heard.call(R::NotLeader, follower.send().await);
-    follower.id = follower.stored.clone();
-    let told = heard.call(R::StoredHere, follower.send().await);
-    assert_eq!(told["site"], follower.site());
+    observed.expect_refusal(R::NotLeader, follower.read().await);
+    observed.expect_refusal(R::NotLeader, follower.send().await);
+    follower.id = follower.spooling_id.clone();
+    let metadata = observed.expect_refusal(R::Spooled, follower.send().await);
+    assert_eq!(metadata["site"], follower.site());
     follower.end().await;
-    heard
+    observed
 }
 
-async fn left(seed: u64, after_leader: usize) -> Left {
+async fn lone_survivor(seed: u64, after_leader: usize) -> LoneSurvivor {
     let (env, dev) = formed(seed).await;
-    let (_, leader) = by_role(&dev).await;
+    let (_, leader) = addresses_leader_last(&dev).await;
     let at = (leader + after_leader) % 3;
     let mut node = Stubs::at(&env, &dev.nodes()[at]).await;
-    let id = node.opened("ann").await;
-    let stored = node.opened_in("ben", "strict").await;
+    let id = node.open_conversation("ann").await;
+    let spooling_id = node.open_in_queue("ben", "strict").await;
     for other in [(at + 1) % 3, (at + 2) % 3] {
         dev.nodes()[other].kill().await;
     }
-    Left {
+    LoneSurvivor {
         dev,
         at,
         node,
         id,
-        stored,
+        spooling_id,
     }
 }
 
-impl Left {
+impl LoneSurvivor {
     async fn send(&mut self) -> Result<Response<SendResponse>, Status> {
         let request = SendRequest {
             conversation_id: self.id.clone(),

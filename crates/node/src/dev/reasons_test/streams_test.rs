@@ -2,51 +2,51 @@
 //! streams, and a draining node.
 
 use pb::api::v1::{
-    AttachBegin, AttachRequest, ErrorReason as R, SendRequest, attach_request, attach_response,
+    ConversationStreamStart, StreamConversationRequest, ErrorReason as R, SendRequest, stream_conversation_request, stream_conversation_response,
 };
 use runtime::Env;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use super::{Heard, formed};
-use crate::dev::Dev;
-use crate::dev::stubs_test::{Attached, Stubs};
-use crate::dev::talk_test::by_role;
+use super::{ObservedReasons, formed};
+use crate::dev::DevCluster;
+use crate::dev::stubs_test::{ConversationStream, Stubs};
+use crate::dev::talk_test::addresses_leader_last;
 
 /// Maximum number of streams per conversation.
-const BORNE: usize = 64;
+const STREAMS_MAX: usize = 64;
 
-pub(super) async fn play() -> Heard {
+pub(super) async fn trigger_reasons() -> ObservedReasons {
     let (env, dev) = formed(64).await;
-    let mut heard = Heard::default();
+    let mut observed = ObservedReasons::default();
     let mut node = Stubs::at(&env, &dev.nodes()[0]).await;
-    let id = node.opened("ann").await;
-    beginnings(&node, &mut heard, &id).await;
-    words(&node, &mut heard, &id).await;
-    crowd(&node, &mut heard, &id).await;
-    drain(&env, &dev, &mut heard, &id).await;
+    let id = node.open_conversation("ann").await;
+    begin_refusals(&node, &mut observed, &id).await;
+    message_refusals(&node, &mut observed, &id).await;
+    stream_limit(&node, &mut observed, &id).await;
+    drain(&env, &dev, &mut observed, &id).await;
     dev.shutdown().await;
-    heard
+    observed
 }
 
 /// Opens a stream with the given first message and returns its first response.
 async fn first(
     channel: &Channel,
-    first: attach_request::Request,
-) -> Result<Option<attach_response::Response>, Status> {
-    Attached::open(channel.clone(), first).await?.next().await
+    first: stream_conversation_request::Request,
+) -> Result<Option<stream_conversation_response::Response>, Status> {
+    ConversationStream::open(channel.clone(), first).await?.next().await
 }
 
-fn begin(id: &str, cursor: u64) -> attach_request::Request {
-    attach_request::Request::Begin(AttachBegin {
+fn begin(id: &str, cursor: u64) -> stream_conversation_request::Request {
+    stream_conversation_request::Request::Start(ConversationStreamStart {
         conversation_id: id.to_owned(),
         cursor,
         observe: false,
     })
 }
 
-fn send(id: &str, text: &str) -> attach_request::Request {
-    attach_request::Request::Send(SendRequest {
+fn send(id: &str, text: &str) -> stream_conversation_request::Request {
+    stream_conversation_request::Request::Send(SendRequest {
         conversation_id: id.to_owned(),
         request_id: format!("{}-{}", text.len(), id),
         text: text.to_owned(),
@@ -54,26 +54,26 @@ fn send(id: &str, text: &str) -> attach_request::Request {
     })
 }
 
-async fn beginnings(node: &Stubs, heard: &mut Heard, id: &str) {
+async fn begin_refusals(node: &Stubs, observed: &mut ObservedReasons, id: &str) {
     let early = first(&node.channel, send(id, "too early")).await;
-    heard.call(R::StreamProtocol, early);
+    observed.expect_refusal(R::StreamProtocol, early);
     let future = first(&node.channel, begin(id, 999)).await;
-    let said = heard.call(R::CursorFromTheFuture, future);
-    assert!(said.contains_key("lastSequence"), "{said:?}");
+    let response = observed.expect_refusal(R::CursorOutOfRange, future);
+    assert!(response.contains_key("lastSequence"), "{response:?}");
 }
 
-/// Checks that a refused message leaves the stream open, and that a second `Begin` ends it.
-async fn words(node: &Stubs, heard: &mut Heard, id: &str) {
-    use attach_response::Response;
-    let stream = Attached::begin(node.channel.clone(), id, 0).await;
+/// Checks that a refused message leaves the stream open, and that a second `Start` ends it.
+async fn message_refusals(node: &Stubs, observed: &mut ObservedReasons, id: &str) {
+    use stream_conversation_response::Response;
+    let stream = ConversationStream::begin(node.channel.clone(), id, 0).await;
     let mut stream = stream.unwrap();
     let up = stream.up.clone();
-    let say = async |request| {
+    let push = async |request| {
         let request = Some(request);
-        up.send(AttachRequest { request }).await.unwrap();
+        up.send(StreamConversationRequest { request }).await.unwrap();
     };
-    say(send(id, "")).await;
-    say(send(id, "heard")).await;
+    push(send(id, "")).await;
+    push(send(id, "heard")).await;
     let (mut refused, mut sent) = (0, 0);
     while refused + sent < 2 {
         match stream.next().await.unwrap().expect("the stream stays open") {
@@ -87,44 +87,44 @@ async fn words(node: &Stubs, heard: &mut Heard, id: &str) {
         }
     }
     assert_eq!((refused, sent), (1, 1));
-    say(begin(id, 0)).await;
+    push(begin(id, 0)).await;
     let ended = loop {
         match stream.next().await {
             Ok(Some(_)) => {}
             ended => break ended,
         }
     };
-    heard.call(R::StreamProtocol, ended);
+    observed.expect_refusal(R::StreamProtocol, ended);
 }
 
-async fn crowd(node: &Stubs, heard: &mut Heard, id: &str) {
+async fn stream_limit(node: &Stubs, observed: &mut ObservedReasons, id: &str) {
     let mut held = Vec::new();
-    for _ in 0..BORNE {
-        let stream = Attached::begin(node.channel.clone(), id, 0).await;
+    for _ in 0..STREAMS_MAX {
+        let stream = ConversationStream::begin(node.channel.clone(), id, 0).await;
         let mut stream = stream.unwrap();
         stream.next().await.unwrap().expect("the welcome message arrives");
         held.push(stream);
     }
-    heard.call(
+    observed.expect_refusal(
         R::ResourceExhausted,
         first(&node.channel, begin(id, 0)).await,
     );
 }
 
 /// Drains the leader. Its open streams end with a reason, and new streams are refused.
-async fn drain(env: &Env, dev: &Dev, heard: &mut Heard, id: &str) {
-    let (_, leader) = by_role(dev).await;
-    let going = &dev.nodes()[leader];
-    let node = Stubs::at(env, going).await;
-    let stream = Attached::begin(node.channel.clone(), id, 0).await;
+async fn drain(env: &Env, dev: &DevCluster, observed: &mut ObservedReasons, id: &str) {
+    let (_, leader) = addresses_leader_last(dev).await;
+    let draining = &dev.nodes()[leader];
+    let node = Stubs::at(env, draining).await;
+    let stream = ConversationStream::begin(node.channel.clone(), id, 0).await;
     let mut stream = stream.unwrap();
     stream.next().await.unwrap().expect("the welcome message arrives");
-    let (_, refused) = tokio::join!(going.shutdown(), first(&node.channel, begin(id, 0)));
-    heard.call(R::NodeDraining, refused);
+    let (_, refused) = tokio::join!(draining.shutdown(), first(&node.channel, begin(id, 0)));
+    observed.expect_refusal(R::NodeDraining, refused);
     loop {
-        let said = stream.next().await.unwrap().expect("the stream ends with a reason");
-        if let attach_response::Response::Ended(ended) = said {
-            heard.ended(R::NodeDraining, &ended);
+        let response = stream.next().await.unwrap().expect("the stream ends with a reason");
+        if let stream_conversation_response::Response::Ended(ended) = response {
+            observed.expect_stream_end(R::NodeDraining, &ended);
             assert!(ended.cursor > 0 && !ended.endpoints.is_empty(), "{ended:?}");
             return;
         }

@@ -9,7 +9,7 @@
 //! A segment is stored at `journal/YYYY-MM-DD-NUMBER.wal`, where the date is the UTC day on which
 //! it left the log. It is the unmodified log file and contains the entries of all groups.
 
-mod extent;
+mod ranges;
 mod files;
 mod read;
 
@@ -19,12 +19,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use runtime::day::day_of;
+use runtime::day::day_from_unix_ms;
 use runtime::{Disk, Env, WallClock};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use self::files::FileName;
-use super::segment::Segment;
+use self::files::JournalFileName;
+use super::segment::LogSegment;
 use crate::GroupId;
 
 pub use read::{JournalContent, JournalFault, JournalGroup, JournalProblem, read_journal};
@@ -82,28 +82,28 @@ pub struct JournalPruned {
 /// A handle to a node's audit journal. Cheap to clone.
 #[derive(Clone)]
 pub struct Journal {
-    shared: Arc<Shared>,
+    shared: Arc<JournalInner>,
 }
 
-struct Shared {
+struct JournalInner {
     disk: Arc<dyn Disk>,
     clock: Arc<dyn WallClock>,
     dir: PathBuf,
     log: PathBuf,
     options: JournalOptions,
     /// Serializes the operations on the journal directory.
-    turn: Semaphore,
-    state: Mutex<State>,
+    dir_lock: Semaphore,
+    state: Mutex<JournalState>,
 }
 
 #[derive(Default)]
-struct State {
+struct JournalState {
     /// The journal's files and their sizes in bytes.
-    files: BTreeMap<FileName, u64>,
+    files: BTreeMap<JournalFileName, u64>,
     /// True once the directory has been listed successfully, so that `files` is complete.
     is_listed: bool,
     /// The first and last file at the time `ranges` was computed.
-    looked: Option<(FileName, FileName)>,
+    ranges_computed_for: Option<(JournalFileName, JournalFileName)>,
     ranges: Vec<JournalRange>,
     fault: Option<Arc<str>>,
 }
@@ -132,15 +132,15 @@ pub(super) async fn journal_files(
 impl Journal {
     /// Creates the journal for the write-ahead log in `log`. Its files are not listed until
     /// `initialize` is called.
-    pub(super) fn of(env: &Env, log: &Path, options: JournalOptions) -> Self {
+    pub(super) fn new(env: &Env, log: &Path, options: JournalOptions) -> Self {
         Self {
-            shared: Arc::new(Shared {
+            shared: Arc::new(JournalInner {
                 disk: env.disk.clone(),
                 clock: env.clock.clone(),
                 dir: journal_dir(log),
                 log: log.to_owned(),
                 options,
-                turn: Semaphore::new(1),
+                dir_lock: Semaphore::new(1),
                 state: Mutex::default(),
             }),
         }
@@ -148,16 +148,16 @@ impl Journal {
 
     /// Lists the journal's files and enforces its limits, after the log has been opened with
     /// `segments`. If the directory is unusable, the fault is reported and each sweep retries.
-    pub(super) async fn begin(&self, segments: &BTreeMap<u32, Arc<Segment>>) {
-        let begun = async {
-            let _turn = self.turn().await?;
+    pub(super) async fn initialize(&self, segments: &BTreeMap<u32, Arc<LogSegment>>) {
+        let result = async {
+            let _dir_guard = self.lock_dir().await?;
             self.list().await?;
-            self.drop_doubles(segments).await?;
+            self.remove_duplicates(segments).await?;
             self.prune(0).await
         };
-        match begun.await {
-            Ok(pruned) => self.tell(pruned),
-            Err(error) => self.fault(&error),
+        match result.await {
+            Ok(pruned) => self.log_pruned(pruned),
+            Err(error) => self.record_fault(&error),
         }
     }
 
@@ -176,15 +176,15 @@ impl Journal {
     ///
     /// A file with the same number but a different salt is kept, because it belongs to an earlier
     /// log that was recreated.
-    async fn drop_doubles(&self, segments: &BTreeMap<u32, Arc<Segment>>) -> io::Result<()> {
+    async fn remove_duplicates(&self, segments: &BTreeMap<u32, Arc<LogSegment>>) -> io::Result<()> {
         let shared = &*self.shared;
-        let names: Vec<FileName> = shared.state.lock().files.keys().copied().collect();
+        let names: Vec<JournalFileName> = shared.state.lock().files.keys().copied().collect();
         for name in names {
             let Some(segment) = segments.get(&name.number) else {
                 continue;
             };
             if name.salt(&*shared.disk, &shared.dir).await? == Some(segment.salt) {
-                self.drop_file(name, &mut JournalPruned::default()).await?;
+                self.delete_file(name, &mut JournalPruned::default()).await?;
             }
         }
         Ok(())
@@ -214,29 +214,29 @@ impl Journal {
     /// # Errors
     /// Fails if a disk operation fails. The next sweep retries the remaining work.
     pub async fn sweep(&self) -> io::Result<JournalPruned> {
-        let _turn = self.turn().await?;
+        let _dir_guard = self.lock_dir().await?;
         let is_listed = self.shared.state.lock().is_listed;
         if !is_listed {
             self.list().await?;
             self.shared.state.lock().fault = None;
         }
         let pruned = self.prune(0).await?;
-        self.tell(pruned);
+        self.log_pruned(pruned);
         Ok(pruned)
     }
 
     /// Moves a segment that no group needs into the journal, or deletes it if the limits do not
     /// allow keeping it. The segment has durably left the log when this returns.
-    pub(super) async fn take(&self, segment: &Segment) -> io::Result<()> {
-        let _turn = self.turn().await?;
+    pub(super) async fn retire_segment(&self, segment: &LogSegment) -> io::Result<()> {
+        let _dir_guard = self.lock_dir().await?;
         let shared = &*self.shared;
-        match self.keep(segment).await {
+        match self.try_retain(segment).await {
             // Sync the destination first. If only the removal from the log were durable, a crash
             // would lose the segment.
             Ok(true) => shared.disk.sync_dir(&shared.dir).await?,
             Ok(false) => shared.disk.remove(&segment.path).await?,
             Err(error) => {
-                self.fault(&error);
+                self.record_fault(&error);
                 // A journal failure must not keep the segment in the log forever.
                 shared.disk.remove(&segment.path).await?;
             }
@@ -246,14 +246,14 @@ impl Journal {
 
     /// Moves a segment into the journal if the limits allow it, and returns whether it was moved.
     /// On error, the segment stays in the log directory.
-    async fn keep(&self, segment: &Segment) -> io::Result<bool> {
+    async fn try_retain(&self, segment: &LogSegment) -> io::Result<bool> {
         let shared = &*self.shared;
         let bytes = segment.reader.len().await?;
-        self.tell(self.prune(bytes).await?);
-        if !self.has_room_for(bytes).await {
+        self.log_pruned(self.prune(bytes).await?);
+        if !self.has_space_for(bytes).await {
             return Ok(false);
         }
-        let name = FileName {
+        let name = JournalFileName {
             number: segment.number,
             day: self.today(),
         };
@@ -271,23 +271,23 @@ impl Journal {
 
     /// Deletes the oldest segments to free `bytes` bytes for the log on a full disk, and returns
     /// what was deleted.
-    pub(super) async fn give_way(&self, bytes: u64) -> JournalPruned {
+    pub(super) async fn free_space_for_log(&self, bytes: u64) -> JournalPruned {
         let mut pruned = JournalPruned::default();
-        let Ok(_turn) = self.turn().await else {
+        let Ok(_dir_guard) = self.lock_dir().await else {
             return pruned;
         };
         while pruned.bytes < bytes
             && let Some(oldest) = self.oldest()
         {
-            match self.drop_file(oldest, &mut pruned).await {
+            match self.delete_file(oldest, &mut pruned).await {
                 Ok(()) => {}
                 Err(error) => {
-                    self.fault(&error);
+                    self.record_fault(&error);
                     break;
                 }
             }
         }
-        self.tell(pruned);
+        self.log_pruned(pruned);
         pruned
     }
 
@@ -296,35 +296,35 @@ impl Journal {
     ///
     /// # Errors
     /// Fails if a file cannot be read. The previous ranges are kept.
-    pub async fn look(&self) -> io::Result<()> {
-        let _turn = self.turn().await?;
+    pub async fn refresh_ranges(&self) -> io::Result<()> {
+        let _dir_guard = self.lock_dir().await?;
         let shared = &*self.shared;
         let (names, ends) = {
             let state = shared.state.lock();
-            let names: Vec<FileName> = state.files.keys().copied().collect();
+            let names: Vec<JournalFileName> = state.files.keys().copied().collect();
             let ends = names.first().copied().zip(names.last().copied());
-            if ends == state.looked {
+            if ends == state.ranges_computed_for {
                 return Ok(());
             }
             (names, ends)
         };
-        let place = (&*shared.dir, &*shared.log);
-        let ranges = extent::ranges(&*shared.disk, place, &names).await?;
+        let dirs = (&*shared.dir, &*shared.log);
+        let ranges = ranges::ranges(&*shared.disk, dirs, &names).await?;
         let mut state = shared.state.lock();
         state.ranges = ranges;
-        state.looked = ends;
+        state.ranges_computed_for = ends;
         Ok(())
     }
 
-    async fn turn(&self) -> io::Result<SemaphorePermit<'_>> {
-        self.shared.turn.acquire().await.map_err(io::Error::other)
+    async fn lock_dir(&self) -> io::Result<SemaphorePermit<'_>> {
+        self.shared.dir_lock.acquire().await.map_err(io::Error::other)
     }
 
     fn today(&self) -> u16 {
-        day_of(self.shared.clock.now_ms()).unwrap_or(u16::MAX)
+        day_from_unix_ms(self.shared.clock.now_ms()).unwrap_or(u16::MAX)
     }
 
-    fn oldest(&self) -> Option<FileName> {
+    fn oldest(&self) -> Option<JournalFileName> {
         let state = self.shared.state.lock();
         state.files.first_key_value().map(|(name, _)| *name)
     }
@@ -335,23 +335,23 @@ impl Journal {
     /// seconds later, by which time the whole journal would have been deleted.
     async fn prune(&self, incoming: u64) -> io::Result<JournalPruned> {
         let mut pruned = JournalPruned::default();
-        let free = self.free().await;
+        let free = self.free_bytes().await;
         while let Some(oldest) = self.oldest()
-            && self.must_go(oldest, incoming, free.saturating_add(pruned.bytes))
+            && self.should_delete(oldest, incoming, free.saturating_add(pruned.bytes))
         {
-            self.drop_file(oldest, &mut pruned).await?;
+            self.delete_file(oldest, &mut pruned).await?;
         }
         Ok(pruned)
     }
 
     /// Returns the free disk space in bytes. If it cannot be determined, returns `u64::MAX`, so
     /// that only disk-full errors trigger deletion.
-    async fn free(&self) -> u64 {
+    async fn free_bytes(&self) -> u64 {
         let free = self.shared.disk.free_space(&self.shared.dir).await;
         free.unwrap_or(u64::MAX)
     }
 
-    fn must_go(&self, oldest: FileName, incoming: u64, free: u64) -> bool {
+    fn should_delete(&self, oldest: JournalFileName, incoming: u64, free: u64) -> bool {
         let JournalOptions {
             days,
             max_bytes,
@@ -366,16 +366,16 @@ impl Journal {
     }
 
     /// Returns true if the limits allow adding a segment of `bytes` bytes. Call this after pruning.
-    async fn has_room_for(&self, bytes: u64) -> bool {
+    async fn has_space_for(&self, bytes: u64) -> bool {
         let JournalOptions {
             days,
             max_bytes,
             free_bytes_min,
         } = self.shared.options;
-        days > 0 && bytes <= max_bytes && self.free().await >= free_bytes_min
+        days > 0 && bytes <= max_bytes && self.free_bytes().await >= free_bytes_min
     }
 
-    async fn drop_file(&self, name: FileName, pruned: &mut JournalPruned) -> io::Result<()> {
+    async fn delete_file(&self, name: JournalFileName, pruned: &mut JournalPruned) -> io::Result<()> {
         let shared = &*self.shared;
         match shared.disk.remove(&shared.dir.join(name.to_string())).await {
             // The file may have been deleted externally.
@@ -389,7 +389,7 @@ impl Journal {
         shared.disk.sync_dir(&shared.dir).await
     }
 
-    fn tell(&self, pruned: JournalPruned) {
+    fn log_pruned(&self, pruned: JournalPruned) {
         if pruned.segments > 0 {
             let JournalPruned { segments, bytes } = pruned;
             tracing::info!(
@@ -400,7 +400,7 @@ impl Journal {
         }
     }
 
-    fn fault(&self, error: &io::Error) {
+    fn record_fault(&self, error: &io::Error) {
         tracing::warn!(%error, "the audit journal failed to retain segments; the write-ahead log continues without it");
         self.shared.state.lock().fault = Some(error.to_string().into());
     }

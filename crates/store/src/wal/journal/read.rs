@@ -14,13 +14,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use runtime::Disk;
 
-use super::super::frame::{Base, Body, Frame, MARKER_BYTES, Restated, parse};
-use super::super::recover::{Loaded, open_one};
-use super::super::scan::Place;
-use super::super::segment::{SEGMENT_HEAD_BYTES, number_of, path_of};
-use super::super::types::{Chain, OpenError};
-use super::extent::heads;
-use super::files::{self, FileName};
+use super::super::frame::{ChainedEntryId, FrameBody, LogFrame, MARKER_BYTES, GroupSummary, parse};
+use super::super::recover::{LoadedSegment, open_segment};
+use super::super::scan::RecordPosition;
+use super::super::segment::{SEGMENT_HEADER_BYTES, parse_segment_number, segment_path};
+use super::super::types::{ChainHash, WalOpenError};
+use super::ranges::summaries;
+use super::files::{self, JournalFileName};
 use super::journal_dir;
 use crate::GroupId;
 
@@ -71,7 +71,7 @@ pub struct JournalProblem {
     /// The affected group and entry indexes, or `None` if they cannot be determined.
     pub entries: Option<(GroupId, RangeInclusive<u64>)>,
     /// The file and offset of the problem.
-    pub place: Place,
+    pub location: RecordPosition,
 }
 
 /// The kinds of integrity problems in a journal.
@@ -100,58 +100,58 @@ pub async fn read_journal(disk: Arc<dyn Disk>, log: &Path) -> io::Result<Journal
         Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeMap::new(),
         listed => listed?,
     };
-    let mut reading = Reading::default();
-    reading.content.bytes = files.values().sum();
+    let mut verifier = JournalVerifier::default();
+    verifier.content.bytes = files.values().sum();
     for name in files.keys() {
-        reading.file(&*disk, &dir, *name).await?;
+        verifier.read_file(&*disk, &dir, *name).await?;
     }
     if let Some(newest) = files.keys().next_back() {
-        reading.join(&*disk, log, newest.number).await?;
+        verifier.check_against_log(&*disk, log, newest.number).await?;
     }
-    Ok(reading.finish())
+    Ok(verifier.finish())
 }
 
 /// An item found while scanning a segment.
-pub enum Piece {
-    Frame(Frame),
+pub enum SegmentItem {
+    Frame(LogFrame),
     /// A run of invalid bytes that extends to the next valid frame.
     Damage,
 }
 
 /// A segment that has been loaded into memory.
-pub struct Pieces {
+pub struct SegmentBuffer {
     salt: u32,
     content: Bytes,
 }
 
-impl Pieces {
+impl SegmentBuffer {
     /// Loads a segment. Returns `None` if its header is invalid, has a different number or has a
     /// newer format version.
-    pub async fn of(disk: &dyn Disk, path: &Path, number: u32) -> io::Result<Option<Self>> {
-        let segment = match open_one(disk, path, number).await {
+    pub async fn load(disk: &dyn Disk, path: &Path, number: u32) -> io::Result<Option<Self>> {
+        let segment = match open_segment(disk, path, number).await {
             Ok(segment) => segment,
-            Err(OpenError::Io(error)) => return Err(error),
-            Err(OpenError::Damaged { .. } | OpenError::NewerFormat { .. }) => None,
+            Err(WalOpenError::Io(error)) => return Err(error),
+            Err(WalOpenError::Damaged { .. } | WalOpenError::NewerFormat { .. }) => None,
         };
         let Some(segment) = segment else {
             return Ok(None);
         };
         let salt = segment.salt;
-        let content = Loaded::from(&Arc::new(segment)).await?.content;
+        let content = LoadedSegment::load(&Arc::new(segment)).await?.content;
         Ok(Some(Self { salt, content }))
     }
 
     /// Calls the callback with the offset of every frame and of every run of damaged bytes.
-    pub fn each(&self, each: &mut dyn FnMut(usize, Piece)) {
-        let (mut at, mut batch_end) = (SEGMENT_HEAD_BYTES, None);
+    pub fn for_each_item(&self, each: &mut dyn FnMut(usize, SegmentItem)) {
+        let (mut at, mut batch_end) = (SEGMENT_HEADER_BYTES, None);
         while at < self.content.len() {
             match parse(self.salt, &self.content, at) {
                 Ok(frame) => {
                     let bytes = frame.bytes;
-                    if let Body::BatchHead { bytes } = frame.body {
+                    if let FrameBody::BatchHeader { bytes } = frame.body {
                         batch_end = at.checked_add(bytes as usize);
                     }
-                    each(at, Piece::Frame(frame));
+                    each(at, SegmentItem::Frame(frame));
                     at += bytes;
                 }
                 // Sync markers are not themselves synced, so a crash can tear one without damaging
@@ -161,7 +161,7 @@ impl Pieces {
                     let next = self.next_frame(at);
                     // Zeros are the unused, preallocated remainder of the segment.
                     if self.content[at..next].iter().any(|byte| *byte != 0) {
-                        each(at, Piece::Damage);
+                        each(at, SegmentItem::Damage);
                     }
                     at = next;
                 }
@@ -181,31 +181,31 @@ impl Pieces {
 
 /// The verification state of one group while the journal is being read.
 #[derive(Default)]
-struct Track {
+struct GroupTracker {
     /// The index and chain hash of the last entry that was read or that a summary referred to.
-    last: Option<(u64, Chain)>,
-    held: Option<RangeInclusive<u64>>,
+    last: Option<(u64, ChainHash)>,
+    retained: Option<RangeInclusive<u64>>,
     /// The number of entries within `retained` that are unreadable or were never in this log.
-    lacking: u64,
+    missing_entries: u64,
     gap: Option<RangeInclusive<u64>>,
 }
 
 /// The state of one verification pass over a journal.
 #[derive(Default)]
-struct Reading {
+struct JournalVerifier {
     content: JournalContent,
-    tracks: BTreeMap<GroupId, Track>,
+    tracks: BTreeMap<GroupId, GroupTracker>,
     previous: Option<u32>,
     /// The most recent damage. Entries that turn out to be missing after it are attributed to it.
-    damage: Option<(JournalFault, Place)>,
+    damage: Option<(JournalFault, RecordPosition)>,
     /// True if missing entries have already been attributed to `damage`.
-    is_named: bool,
+    is_attributed: bool,
 }
 
-impl Reading {
-    async fn file(&mut self, disk: &dyn Disk, dir: &Path, name: FileName) -> io::Result<()> {
+impl JournalVerifier {
+    async fn read_file(&mut self, disk: &dyn Disk, dir: &Path, name: JournalFileName) -> io::Result<()> {
         let path = dir.join(name.to_string());
-        let place = |offset: usize| Place {
+        let location = |offset: usize| RecordPosition {
             file: path.clone(),
             offset: offset as u64,
         };
@@ -214,62 +214,62 @@ impl Reading {
             .map(|previous| previous + 1)
             .filter(|next| *next < name.number)
         {
-            let missing = FileName {
+            let missing = JournalFileName {
                 number: gap,
                 ..name
             };
             let file = dir.join(missing.to_string());
-            self.damaged(JournalFault::Missing, Place { file, offset: 0 });
+            self.record_damage(JournalFault::Missing, RecordPosition { file, offset: 0 });
         }
         self.previous = Some(name.number);
         self.content.segments += 1;
         let day = Some(u32::from(name.day));
         self.content.oldest_day = self.content.oldest_day.or(day);
         self.content.newest_day = day;
-        let Some(pieces) = Pieces::of(disk, &path, name.number).await? else {
-            self.damaged(JournalFault::Unreadable, place(0));
+        let Some(buffer) = SegmentBuffer::load(disk, &path, name.number).await? else {
+            self.record_damage(JournalFault::Unreadable, location(0));
             return Ok(());
         };
-        pieces.each(&mut |at, piece| match piece {
-            Piece::Frame(frame) => self.frame(frame, name.number == 1, &|| place(at)),
-            Piece::Damage => self.damaged(JournalFault::Checksum, place(at)),
+        buffer.for_each_item(&mut |at, item| match item {
+            SegmentItem::Frame(frame) => self.apply_frame(frame, name.number == 1, &|| location(at)),
+            SegmentItem::Damage => self.record_damage(JournalFault::Checksum, location(at)),
         });
         Ok(())
     }
 
-    fn frame(&mut self, frame: Frame, is_first: bool, place: &dyn Fn() -> Place) {
+    fn apply_frame(&mut self, frame: LogFrame, is_first: bool, location: &dyn Fn() -> RecordPosition) {
         let group = frame.group;
         match frame.body {
-            Body::Entry { at, payload } => self.entry((group, at), &payload, is_first, place),
-            Body::Truncate { keep } => self.cut((group, keep), place),
-            Body::Purge { upto } => self.track(group).purge(upto),
-            Body::State(state) => self.restated(group, &state, place),
-            Body::BatchHead { .. } | Body::Marker | Body::Vote(_) | Body::Committed(_) => {}
+            FrameBody::Entry { at, payload } => self.apply_entry((group, at), &payload, is_first, location),
+            FrameBody::Truncate { keep } => self.apply_truncate((group, keep), location),
+            FrameBody::Purge { upto } => self.track(group).purge(upto),
+            FrameBody::State(state) => self.check_summary(group, &state, location),
+            FrameBody::BatchHeader { .. } | FrameBody::Marker | FrameBody::Vote(_) | FrameBody::Committed(_) => {}
         }
     }
 
     /// Applies a truncation. If it keeps an entry that was never seen, the entries up to that one
     /// are reported as missing.
-    fn cut(&mut self, (group, keep): (GroupId, Option<Base>), place: &dyn Fn() -> Place) {
+    fn apply_truncate(&mut self, (group, keep): (GroupId, Option<ChainedEntryId>), location: &dyn Fn() -> RecordPosition) {
         let last = self.track(group).last.map(|(last, _)| last);
         if let Some((last, keep)) = last.zip(keep.map(|keep| keep.id.index))
             && last < keep
         {
-            self.lost((group, last + 1..=keep), place);
+            self.report_missing((group, last + 1..=keep), location);
         }
-        self.track(group).cut(keep);
+        self.track(group).apply_truncate(keep);
     }
 
-    fn track(&mut self, group: GroupId) -> &mut Track {
+    fn track(&mut self, group: GroupId) -> &mut GroupTracker {
         self.tracks.entry(group).or_default()
     }
 
-    fn entry(
+    fn apply_entry(
         &mut self,
-        (group, at): (GroupId, Base),
+        (group, at): (GroupId, ChainedEntryId),
         payload: &[u8],
         is_first: bool,
-        place: &dyn Fn() -> Place,
+        location: &dyn Fn() -> RecordPosition,
     ) {
         let index = at.id.index;
         let track = self.track(group);
@@ -277,40 +277,40 @@ impl Reading {
         let begins = track.last.is_none() && is_first && index <= 1;
         let before = match track.last {
             Some((last, chain)) if last + 1 == index => Some(chain),
-            None if begins => Some(Chain::default()),
+            None if begins => Some(ChainHash::default()),
             _ => None,
         };
         let expected = track.last.map_or(index, |(last, _)| last + 1);
         if expected < index {
-            self.lost((group, expected..=index - 1), place);
+            self.report_missing((group, expected..=index - 1), location);
         }
-        let fits = |chain: Chain| chain.next(at.id.term, index, payload) == at.chain;
-        if before.is_some_and(|chain| !fits(chain)) {
-            self.problem(JournalProblem {
+        let matches_chain = |chain: ChainHash| chain.next(at.id.term, index, payload) == at.chain;
+        if before.is_some_and(|chain| !matches_chain(chain)) {
+            self.add_problem(JournalProblem {
                 fault: JournalFault::Chain,
                 entries: Some((group, index..=index)),
-                place: place(),
+                location: location(),
             });
         }
         // Continue from the stored chain hash, so that an altered record is reported only once.
         // Later records were chained to its original content.
-        self.track(group).hold(at);
+        self.track(group).add_entry(at);
     }
 
     /// Checks that a group summary at the start of a segment matches the state derived from the
     /// preceding segments.
-    fn restated(&mut self, group: GroupId, state: &Restated, place: &dyn Fn() -> Place) {
+    fn check_summary(&mut self, group: GroupId, state: &GroupSummary, location: &dyn Fn() -> RecordPosition) {
         let Some(last) = state.last else { return };
         let index = last.id.index;
         match self.track(group).last {
             Some((ours, chain)) if ours == index && chain != last.chain => {
-                self.problem(JournalProblem {
+                self.add_problem(JournalProblem {
                     fault: JournalFault::Chain,
                     entries: Some((group, index..=index)),
-                    place: place(),
+                    location: location(),
                 });
             }
-            Some((ours, _)) if ours < index => self.lost((group, ours + 1..=index), place),
+            Some((ours, _)) if ours < index => self.report_missing((group, ours + 1..=index), location),
             _ => {}
         }
         self.track(group).last = Some((index, last.chain));
@@ -318,16 +318,16 @@ impl Reading {
 
     /// Compares the end of the journal with the first segment of the live log, to detect a gap or a
     /// chain mismatch.
-    async fn join(&mut self, disk: &dyn Disk, log: &Path, newest: u32) -> io::Result<()> {
+    async fn check_against_log(&mut self, disk: &dyn Disk, log: &Path, newest: u32) -> io::Result<()> {
         let names = match disk.list(log).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             listed => listed?,
         };
-        let Some(oldest) = names.iter().filter_map(|name| number_of(name)).min() else {
+        let Some(oldest) = names.iter().filter_map(|name| parse_segment_number(name)).min() else {
             return Ok(());
         };
-        let path = path_of(log, oldest);
-        let Some(heads) = heads(disk, &path, oldest).await? else {
+        let path = segment_path(log, oldest);
+        let Some(heads) = summaries(disk, &path, oldest).await? else {
             return Ok(());
         };
         for (group, state) in heads {
@@ -336,11 +336,11 @@ impl Reading {
                 continue;
             };
             if newest.checked_add(1) == Some(oldest) {
-                let place = || Place {
+                let location = || RecordPosition {
                     file: path.clone(),
-                    offset: SEGMENT_HEAD_BYTES as u64,
+                    offset: SEGMENT_HEADER_BYTES as u64,
                 };
-                self.restated(group, &state, &place);
+                self.check_summary(group, &state, &location);
             } else if last < next {
                 self.track(group).gap = Some(last + 1..=next);
             }
@@ -349,44 +349,44 @@ impl Reading {
     }
 
     /// Reports entries that should have appeared before `location` but did not.
-    fn lost(&mut self, entries: (GroupId, RangeInclusive<u64>), place: &dyn Fn() -> Place) {
+    fn report_missing(&mut self, entries: (GroupId, RangeInclusive<u64>), location: &dyn Fn() -> RecordPosition) {
         let track = self.track(entries.0);
-        if track.held.is_some() {
+        if track.retained.is_some() {
             let count = entries.1.end() - entries.1.start() + 1;
-            track.lacking = track.lacking.saturating_add(count);
+            track.missing_entries = track.missing_entries.saturating_add(count);
         }
-        let (fault, place) = match &self.damage {
-            Some((fault, place)) => (*fault, place.clone()),
-            None => (JournalFault::Missing, place()),
+        let (fault, location) = match &self.damage {
+            Some((fault, location)) => (*fault, location.clone()),
+            None => (JournalFault::Missing, location()),
         };
-        self.is_named = true;
-        self.problem(JournalProblem {
+        self.is_attributed = true;
+        self.add_problem(JournalProblem {
             fault,
             entries: Some(entries),
-            place,
+            location,
         });
     }
 
-    fn damaged(&mut self, fault: JournalFault, place: Place) {
-        self.name_damage();
-        self.damage = Some((fault, place));
-        self.is_named = false;
+    fn record_damage(&mut self, fault: JournalFault, location: RecordPosition) {
+        self.flush_damage();
+        self.damage = Some((fault, location));
+        self.is_attributed = false;
     }
 
     /// Reports the pending damage without an entry range if no missing entries were attributed to
     /// it.
-    fn name_damage(&mut self) {
-        let unnamed = self.damage.take().filter(|_| !self.is_named);
-        if let Some((fault, place)) = unnamed {
-            self.problem(JournalProblem {
+    fn flush_damage(&mut self) {
+        let unnamed = self.damage.take().filter(|_| !self.is_attributed);
+        if let Some((fault, location)) = unnamed {
+            self.add_problem(JournalProblem {
                 fault,
                 entries: None,
-                place,
+                location,
             });
         }
     }
 
-    fn problem(&mut self, problem: JournalProblem) {
+    fn add_problem(&mut self, problem: JournalProblem) {
         if self.content.problems.len() < PROBLEMS_MAX {
             self.content.problems.push(problem);
         } else {
@@ -395,13 +395,13 @@ impl Reading {
     }
 
     fn finish(mut self) -> JournalContent {
-        self.name_damage();
+        self.flush_damage();
         let groups = self.tracks.into_iter().filter_map(|(group, track)| {
-            let indexes = track.held?;
+            let indexes = track.retained?;
             let span = indexes.end() - indexes.start() + 1;
             Some(JournalGroup {
                 group,
-                entries: span.saturating_sub(track.lacking),
+                entries: span.saturating_sub(track.missing_entries),
                 indexes,
                 gap: track.gap,
             })
@@ -411,32 +411,32 @@ impl Reading {
     }
 }
 
-impl Track {
-    fn hold(&mut self, at: Base) {
+impl GroupTracker {
+    fn add_entry(&mut self, at: ChainedEntryId) {
         let index = at.id.index;
         self.last = Some((index, at.chain));
-        let first = self.held.as_ref().map_or(index, |held| *held.start());
-        self.held = Some(first.min(index)..=index);
+        let first = self.retained.as_ref().map_or(index, |retained| *retained.start());
+        self.retained = Some(first.min(index)..=index);
     }
 
-    fn cut(&mut self, keep: Option<Base>) {
+    fn apply_truncate(&mut self, keep: Option<ChainedEntryId>) {
         self.last = keep.map(|keep| (keep.id.index, keep.chain));
-        let held = self.held.take();
-        self.held = held.zip(keep).and_then(|(held, keep)| {
-            let end = keep.id.index.min(*held.end());
-            (*held.start() <= end).then(|| *held.start()..=end)
+        let retained = self.retained.take();
+        self.retained = retained.zip(keep).and_then(|(retained, keep)| {
+            let end = keep.id.index.min(*retained.end());
+            (*retained.start() <= end).then(|| *retained.start()..=end)
         });
     }
 
     /// Applies a purge. A purge beyond the end of the log means that a snapshot was installed, so
     /// the skipped entries were never in this log.
-    fn purge(&mut self, upto: Base) {
+    fn purge(&mut self, upto: ChainedEntryId) {
         let index = upto.id.index;
         if let Some((last, _)) = self.last
             && last < index
-            && self.held.is_some()
+            && self.retained.is_some()
         {
-            self.lacking = self.lacking.saturating_add(index - last);
+            self.missing_entries = self.missing_entries.saturating_add(index - last);
         }
         if self.last.is_none_or(|(last, _)| last < index) {
             self.last = Some((index, upto.chain));

@@ -3,7 +3,7 @@
 //!
 //! Every kind of timer is covered. `deadlines_fire_once` checks whether a timer was due.
 
-use super::super::timers::Armed;
+use super::super::timers::ArmedTimer;
 use crate::cell::conversation::Phase;
 use crate::cell::deadlines::Timer;
 use crate::cell::event::{Event, Warning};
@@ -12,71 +12,71 @@ use crate::ids::ConversationId;
 
 /// The effects of one entry on a conversation that are relevant to its timers.
 #[derive(Default)]
-pub(super) struct Causes {
+pub(super) struct TimerEffects {
     /// The timers that fired.
-    pub(super) fired: Vec<Armed>,
-    moved: bool,
+    pub(super) fired: Vec<ArmedTimer>,
+    phase_changed: bool,
     offer_ended: bool,
-    wrote: bool,
+    item_added: bool,
     warned: bool,
     presence: bool,
-    passes: bool,
+    exclusions_changed: bool,
     entered: bool,
-    widened: bool,
+    overflowed: bool,
     sealed: bool,
-    remembered: bool,
+    request_recorded: bool,
     owner_changed: bool,
-    set_aside: bool,
-    plan: bool,
+    quarantine_changed: bool,
+    config_changed: bool,
 }
 
-impl Causes {
+impl TimerEffects {
     /// Records an event that affects the conversation, its owner or its routing configuration.
     pub(super) fn add(&mut self, event: &Event) {
         match event {
-            Event::PhaseChanged { .. } | Event::Opened { .. } => self.moved = true,
+            Event::PhaseChanged { .. } | Event::Opened { .. } => self.phase_changed = true,
             Event::OfferEnded { .. } => self.offer_ended = true,
-            Event::ItemAdded { .. } => self.wrote = true,
+            Event::ItemAdded { .. } => self.item_added = true,
             Event::Warned { .. } => self.warned = true,
             Event::CustomerPresence { .. } => self.presence = true,
-            Event::PassedOver { .. } | Event::PassesLapsed { .. } => self.passes = true,
-            Event::QueueEntered { .. } => (self.passes, self.entered) = (true, true),
-            Event::Widened { .. } => self.widened = true,
+            Event::AgentSkipped { .. } | Event::SkipsExpired { .. } => self.exclusions_changed = true,
+            Event::QueueEntered { .. } => (self.exclusions_changed, self.entered) = (true, true),
+            Event::Overflowed { .. } => self.overflowed = true,
             Event::Sealed { .. } => self.sealed = true,
-            Event::Remembered { .. } => self.remembered = true,
+            Event::ReplyRecorded { .. } => self.request_recorded = true,
             Event::AgentChanged { .. } => self.owner_changed = true,
-            Event::Quarantined { .. } | Event::Released { .. } => self.set_aside = true,
-            Event::Repinned { .. } | Event::Reclassed { .. } => self.plan = true,
+            Event::Quarantined { .. } | Event::Unquarantined { .. } => self.quarantine_changed = true,
+            Event::Repinned { .. } | Event::RoutingClassesUpdated { .. } => self.config_changed = true,
             _ => {}
         }
     }
 
     /// Returns true if an earlier event in this entry opened the conversation or changed its phase.
-    pub(super) fn has_moved(&self) -> bool {
-        self.moved
+    pub(super) fn has_changed_phase(&self) -> bool {
+        self.phase_changed
     }
 }
 
 /// Returns true if the recorded effects can cancel a timer of this kind.
-pub(super) fn clears(causes: &Causes, timer: Timer) -> bool {
+pub(super) fn cancels_timer(causes: &TimerEffects, timer: Timer) -> bool {
     let by_kind = match timer {
-        Timer::OfferLapses => causes.offer_ended,
-        Timer::FirstReplyReclaim | Timer::FirstReplyWarn => causes.moved || causes.wrote,
-        Timer::SilenceHold | Timer::SilenceWarn => causes.moved || causes.wrote,
-        Timer::OwnerLost => causes.moved || causes.warned || causes.owner_changed,
-        Timer::CustomerGone => causes.moved || causes.presence || causes.wrote,
-        Timer::PreferenceEnds => causes.moved,
-        Timer::PassEnds => causes.passes || causes.moved,
-        Timer::Widens => causes.moved || causes.entered || causes.widened,
-        Timer::HoldOver | Timer::WrapUpOver => causes.moved,
-        Timer::Seals => causes.sealed || causes.remembered,
+        Timer::OfferExpiry => causes.offer_ended,
+        Timer::FirstReplyReclaim | Timer::FirstReplyWarn => causes.phase_changed || causes.item_added,
+        Timer::SilenceHold | Timer::SilenceWarn => causes.phase_changed || causes.item_added,
+        Timer::OwnerLost => causes.phase_changed || causes.warned || causes.owner_changed,
+        Timer::AbandonTimeout => causes.phase_changed || causes.presence || causes.item_added,
+        Timer::PreferenceEnds => causes.phase_changed,
+        Timer::SkipEnds => causes.exclusions_changed || causes.phase_changed,
+        Timer::Overflow => causes.phase_changed || causes.entered || causes.overflowed,
+        Timer::HoldTimeout | Timer::WrapUpTimeout => causes.phase_changed,
+        Timer::Seal => causes.sealed || causes.request_recorded,
     };
-    by_kind || causes.set_aside || causes.plan
+    by_kind || causes.quarantine_changed || causes.config_changed
 }
 
 /// Returns the conversation that an event changes and the timers that can produce this event during
 /// a tick.
-pub(super) fn moved_by(event: &Event) -> Option<(ConversationId, &'static [Timer])> {
+pub(super) fn triggering_timers(event: &Event) -> Option<(ConversationId, &'static [Timer])> {
     Some(match event {
         Event::Warned {
             conversation,
@@ -90,22 +90,22 @@ pub(super) fn moved_by(event: &Event) -> Option<(ConversationId, &'static [Timer
             };
             (*conversation, by)
         }
-        Event::PassesLapsed { conversation, .. } => (*conversation, &[Timer::PassEnds]),
-        Event::Widened { conversation, .. } => (*conversation, &[Timer::Widens]),
+        Event::SkipsExpired { conversation, .. } => (*conversation, &[Timer::SkipEnds]),
+        Event::Overflowed { conversation, .. } => (*conversation, &[Timer::Overflow]),
         Event::PhaseChanged {
             conversation,
             phase,
             ..
-        } => (*conversation, of_phase(phase)?),
+        } => (*conversation, timers_leading_to(phase)?),
         _ => return None,
     })
 }
 
 /// Returns the timers that can move a conversation into this phase.
-fn of_phase(phase: &Phase) -> Option<&'static [Timer]> {
+fn timers_leading_to(phase: &Phase) -> Option<&'static [Timer]> {
     Some(match phase {
         Phase::Queued(_) => &[
-            Timer::OfferLapses,
+            Timer::OfferExpiry,
             Timer::FirstReplyReclaim,
             Timer::OwnerLost,
             Timer::PreferenceEnds,
@@ -115,7 +115,7 @@ fn of_phase(phase: &Phase) -> Option<&'static [Timer]> {
             _ => &[Timer::SilenceHold],
         },
         Phase::Closed(_) | Phase::WrapUp(_) => {
-            &[Timer::CustomerGone, Timer::HoldOver, Timer::WrapUpOver]
+            &[Timer::AbandonTimeout, Timer::HoldTimeout, Timer::WrapUpTimeout]
         }
         // Matching can make offers during a tick, as in any other entry.
         Phase::Bot | Phase::Offered(_) | Phase::Active(_) => return None,
@@ -130,14 +130,14 @@ pub(super) fn conversation_of(event: &Event) -> Option<ConversationId> {
         | Event::PhaseChanged { conversation, .. }
         | Event::QueueEntered { conversation, .. }
         | Event::OfferEnded { conversation, .. }
-        | Event::PassedOver { conversation, .. }
-        | Event::PassesLapsed { conversation, .. }
-        | Event::Widened { conversation, .. }
+        | Event::AgentSkipped { conversation, .. }
+        | Event::SkipsExpired { conversation, .. }
+        | Event::Overflowed { conversation, .. }
         | Event::Sealed { conversation, .. }
         | Event::CustomerPresence { conversation, .. }
         | Event::Warned { conversation, .. }
         | Event::Quarantined { conversation, .. }
-        | Event::Released { conversation } => Some(*conversation),
+        | Event::Unquarantined { conversation } => Some(*conversation),
         _ => None,
     }
 }

@@ -1,0 +1,108 @@
+//! Operator actions during a run: draining and resuming nodes and replacing dead sites, using the
+//! CLI under test.
+//!
+//! Every drained node is resumed before the results are checked. The scenario schedules these
+//! actions.
+
+use std::process::Stdio;
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::ScenarioRun;
+use crate::faults::Roles;
+use crate::metrics::DrainOutcome;
+use crate::scenario::FaultAction;
+
+/// The period over which a draining node's clients are moved to other nodes.
+const DRAIN_SPREAD: &str = "2s";
+/// How long the drain command waits for the node to be drained.
+const DRAIN_WAIT: &str = "10s";
+/// How long the replace command waits for a dead site to be replaced.
+const REPLACE_WAIT: &str = "40s";
+/// Timeout for any command. It covers the command's own wait plus the wait for its first response.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+
+impl ScenarioRun<'_> {
+    /// Runs the operator command for a drain, resume or site replacement step. Other steps are
+    /// ignored.
+    pub(super) async fn operate(&mut self, action: &FaultAction, roles: Roles) {
+        match action {
+            FaultAction::Drain { node } => {
+                for name in self.names(self.injector.nodes(node, roles)) {
+                    self.drain(name).await;
+                }
+            }
+            FaultAction::Resume { node } => {
+                for name in self.names(self.injector.nodes(node, roles)) {
+                    self.resume(&name).await;
+                }
+            }
+            FaultAction::ReplaceSite { node } => {
+                let scenario = self.scenario;
+                for at in self.injector.nodes(node, roles) {
+                    self.replace_site(scenario.site_of(at)).await;
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Replaces a site. It is a violation if a single command is not enough.
+    async fn replace_site(&mut self, site: &str) {
+        let args = ["site", "replace", site, "--yes", "--wait", REPLACE_WAIT];
+        let ended = self.command(&args).await;
+        self.record_event(format!("`antiphon site replace {site}` exit code: {ended:?}"));
+        if ended != Some(0) {
+            let violation = format!("a single command did not replace {site}, exit code: {ended:?}");
+            self.report.violations_seen.push(violation);
+        }
+    }
+
+    /// Resumes every node that may still be drained.
+    pub(super) async fn resume_all(&mut self) {
+        for name in self.drained.clone() {
+            if !self.resume(&name).await {
+                let violation = format!("{name} was drained and could not be resumed");
+                self.report.violations_seen.push(violation);
+            }
+        }
+    }
+
+    fn names(&self, nodes: Vec<usize>) -> Vec<String> {
+        let name = |at: usize| self.injector.cluster.nodes[at].name.clone();
+        nodes.into_iter().map(name).collect()
+    }
+
+    async fn drain(&mut self, name: String) {
+        let args = [
+            "node", "drain", &name, "--yes", "--spread", DRAIN_SPREAD, "--wait", DRAIN_WAIT,
+        ];
+        let outcome = DrainOutcome::from_exit_code(self.command(&args).await);
+        self.record_event(format!("drain of {name}: {outcome:?}"));
+        self.timeline.drains.push(outcome);
+        if outcome != DrainOutcome::Refused {
+            self.drained.insert(name);
+        }
+    }
+
+    /// Resumes a node. Returns true if the cluster accepted the request.
+    async fn resume(&mut self, name: &str) -> bool {
+        let is_done = self.command(&["node", "resume", name]).await == Some(0);
+        if is_done {
+            self.drained.remove(name);
+        }
+        is_done
+    }
+
+    /// Runs an `antiphon` command against all nodes and returns its exit code, or `None` if it did
+    /// not finish.
+    async fn command(&self, args: &[&str]) -> Option<i32> {
+        let addresses = self.injector.cluster.addresses().join(",");
+        let mut command = self.network.observer_placement().run(&self.options.antiphon);
+        command.args(args).args(["--addr", &addresses]);
+        command.stdin(Stdio::null()).kill_on_drop(true);
+        let ended = timeout(COMMAND_TIMEOUT, command.output()).await;
+        ended.ok()?.ok()?.status.code()
+    }
+}

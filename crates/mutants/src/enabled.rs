@@ -1,0 +1,58 @@
+//! Tracks which mutant is enabled in this process.
+//!
+//! At most one mutant can be enabled, and it must be enabled before the simulation starts. The
+//! choice is process-wide, so one process cannot mix runs with different mutants or with none.
+
+use std::collections::HashSet;
+use std::fmt;
+use std::sync::OnceLock;
+
+use super::Mutant;
+
+/// The enabled mutant. A process hosts one simulation run, and the mutant affects all of its nodes.
+static ENABLED: OnceLock<Mutant> = OnceLock::new();
+
+/// The error returned when a mutant has already been enabled in this process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AlreadyEnabled;
+
+impl fmt::Display for Refused {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a mutant is already enabled in this process")
+    }
+}
+
+impl std::error::Error for Refused {}
+
+/// Enables `mutant` for the rest of the process's lifetime.
+///
+/// # Errors
+/// Fails if a mutant is already enabled.
+pub fn enable(mutant: Mutant) -> Result<(), Refused> {
+    ENABLED.set(mutant).map_err(|_| Refused)
+}
+
+pub(crate) fn is_enabled(mutant: Mutant) -> bool {
+    ENABLED.get() == Some(&mutant)
+}
+
+/// Returns the first index that a `HashSet` of `0..count` yields, which varies from call to call.
+#[must_use]
+pub fn first_by_hash(count: usize) -> usize {
+    let set: HashSet<usize> = (0..count).collect();
+    set.into_iter().next().unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::planted;
+
+    #[test]
+    fn only_one_mutant_can_be_enabled_per_process() {
+        assert!(!planted(Mutant::TwoOffers));
+        assert_eq!(plant(Mutant::TwoOffers), Ok(()));
+        assert_eq!(plant(Mutant::OpenTwice), Err(Refused));
+        assert!(planted(Mutant::TwoOffers) && !planted(Mutant::OpenTwice));
+    }
+}

@@ -1,0 +1,118 @@
+//! Text normalization for matching.
+//!
+//! Normalization removes differences in case, character width, whitespace, and traditional versus
+//! simplified Chinese characters. `rules` and `intents` operate on the result.
+
+use std::sync::LazyLock;
+
+use unicode_normalization::UnicodeNormalization as _;
+
+/// Maximum number of characters considered. The topic of a longer first message is clear by this
+/// point.
+const CHARS_MAX: usize = 2_000;
+
+/// Sorted pairs of a traditional Chinese character and its simplified form.
+static SIMPLIFIED: LazyLock<Vec<(char, char)>> = LazyLock::new(|| {
+    let table = include_str!("simplified.txt").lines();
+    let pairs = table
+        .filter(|line| !line.starts_with('#'))
+        .flat_map(str::split_whitespace);
+    let mut pairs: Vec<(char, char)> = pairs
+        .filter_map(|pair| {
+            let mut chars = pair.chars();
+            Some((chars.next()?, chars.next()?))
+        })
+        .collect();
+    pairs.sort_unstable();
+    pairs
+});
+
+/// A normalized message, ready for matching and truncated to 2,000 characters.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NormalizedText(String);
+
+impl NormalizedText {
+    /// Normalizes a customer's message. Accepts any string.
+    pub fn new(message: &str) -> Self {
+        // Truncate both before and after normalizing, because NFKC can expand one character into
+        // 18.
+        let start: String = message.chars().take(CHARS_MAX).collect();
+        let mut normalized = String::with_capacity(start.len());
+        for letter in normalize_chars(&start).take(CHARS_MAX) {
+            if letter != ' ' || !(normalized.is_empty() || normalized.ends_with(' ')) {
+                normalized.push(letter);
+            }
+        }
+        normalized.truncate(normalized.trim_end().len());
+        Self(normalized)
+    }
+
+    pub(crate) fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+/// Returns the normalized characters of `text`. Every whitespace character becomes an ASCII space.
+pub(crate) fn normalize_chars(text: &str) -> impl Iterator<Item = char> {
+    let visible = text.chars().filter(|letter| !is_invisible(*letter));
+    visible
+        .nfkc()
+        .flat_map(char::to_lowercase)
+        .map(|letter| match letter {
+            '\u{2018}' | '\u{2019}' => '\'',
+            letter if letter.is_whitespace() => ' ',
+            letter => simplified(letter),
+        })
+}
+
+fn simplified(letter: char) -> char {
+    if letter < '\u{3400}' {
+        return letter;
+    }
+    let found = SIMPLIFIED.binary_search_by_key(&letter, |(traditional, _)| *traditional);
+    found.map_or(letter, |at| SIMPLIFIED[at].1)
+}
+
+/// Returns true for zero-width and formatting characters, which would otherwise prevent a word from
+/// matching.
+fn is_invisible(letter: char) -> bool {
+    matches!(letter, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{fe00}'..='\u{fe0f}' | '\u{feff}')
+}
+
+/// Returns true for word characters of scripts that separate words with spaces.
+pub(crate) fn is_spaced(letter: char) -> bool {
+    letter.is_alphanumeric() && !is_unspaced(letter)
+}
+
+/// Returns true for Han, kana, Hangul, Thai, Lao, Khmer and Burmese. These scripts either do not
+/// mark word boundaries or attach particles directly to words.
+pub(crate) fn is_unspaced(letter: char) -> bool {
+    matches!(letter,
+        '\u{0e00}'..='\u{0eff}' | '\u{1000}'..='\u{109f}' | '\u{1780}'..='\u{17ff}'
+        | '\u{3005}'..='\u{3007}' | '\u{3040}'..='\u{30ff}' | '\u{3400}'..='\u{9fff}'
+        | '\u{ac00}'..='\u{d7af}' | '\u{f900}'..='\u{faff}' | '\u{20000}'..='\u{3ffff}')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spelling_variants_normalize_to_same_text() {
+        for (written, read) in [
+            ("  Ｒｅｆｕｎｄ！\n\tPLEASE ", "refund! please"),
+            ("請問怎麼申請退貨？", "请问怎么申请退货?"),
+            ("I can\u{2019}t re\u{200b}fund", "i can't refund"),
+            ("ﾊﾟｽﾜｰﾄﾞ", "パスワード"),
+        ] {
+            assert_eq!(NormalizedText::new(written).as_str(), read);
+        }
+    }
+
+    #[test]
+    fn long_message_is_truncated() {
+        // NFKC expands this character into 18 characters.
+        let long = NormalizedText::new(&"\u{fdfa}".repeat(100_000));
+        assert!(long.as_str().chars().count() <= CHARS_MAX);
+    }
+}
