@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, ensure};
 use client::api;
 
-use crate::support::{CommandOutput, TestCluster, temp_dir, run, wait_until};
+use crate::support::{CommandOutput, TestCluster, run, temp_dir, wait_until};
 
 /// Customer text that must not appear anywhere outside the conversation.
 const CUSTOMER_TEXT: &str = "canary-said-4711";
@@ -17,8 +17,7 @@ const CUSTOMER_TEXT: &str = "canary-said-4711";
 const SECRET: &str = "canary-secret-4712";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn log_level_is_set_through_any_node_and_expires()
--> anyhow::Result<()> {
+async fn log_level_is_set_through_any_node_and_expires() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start().await?;
     let addr = cluster.addresses()[0].clone();
     let level = async |more: &[&str]| {
@@ -33,7 +32,10 @@ async fn log_level_is_set_through_any_node_and_expires()
     let expected = |node: &str, filter: &str| (node.to_owned(), filter.to_owned());
 
     let first = level(&["debug", "--node", "sha-n1", "--for", "2s"]).await?;
-    ensure!(parse_level(&first)? == expected("sha-n1", "debug"), "{first:?}");
+    ensure!(
+        parse_level(&first)? == expected("sha-n1", "debug"),
+        "{first:?}"
+    );
     // Generate log output: the node logs the outcome of each call.
     run(&["status", "--addr", &cluster.addresses()[1]]).await?;
     // The node at `--addr` is a different one, so its level is unchanged.
@@ -50,9 +52,15 @@ async fn log_level_is_set_through_any_node_and_expires()
     );
 
     let here = level(&["info,raft=debug"]).await?;
-    ensure!(parse_level(&here)? == expected("fra-n1", "info,raft=debug"), "{here:?}");
+    ensure!(
+        parse_level(&here)? == expected("fra-n1", "info,raft=debug"),
+        "{here:?}"
+    );
     let reset = level(&["--reset"]).await?;
-    ensure!(parse_level(&reset)? == expected("fra-n1", "warn"), "{reset:?}");
+    ensure!(
+        parse_level(&reset)? == expected("fra-n1", "warn"),
+        "{reset:?}"
+    );
 
     let wrong = level(&["info,raft=debgu"]).await?;
     ensure!(wrong.code == Some(5), "{wrong:?}");
@@ -78,15 +86,16 @@ async fn log_level_is_set_through_any_node_and_expires()
     let unreachable_node = level(&["--node", "iad-n1"]).await?;
     ensure!(unreachable_node.code == Some(4), "{unreachable_node:?}");
     ensure!(
-        unreachable_node.stderr.contains("reason: NODE_UNREACHABLE\n"),
+        unreachable_node
+            .stderr
+            .contains("reason: NODE_UNREACHABLE\n"),
         "{unreachable_node:?}"
     );
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reload_applies_live_keys_and_rejects_invalid_file() -> anyhow::Result<()>
-{
+async fn reload_applies_live_keys_and_rejects_invalid_file() -> anyhow::Result<()> {
     let cluster = TestCluster::start().await?;
     let (addr, file) = (cluster.addresses()[1].clone(), &cluster.nodes[1].config);
     let before = std::fs::read_to_string(file)?;
@@ -120,7 +129,10 @@ async fn reload_applies_live_keys_and_rejects_invalid_file() -> anyhow::Result<(
     .await?;
     let invalid = reload().await?;
     ensure!(invalid.code == Some(5), "{invalid:?}");
-    ensure!(invalid.stderr.contains("did you mean level?"), "{invalid:?}");
+    ensure!(
+        invalid.stderr.contains("did you mean level?"),
+        "{invalid:?}"
+    );
     ensure!(
         invalid.stderr.contains("reason: CONFIG_INVALID\ntry: "),
         "{invalid:?}"
@@ -135,7 +147,9 @@ async fn reload_applies_live_keys_and_rejects_invalid_file() -> anyhow::Result<(
     )?;
     cluster.send_sighup(1).await?;
     wait_until("the new limit", || async {
-        cluster.log_output(1).contains("\"key\":\"limits.connections\"")
+        cluster
+            .log_output(1)
+            .contains("\"key\":\"limits.connections\"")
     })
     .await?;
     let client = cluster.client(&[1])?;
@@ -211,7 +225,10 @@ fn check_bundle(files: &BTreeMap<String, Vec<u8>>) -> anyhow::Result<()> {
     }
     let log = String::from_utf8_lossy(&files["antiphon-support/nodes/fra-n1/log.txt"]);
     ensure!(log.contains("overriding the log filter"), "{log}");
-    ensure!(log.contains("telemetry.otlp: must not contain a user name"), "{log}");
+    ensure!(
+        log.contains("telemetry.otlp: must not contain a user name"),
+        "{log}"
+    );
     let config: serde_json::Value =
         serde_json::from_slice(&files["antiphon-support/nodes/sha-n1/config.json"])?;
     ensure!(config["site.name"]["value"] == "\"sha\"", "{config}");
@@ -227,8 +244,7 @@ fn check_bundle(files: &BTreeMap<String, Vec<u8>>) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn support_bundle_excludes_customer_text_and_secrets()
--> anyhow::Result<()> {
+async fn support_bundle_excludes_customer_text_and_secrets() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start().await?;
     let addr = cluster.addresses().join(",");
     // Use the most verbose log level while the customer writes.
@@ -247,7 +263,9 @@ async fn support_bundle_excludes_customer_text_and_secrets()
     let refused = run(&reload).await?;
     ensure!(refused.code == Some(5), "{refused:?}");
     ensure!(
-        refused.stderr.contains("telemetry.otlp: must not contain a user name"),
+        refused
+            .stderr
+            .contains("telemetry.otlp: must not contain a user name"),
         "{refused:?}"
     );
     ensure!(!format!("{refused:?}").contains(SECRET), "{refused:?}");

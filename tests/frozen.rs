@@ -8,7 +8,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
-use client::api::{self, ErrorReason, stream_conversation_request, stream_conversation_response, transcript_item::Content};
+use client::api::{
+    self, ErrorReason, stream_conversation_request, stream_conversation_response,
+    transcript_item::Content,
+};
 use client::{Client, Conversation};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -25,7 +28,7 @@ const MIN_NEW_ACKS: usize = 5;
 /// Starts a cluster with the test routing configuration, which has no customer rate limit.
 async fn start_small_cluster() -> anyhow::Result<TestCluster> {
     let setup = ClusterSetup {
-        routing_config: Some(data("floor.toml")),
+        routing_config: Some(data("routing.toml")),
         ..Default::default()
     };
     TestCluster::start_with(setup).await
@@ -39,12 +42,19 @@ fn send_request(id: &str, request_id: &str) -> api::SendRequest {
 }
 
 /// Opens a customer stream on one node and reads the welcome.
-async fn attached(cluster: &TestCluster, at: usize, id: &str) -> anyhow::Result<RawConversationStream> {
+async fn attached(
+    cluster: &TestCluster,
+    at: usize,
+    id: &str,
+) -> anyhow::Result<RawConversationStream> {
     let channel = raw::connect(&cluster.nodes[at].api).await?;
     let mut attached = RawConversationStream::open(channel, begin(id, 0, false)).await?;
     let first = attached.next().await?;
     ensure!(
-        matches!(first, Some(stream_conversation_response::Response::Welcome(_))),
+        matches!(
+            first,
+            Some(stream_conversation_response::Response::Welcome(_))
+        ),
         "expected a welcome, got {first:?}"
     );
     Ok(attached)
@@ -52,7 +62,9 @@ async fn attached(cluster: &TestCluster, at: usize, id: &str) -> anyhow::Result<
 
 async fn send(stream: &RawConversationStream, message: api::SendRequest) -> anyhow::Result<()> {
     let request = Some(stream_conversation_request::Request::Send(message));
-    let sending = stream.requests.send(api::StreamConversationRequest { request });
+    let sending = stream
+        .requests
+        .send(api::StreamConversationRequest { request });
     with_timeout("capacity on the request stream", sending).await??;
     Ok(())
 }
@@ -62,7 +74,9 @@ async fn next_ack(stream: &mut RawConversationStream) -> anyhow::Result<u64> {
     loop {
         match stream.next().await?.context("the stream ended")? {
             stream_conversation_response::Response::Sent(sent) => return Ok(sent.sequence),
-            stream_conversation_response::Response::Ended(ended) => anyhow::bail!("the server ended the stream: {ended:?}"),
+            stream_conversation_response::Response::Ended(ended) => {
+                anyhow::bail!("the server ended the stream: {ended:?}")
+            }
             _ => {}
         }
     }
@@ -123,7 +137,10 @@ async fn expect_quorum_loss(stream: &mut RawConversationStream) -> anyhow::Resul
             }
             Response::Ended(ended) => {
                 assert!(is_no_quorum(ended.reason()), "{ended:?}");
-                assert!(interrupted, "the stream ended without first reporting an interruption");
+                assert!(
+                    interrupted,
+                    "the stream ended without first reporting an interruption"
+                );
                 assert!(!ended.endpoints.is_empty() && ended.cursor > 0, "{ended:?}");
                 return Ok(());
             }
@@ -135,8 +152,7 @@ async fn expect_quorum_loss(stream: &mut RawConversationStream) -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leader_acknowledges_nothing_while_followers_are_paused()
--> anyhow::Result<()> {
+async fn leader_acknowledges_nothing_while_followers_are_paused() -> anyhow::Result<()> {
     let cluster = start_small_cluster().await?;
     let leader = cluster.leader(TIMEOUT).await?;
     let followers = [(leader + 1) % 3, (leader + 2) % 3];
@@ -153,7 +169,12 @@ async fn leader_acknowledges_nothing_while_followers_are_paused()
     expect_quorum_loss(&mut stream).await?;
     // The client retries until its budget runs out and only ever gets a no-quorum error.
     let leader_client = cluster.client(&[leader])?;
-    let refused = people::refusal(leader_client.customer().send(send_request(&id, "later")).await);
+    let refused = people::refusal(
+        leader_client
+            .customer()
+            .send(send_request(&id, "later"))
+            .await,
+    );
     assert!(is_no_quorum(refused.reason), "{refused:?}");
     for at in followers {
         cluster.thaw(at).await?;
@@ -161,9 +182,20 @@ async fn leader_acknowledges_nothing_while_followers_are_paused()
 
     let mut sequences = BTreeMap::from([("before".to_owned(), before)]);
     for text in ["under-way", "later"] {
-        let first = client.customer().send(send_request(&id, text)).await?.sequence;
-        let again = client.customer().send(send_request(&id, text)).await?.sequence;
-        assert_eq!(first, again, "a retry of {text} must return the same sequence number");
+        let first = client
+            .customer()
+            .send(send_request(&id, text))
+            .await?
+            .sequence;
+        let again = client
+            .customer()
+            .send(send_request(&id, text))
+            .await?
+            .sequence;
+        assert_eq!(
+            first, again,
+            "a retry of {text} must return the same sequence number"
+        );
         sequences.insert(text.to_owned(), first);
     }
     cluster.wait_until_healthy(TIMEOUT).await?;
@@ -254,7 +286,9 @@ impl CustomerWriters {
     /// Stops the writers and returns each conversation's ID with its acknowledged messages.
     async fn end(mut self) -> anyhow::Result<Vec<(String, AckedMessages)>> {
         self.stop.send_replace(true);
-        while let Some(ended) = with_timeout("a writer task to finish", self.tasks.join_next()).await? {
+        while let Some(ended) =
+            with_timeout("a writer task to finish", self.tasks.join_next()).await?
+        {
             ended??;
         }
         let stored = self.stored.iter().map(|acked| acked.borrow().clone());
@@ -266,13 +300,19 @@ impl CustomerWriters {
 async fn expect_no_acks(stream: &mut RawConversationStream) -> anyhow::Result<()> {
     use stream_conversation_response::Response;
     loop {
-        let message = with_timeout("the end of the former leader's stream", stream.responses.message()).await?;
+        let message = with_timeout(
+            "the end of the former leader's stream",
+            stream.responses.message(),
+        )
+        .await?;
         // A dropped connection also ends the stream.
         let Ok(Some(message)) = message else {
             return Ok(());
         };
         match message.response {
-            Some(Response::Sent(sent)) => anyhow::bail!("the former leader acknowledged a message: {sent:?}"),
+            Some(Response::Sent(sent)) => {
+                anyhow::bail!("the former leader acknowledged a message: {sent:?}")
+            }
             Some(Response::Ended(ended)) => {
                 assert!(is_no_quorum(ended.reason()), "{ended:?}");
                 return Ok(());
@@ -287,8 +327,7 @@ async fn expect_no_acks(stream: &mut RawConversationStream) -> anyhow::Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn paused_leader_is_replaced_and_commits_nothing_after_resuming() -> anyhow::Result<()>
-{
+async fn paused_leader_is_replaced_and_commits_nothing_after_resuming() -> anyhow::Result<()> {
     let cluster = start_small_cluster().await?;
     let old = cluster.leader(TIMEOUT).await?;
     let client = cluster.client_at(old)?;
@@ -307,12 +346,18 @@ async fn paused_leader_is_replaced_and_commits_nothing_after_resuming() -> anyho
     let status = cluster.status(old).await?;
     let cell = status.groups.iter().find(|group| group.group != "control");
     let leader = cell.context("the status has no cell")?.leader.clone();
-    assert_ne!(leader, cluster.nodes[old].name, "the former leader must have stepped down");
+    assert_ne!(
+        leader, cluster.nodes[old].name,
+        "the former leader must have stepped down"
+    );
 
     for (id, stored) in writers.end().await? {
         let mut read = transcript(&cluster, &id).await?;
         read.retain(|text, _| text.starts_with("message "));
-        assert_eq!(read, stored, "{id}: the stored messages must match the acknowledged ones");
+        assert_eq!(
+            read, stored,
+            "{id}: the stored messages must match the acknowledged ones"
+        );
         let numbers: Vec<u64> = (0..read.len())
             .filter_map(|number| read.get(&format!("message {number}")).copied())
             .collect();

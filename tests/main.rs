@@ -4,15 +4,15 @@
 //! the nodes' logs. Every process is reaped. Domain rules and failures of individual components are
 //! tested in their own crates.
 
+mod admin;
 #[allow(
     dead_code,
     reason = "shared with the benchmarks, which use other parts of it"
 )]
-#[path = "../crates/cli/src/bench/cluster.rs"]
+#[path = "../crates/apps/cli/src/bench/cluster.rs"]
 mod cluster;
 mod drain;
 mod frozen;
-mod admin;
 mod metrics;
 mod offers;
 mod operate;

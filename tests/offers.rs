@@ -4,7 +4,7 @@
 //! can keep working. The `acd` crate tests the rules themselves, and `refusals` covers customers.
 
 use client::api::{self, ErrorReason};
-use client::{AgentSession, Client, AgentSessionEvent};
+use client::{AgentSession, AgentSessionEvent, Client};
 
 use crate::cluster::ClusterSetup;
 use crate::support::people::{self, opening, reason, refusal};
@@ -13,7 +13,7 @@ use crate::support::{TestCluster, data};
 #[tokio::test(flavor = "multi_thread")]
 async fn duplicate_late_and_stale_agent_actions_are_refused() -> anyhow::Result<()> {
     let setup = ClusterSetup {
-        routing_config: Some(data("floor.toml")),
+        routing_config: Some(data("routing.toml")),
         ..Default::default()
     };
     let cluster = TestCluster::start_with(setup).await?;

@@ -5,7 +5,7 @@
 
 use anyhow::{Context as _, ensure};
 
-use crate::support::{TestCluster, temp_dir, run, wait_until};
+use crate::support::{TestCluster, run, temp_dir, wait_until};
 
 /// Returns the active routing configuration as TOML, in a form that produces an empty diff.
 async fn active_routing_config(addr: &str) -> anyhow::Result<String> {
@@ -33,12 +33,11 @@ async fn intent_phrases_are_evaluated_without_a_cluster() -> anyhow::Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn routing_diff_suggests_a_working_apply_command()
--> anyhow::Result<()> {
+async fn routing_diff_suggests_a_working_apply_command() -> anyhow::Result<()> {
     let cluster = TestCluster::start().await?;
     let addr = cluster.addresses().join(",");
     let dir = temp_dir()?;
-    let file = dir.path().join("floor.toml");
+    let file = dir.path().join("routing.toml");
     let path = file.to_str().context("a path")?;
     let before = active_routing_config(&addr).await?;
     std::fs::write(&file, &before)?;
@@ -72,7 +71,9 @@ async fn routing_diff_suggests_a_working_apply_command()
     let stale = run(&args).await?;
     ensure!(stale.code == Some(5), "{stale:?}");
     ensure!(
-        stale.stderr.contains("reason: ROUTING_CONFIG_VERSION_STALE\ntry: "),
+        stale
+            .stderr
+            .contains("reason: ROUTING_CONFIG_VERSION_STALE\ntry: "),
         "{stale:?}"
     );
     Ok(())
@@ -104,13 +105,15 @@ async fn revert_restores_earlier_content_as_new_version() -> anyhow::Result<()> 
     let no_history = routing(&["revert", "--yes"]).await?;
     ensure!(no_history.code == Some(5), "{no_history:?}");
     ensure!(
-        no_history.stderr.contains("reason: NO_EARLIER_VERSION\ntry: "),
+        no_history
+            .stderr
+            .contains("reason: NO_EARLIER_VERSION\ntry: "),
         "{no_history:?}"
     );
 
     let before = active_routing_config(&addr).await?;
     let dir = temp_dir()?;
-    let file = dir.path().join("floor.toml");
+    let file = dir.path().join("routing.toml");
     let path = file.to_str().context("a path")?;
     std::fs::write(
         &file,
@@ -123,7 +126,9 @@ async fn revert_restores_earlier_content_as_new_version() -> anyhow::Result<()> 
     let unconfirmed = routing(&["revert"]).await?;
     ensure!(unconfirmed.code == Some(2), "{unconfirmed:?}");
     ensure!(
-        unconfirmed.stderr.contains("~ heartbeat = \"4s\" -> \"5s\""),
+        unconfirmed
+            .stderr
+            .contains("~ heartbeat = \"4s\" -> \"5s\""),
         "{unconfirmed:?}"
     );
     let shown = routing(&["revert", "--dry-run"]).await?;
@@ -135,7 +140,9 @@ async fn revert_restores_earlier_content_as_new_version() -> anyhow::Result<()> 
     let stale = routing(&["revert", "--to", "1", "--expect", "1", "--yes"]).await?;
     ensure!(stale.code == Some(5), "{stale:?}");
     ensure!(
-        stale.stderr.contains("reason: ROUTING_CONFIG_VERSION_STALE"),
+        stale
+            .stderr
+            .contains("reason: ROUTING_CONFIG_VERSION_STALE"),
         "{stale:?}"
     );
 
@@ -245,11 +252,10 @@ async fn expect_exit(code: i32, args: &[&str]) -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn local_usage_and_connection_errors_exit_with_1_2_and_4()
--> anyhow::Result<()> {
+async fn local_usage_and_connection_errors_exit_with_1_2_and_4() -> anyhow::Result<()> {
     expect_exit(0, &["version"]).await?;
     // Local errors exit with 1.
-    expect_exit(1, &["routing", "diff", "/nonexistent/floor.toml"]).await?;
+    expect_exit(1, &["routing", "diff", "/nonexistent/routing.toml"]).await?;
     expect_exit(1, &["config", "check", "--set", "limits.connections=x"]).await?;
     // Usage errors exit with 2, whether clap or our own validation detects them.
     for args in [
@@ -276,8 +282,7 @@ async fn local_usage_and_connection_errors_exit_with_1_2_and_4()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refused_degraded_and_timed_out_commands_exit_with_5_3_and_6()
--> anyhow::Result<()> {
+async fn refused_degraded_and_timed_out_commands_exit_with_5_3_and_6() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start().await?;
     let addr = cluster.addresses()[0].clone();
     let at = |args: &[&str]| {
@@ -289,7 +294,7 @@ async fn refused_degraded_and_timed_out_commands_exit_with_5_3_and_6()
         expect_exit(code, &args.iter().map(String::as_str).collect::<Vec<_>>()).await
     };
     let dir = temp_dir()?;
-    let plan = dir.path().join("floor.toml");
+    let plan = dir.path().join("routing.toml");
     std::fs::write(&plan, active_routing_config(&addr).await?)?;
     let plan = plan.to_str().context("a path")?;
     expect_cluster_exit(0, &["status"]).await?;

@@ -16,7 +16,7 @@ const MAX_TEXT_BYTES: usize = 64 * 1024;
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_customer_and_operator_requests_are_refused() -> anyhow::Result<()> {
     let setup = ClusterSetup {
-        routing_config: Some(data("floor.toml")),
+        routing_config: Some(data("routing.toml")),
         ..Default::default()
     };
     let cluster = TestCluster::start_with(setup).await?;
@@ -55,9 +55,7 @@ async fn fault_injection_text_is_an_ordinary_message(client: &Client) -> anyhow:
     Ok(())
 }
 
-async fn text_limit_is_64_kib(
-    client: &Client,
-) -> anyhow::Result<()> {
+async fn text_limit_is_64_kib(client: &Client) -> anyhow::Result<()> {
     let id = people::open(client, "large", "Hallo").await?;
     let customer = client.customer();
     let large = "x".repeat(MAX_TEXT_BYTES + 1);
@@ -94,7 +92,9 @@ async fn unknown_and_closed_conversations_are_refused(client: &Client) -> anyhow
     assert_eq!(reason(result), ErrorReason::ConversationNotFound);
     let mut stream = customer.stream_conversation(&unknown, 0);
     match with_timeout("the end of the stream", stream.next()).await? {
-        Some(ConversationEvent::Ended(error)) => assert_eq!(error.reason, ErrorReason::ConversationNotFound),
+        Some(ConversationEvent::Ended(error)) => {
+            assert_eq!(error.reason, ErrorReason::ConversationNotFound)
+        }
         other => panic!("expected the stream to end, got {other:?}"),
     }
     Ok(())
@@ -166,9 +166,7 @@ async fn cursor_beyond_transcript_is_refused(client: &Client) -> anyhow::Result<
     Ok(())
 }
 
-async fn unknown_skill_is_reported_with_position(
-    client: &Client,
-) -> anyhow::Result<()> {
+async fn unknown_skill_is_reported_with_position(client: &Client) -> anyhow::Result<()> {
     let operator = client.operator();
     let plan = operator
         .get_routing_config(api::GetRoutingConfigRequest { version: 0 })

@@ -13,7 +13,7 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 use crate::cluster::{SITES, free_port};
-use crate::support::{TIMEOUT, TestCluster, binary, temp_dir, people};
+use crate::support::{TIMEOUT, TestCluster, binary, people, temp_dir};
 
 /// Timeout for a node that is expected to refuse to start.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -156,7 +156,10 @@ async fn data_directory_of_another_cluster_or_node_is_refused() -> anyhow::Resul
     let (initialized, output) = other.run(&["init"]).await?;
     assert!(initialized, "{output}");
     let (initialized, output) = other.run(&["init"]).await?;
-    assert!(!initialized && output.contains("is already initialized"), "{output}");
+    assert!(
+        !initialized && output.contains("is already initialized"),
+        "{output}"
+    );
 
     // Try to join this cluster with a directory from another cluster.
     let seed = cluster.nodes[0].peer.clone();
@@ -241,7 +244,8 @@ impl StandaloneNode {
             .kill_on_drop(true)
             .spawn()?;
         let ended = timeout(EXIT_TIMEOUT, running.wait_with_output()).await;
-        let ended = ended.with_context(|| format!("`antiphon {}` did not exit in time", args.join(" ")))??;
+        let ended = ended
+            .with_context(|| format!("`antiphon {}` did not exit in time", args.join(" ")))??;
         Ok((
             ended.status.success(),
             String::from_utf8_lossy(&ended.stderr).into_owned(),

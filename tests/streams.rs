@@ -10,7 +10,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::cluster::ClusterSetup;
-use crate::support::raw::{self, RawConversationStream, RawAgentSession, begin};
+use crate::support::raw::{self, RawAgentSession, RawConversationStream, begin};
 use crate::support::{TIMEOUT, TestCluster, data, people, with_timeout};
 
 const IDLE_STREAMS: usize = 10_000;
@@ -30,7 +30,7 @@ const SEND_CONCURRENCY: usize = 32;
 
 async fn start_small_cluster() -> anyhow::Result<TestCluster> {
     let setup = ClusterSetup {
-        routing_config: Some(data("floor.toml")),
+        routing_config: Some(data("routing.toml")),
         ..Default::default()
     };
     TestCluster::start_with(setup).await
@@ -47,10 +47,12 @@ async fn garbage_is_refused_and_node_keeps_serving() -> anyhow::Result<()> {
     let opened = RawConversationStream::open(raw::connect(&address).await?, first).await;
     let status = match opened {
         Err(status) => status,
-        Ok(mut attached) => match with_timeout("the refusal", attached.responses.message()).await? {
-            Err(status) => status,
-            Ok(answer) => panic!("a stream without a begin message got a response: {answer:?}"),
-        },
+        Ok(mut attached) => {
+            match with_timeout("the refusal", attached.responses.message()).await? {
+                Err(status) => status,
+                Ok(answer) => panic!("a stream without a begin message got a response: {answer:?}"),
+            }
+        }
     };
     let refused = client::CallError::from_status(&status);
     assert_eq!(refused.reason, ErrorReason::StreamProtocol, "{status:?}");
@@ -58,7 +60,10 @@ async fn garbage_is_refused_and_node_keeps_serving() -> anyhow::Result<()> {
     let channel = raw::connect(&address).await?;
     let mut twice = RawConversationStream::observe(channel, &id).await?;
     let request = Some(begin(&id, 0, true));
-    twice.requests.send(api::StreamConversationRequest { request }).await?;
+    twice
+        .requests
+        .send(api::StreamConversationRequest { request })
+        .await?;
     assert_eq!(
         refused_or_ended(&mut twice).await?,
         ErrorReason::StreamProtocol
@@ -141,7 +146,9 @@ async fn ten_thousand_idle_streams_fit_memory_budget() -> anyhow::Result<()> {
         let channel = raw::connect(&cluster.nodes[0].api).await?;
         let first = connection * STREAMS_PER_CONNECTION % ids.len();
         let here = &ids[first..first + STREAMS_PER_CONNECTION];
-        let opening = here.iter().map(|id| RawConversationStream::observe(channel.clone(), id));
+        let opening = here
+            .iter()
+            .map(|id| RawConversationStream::observe(channel.clone(), id));
         let opening = futures::stream::iter(opening).buffered(STREAMS_PER_CONNECTION);
         held.extend(opening.try_collect::<Vec<RawConversationStream>>().await?);
     }
@@ -159,7 +166,9 @@ async fn ten_thousand_idle_streams_fit_memory_budget() -> anyhow::Result<()> {
     assert!(sent.sequence > 0);
     let received = loop {
         match held[0].next().await? {
-            Some(stream_conversation_response::Response::Item(item)) if item.sequence == sent.sequence => {
+            Some(stream_conversation_response::Response::Item(item))
+                if item.sequence == sent.sequence =>
+            {
                 break item.sequence;
             }
             Some(_) => {}

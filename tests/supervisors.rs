@@ -10,7 +10,7 @@ use std::process::Stdio;
 use anyhow::Context as _;
 use client::api::supervisor_service_transfer_conversation_request::Target;
 use client::api::{self, ErrorReason};
-use client::{AgentSession, Client, AgentSessionEvent};
+use client::{AgentSession, AgentSessionEvent, Client};
 use serde_json::Value;
 use tokio::process::Command;
 
@@ -21,7 +21,7 @@ use crate::support::{TestCluster, binary, data, wait_until, with_timeout};
 #[tokio::test(flavor = "multi_thread")]
 async fn supervisor_actions_on_any_node_reach_agents() -> anyhow::Result<()> {
     let setup = ClusterSetup {
-        routing_config: Some(data("floor.toml")),
+        routing_config: Some(data("routing.toml")),
         ..Default::default()
     };
     let cluster = TestCluster::start_with(setup).await?;
@@ -32,9 +32,7 @@ async fn supervisor_actions_on_any_node_reach_agents() -> anyhow::Result<()> {
     };
     let (mut ana, _) = people::sign_in(&cluster.client_at(1)?, "ana").await?;
     let (mut ben, _) = people::sign_in(&cluster.client_at(1)?, "ben").await?;
-    let id =
-        requeue_and_transfer_move_conversation(&client, &tester, (&mut ana, &mut ben))
-            .await?;
+    let id = requeue_and_transfer_move_conversation(&client, &tester, (&mut ana, &mut ben)).await?;
     action_without_reason_or_in_wrong_state_is_refused(&tester, &id).await?;
     paused_queue_makes_no_offers(&client, &tester, &mut ben).await?;
     agent_sees_supervisor_status_change(&tester, &mut ana).await?;
@@ -113,9 +111,7 @@ impl TestSupervisor {
     }
 }
 
-async fn realtime_stats_include_agents_on_request(
-    tester: &TestSupervisor,
-) -> anyhow::Result<()> {
+async fn realtime_stats_include_agents_on_request(tester: &TestSupervisor) -> anyhow::Result<()> {
     let supervisor = tester.client.supervisor();
     let sums = with_timeout("a real-time stats update", supervisor.watch(250).next()).await??;
     assert_eq!(sums.agents, []);
@@ -162,7 +158,10 @@ async fn requeue_and_transfer_move_conversation(
     assert_eq!(failed.draft.as_deref(), Some("Einen Moment"));
     let offered = people::offer(ben).await?;
     let done = ben.accept(&offered).await?;
-    assert_eq!(done.conversation_id, id, "the conversation goes to ben, not back to ana");
+    assert_eq!(
+        done.conversation_id, id,
+        "the conversation goes to ben, not back to ana"
+    );
 
     let to_ana = api::SupervisorServiceTransferConversationRequest {
         conversation_id: id.clone(),
@@ -182,7 +181,11 @@ async fn requeue_and_transfer_move_conversation(
     let owned = supervisor
         .assign_conversation(tester.assign(&id, "ben"))
         .await;
-    assert_eq!(reason(owned), ErrorReason::WrongState, "the conversation is assigned to ana");
+    assert_eq!(
+        reason(owned),
+        ErrorReason::WrongState,
+        "the conversation is assigned to ana"
+    );
     Ok(id)
 }
 
@@ -206,7 +209,11 @@ async fn action_without_reason_or_in_wrong_state_is_refused(
         ..Default::default()
     };
     let released = supervisor.unquarantine_conversation(release).await;
-    assert_eq!(reason(released), ErrorReason::WrongState, "the conversation is not quarantined");
+    assert_eq!(
+        reason(released),
+        ErrorReason::WrongState,
+        "the conversation is not quarantined"
+    );
     let first = api::RequeueConversationRequest {
         request_id: tester.client.request_id(),
         ..tester.requeue("c1-999999999")
@@ -238,7 +245,11 @@ async fn paused_queue_makes_no_offers(
         .run("queue pause quick --yes --reason Wartung bis 12 Uhr")
         .await?;
     assert_eq!(output.code, Some(0), "{}", output.stderr);
-    assert!(output.stderr.contains("Wartung bis 12 Uhr"), "{}", output.stderr);
+    assert!(
+        output.stderr.contains("Wartung bis 12 Uhr"),
+        "{}",
+        output.stderr
+    );
     wait_until("an expired offer to return to the paused queue", || async {
         let shown = tester.json("queue list").await.unwrap_or_default();
         let queues = shown["queues"].as_array().cloned().unwrap_or_default();
@@ -250,7 +261,11 @@ async fn paused_queue_makes_no_offers(
         .run("queue pause quick --yes --reason noch einmal")
         .await?;
     assert_eq!(again.code, Some(5));
-    assert!(again.stderr.contains("Wartung bis 12 Uhr"), "{}", again.stderr);
+    assert!(
+        again.stderr.contains("Wartung bis 12 Uhr"),
+        "{}",
+        again.stderr
+    );
     assert!(
         again.stderr.contains("try: antiphon queue resume quick"),
         "{}",
@@ -284,7 +299,9 @@ async fn agent_sees_supervisor_status_change(
     ana: &mut AgentSession,
 ) -> anyhow::Result<()> {
     let supervisor = tester.client.supervisor();
-    supervisor.set_agent_status(tester.status_request(false)).await?;
+    supervisor
+        .set_agent_status(tester.status_request(false))
+        .await?;
     let own = loop {
         let own = next_event!(ana, AgentSessionEvent::Agent(own) => own);
         if !own.status_set_by.is_empty() {
@@ -312,17 +329,21 @@ async fn agent_sees_supervisor_status_change(
         reason: "Mittag".to_owned(),
     };
     ana.set_status(status).await?;
-    let refused = supervisor.set_agent_status(tester.status_request(true)).await;
-    assert_eq!(reason(refused), ErrorReason::NotAllowed, "a supervisor cannot override an agent's own not-ready status");
+    let refused = supervisor
+        .set_agent_status(tester.status_request(true))
+        .await;
+    assert_eq!(
+        reason(refused),
+        ErrorReason::NotAllowed,
+        "a supervisor cannot override an agent's own not-ready status"
+    );
     let shown = tester.json("agent show ana").await?;
     assert_eq!(shown["agent"]["intent"]["reason"], "Mittag");
     assert_eq!(shown["agent"]["setBy"], "");
     Ok(())
 }
 
-async fn agent_show_reports_reassignment(
-    tester: &TestSupervisor,
-) -> anyhow::Result<()> {
+async fn agent_show_reports_reassignment(tester: &TestSupervisor) -> anyhow::Result<()> {
     let planned = tester.json("agent show ana").await?;
     assert_eq!(planned["agent"]["movedBy"], "");
     let moved = tester
@@ -374,8 +395,16 @@ async fn cli_explains_and_requires_confirmation(
     }
     let command = format!("conversation assign {id} --to-agent ben --reason jetzt");
     let unconfirmed = tester.run(&command).await?;
-    assert_eq!(unconfirmed.code, Some(2), "there is no terminal to confirm on");
-    assert!(unconfirmed.stderr.contains("try: the same command with --yes"));
+    assert_eq!(
+        unconfirmed.code,
+        Some(2),
+        "there is no terminal to confirm on"
+    );
+    assert!(
+        unconfirmed
+            .stderr
+            .contains("try: the same command with --yes")
+    );
     let command = format!("conversation assign {id} --to-agent ben --yes --reason jetzt");
     let busy = tester.run(&command).await?;
     assert_eq!(busy.code, Some(5));
@@ -398,7 +427,11 @@ async fn cli_explains_and_requires_confirmation(
     assert!(explained.stdout.contains(expected), "{}", explained.stdout);
     let decision = "placed in ben's personal queue";
     assert!(explained.stdout.contains(decision), "{}", explained.stdout);
-    assert!(explained.stdout.contains("er weiss mehr"), "{}", explained.stdout);
+    assert!(
+        explained.stdout.contains("er weiss mehr"),
+        "{}",
+        explained.stdout
+    );
     let command = format!("conversation requeue {id} --yes --reason doch nicht");
     let requeued = tester.run(&command).await?;
     assert_eq!(requeued.code, Some(0), "{}", requeued.stderr);

@@ -11,9 +11,9 @@ use std::thread::JoinHandle;
 
 use anyhow::Context as _;
 use client::{BoxIo, ClientDeps};
-use runtime::memory::{MemoryDisk, MemoryIndexes};
-use runtime::real::{ProcessUsage, SystemClock, Tcp};
-use runtime::{Compute, Env, Executor, Random, Tracer};
+use platform::memory::{MemoryDisk, MemoryIndexes};
+use platform::real::{ProcessUsage, SystemClock, Tcp};
+use platform::{Compute, Env, Executor, Random, Tracer};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
@@ -49,7 +49,9 @@ impl ClientRuntime {
             let _ended = runtime.block_on(stopped);
             runtime.shutdown_background();
         })?;
-        let handle = handle.recv().context("the client thread exited during startup")??;
+        let handle = handle
+            .recv()
+            .context("the client thread exited during startup")??;
         Ok(Self {
             env: env(handle, seed),
             stop: Some(stop),
@@ -78,7 +80,9 @@ impl ClientRuntime {
                 async move { dialed.await.map_err(io::Error::other)? }
             }),
             random: Arc::new(move || ids.next_u64()),
-            spawn: Arc::new(move |name: &'static str, task| spawn_executor.spawn(name, task).detach()),
+            spawn: Arc::new(move |name: &'static str, task| {
+                spawn_executor.spawn(name, task).detach()
+            }),
         }
     }
 }
@@ -93,7 +97,7 @@ impl Drop for ClientRuntime {
 }
 
 async fn dial(address: String) -> io::Result<BoxIo> {
-    let network: Arc<dyn runtime::Network> = Arc::new(Tcp);
+    let network: Arc<dyn platform::Network> = Arc::new(Tcp);
     Ok(Box::new(network.dial(&address).await?) as BoxIo)
 }
 

@@ -112,7 +112,10 @@ mod tests {
 
         truncate(dir.path(), DataFile::Log).unwrap();
         assert_eq!(std::fs::read(&path).unwrap().len(), 50);
-        assert!(flip_bit(dir.path(), DataFile::Archive).is_err(), "there is no archive file to corrupt");
+        assert!(
+            flip_bit(dir.path(), DataFile::Archive).is_err(),
+            "there is no archive file to corrupt"
+        );
     }
 
     #[test]

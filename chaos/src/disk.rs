@@ -115,7 +115,8 @@ impl Disk {
         let args = ["-o", "loop"].map(OsStr::new);
         run(
             "mount",
-            args.into_iter().chain([image.as_os_str(), data.as_os_str()]),
+            args.into_iter()
+                .chain([image.as_os_str(), data.as_os_str()]),
         )
     }
 
@@ -245,7 +246,10 @@ mod tests {
 
         disk.fill().unwrap();
         let full = File::create(disk.data().join("more")).unwrap();
-        assert!(full.write_all_at(&FILL_CHUNK, 0).is_err(), "the disk should be full");
+        assert!(
+            full.write_all_at(&FILL_CHUNK, 0).is_err(),
+            "the disk should be full"
+        );
         disk.free().unwrap();
         full.write_all_at(&FILL_CHUNK, 0).unwrap();
     }

@@ -14,7 +14,7 @@ use crate::cluster::LocalCluster;
 use crate::damage;
 use crate::machine::Machine;
 use crate::network::TestNetwork;
-use crate::scenario::{Scenario, FaultAction, NodeSelector};
+use crate::scenario::{FaultAction, NodeSelector, Scenario};
 
 /// Parts per million in one percent.
 const PERCENT_PPM: f64 = 10_000.0;
@@ -139,7 +139,10 @@ impl<'g> FaultInjector<'g> {
             | FaultAction::Remove { .. }
             | FaultAction::Freeze { .. }
             | FaultAction::Wake { .. } => self.apply_process_fault(action, roles).await,
-            FaultAction::Isolate { .. } | FaultAction::Cut { .. } | FaultAction::Spoil { .. } | FaultAction::Mend => {
+            FaultAction::Isolate { .. }
+            | FaultAction::Cut { .. }
+            | FaultAction::Spoil { .. }
+            | FaultAction::Mend => {
                 self.apply_link_fault(action, roles);
                 Ok(())
             }
@@ -159,7 +162,11 @@ impl<'g> FaultInjector<'g> {
         }
     }
 
-    async fn apply_process_fault(&mut self, action: &FaultAction, roles: Roles) -> anyhow::Result<()> {
+    async fn apply_process_fault(
+        &mut self,
+        action: &FaultAction,
+        roles: Roles,
+    ) -> anyhow::Result<()> {
         match action {
             FaultAction::Kill { node } | FaultAction::PowerOff { node } => {
                 for at in self.nodes(node, roles) {
@@ -227,9 +234,15 @@ impl<'g> FaultInjector<'g> {
         {
             let (machines, data) = (&self.machines[at], &self.cluster.nodes[at].data);
             match action {
-                FaultAction::Clock { shift_s, .. } => machines.shim_control()?.shift_wall_s(*shift_s)?,
-                FaultAction::SlowSync { by_ms, .. } => machines.shim_control()?.slow_syncs_ms(*by_ms)?,
-                FaultAction::FailSync { times, .. } => machines.shim_control()?.fail_syncs(*times)?,
+                FaultAction::Clock { shift_s, .. } => {
+                    machines.shim_control()?.shift_wall_s(*shift_s)?
+                }
+                FaultAction::SlowSync { by_ms, .. } => {
+                    machines.shim_control()?.slow_syncs_ms(*by_ms)?
+                }
+                FaultAction::FailSync { times, .. } => {
+                    machines.shim_control()?.fail_syncs(*times)?
+                }
                 FaultAction::Fill { .. } => machines.disk()?.fill()?,
                 FaultAction::Free { .. } => machines.disk()?.free()?,
                 FaultAction::Flip { file, .. } => damage::flip_bit(data, *file)?,
@@ -249,7 +262,8 @@ impl<'g> FaultInjector<'g> {
             }
             FaultAction::Cut { from, to } => {
                 for (from, to) in self.pairs(from, to, roles) {
-                    self.network.change_link(from, to, |link| link.is_cut = true);
+                    self.network
+                        .change_link(from, to, |link| link.is_cut = true);
                 }
             }
             FaultAction::Spoil {
@@ -296,14 +310,22 @@ impl<'g> FaultInjector<'g> {
             FaultAction::Drain { node } => format!("draining: {}", names(node)),
             FaultAction::Resume { node } => format!("resuming: {}", names(node)),
             FaultAction::Freeze { node } => format!("frozen: {}", names(node)),
-            FaultAction::Wake { node: NodeSelector::All } => "unfrozen: all frozen nodes".to_owned(),
+            FaultAction::Wake {
+                node: NodeSelector::All,
+            } => "unfrozen: all frozen nodes".to_owned(),
             FaultAction::Wake { node } => format!("unfrozen: {}", names(node)),
             FaultAction::Isolate { node } => format!("isolated: {}", names(node)),
             FaultAction::Cut { from, to } => format!("link cut: {} to {}", names(from), names(to)),
-            FaultAction::Spoil { from, to, .. } => format!("link degraded: {}, {}", names(from), names(to)),
+            FaultAction::Spoil { from, to, .. } => {
+                format!("link degraded: {}, {}", names(from), names(to))
+            }
             FaultAction::Mend => "links restored".to_owned(),
-            FaultAction::Clock { node, shift_s } => format!("clock shifted by {shift_s} s: {}", names(node)),
-            FaultAction::SlowSync { node, by_ms } => format!("syncs delayed by {by_ms} ms: {}", names(node)),
+            FaultAction::Clock { node, shift_s } => {
+                format!("clock shifted by {shift_s} s: {}", names(node))
+            }
+            FaultAction::SlowSync { node, by_ms } => {
+                format!("syncs delayed by {by_ms} ms: {}", names(node))
+            }
             FaultAction::FailSync { node, times } => format!("{times} syncs fail: {}", names(node)),
             FaultAction::Fill { node } => format!("disk full: {}", names(node)),
             FaultAction::Free { node } => format!("disk space freed: {}", names(node)),

@@ -11,18 +11,19 @@
 //! Faults that do not need a real machine are tested in `sim`. The invariants are defined in
 //! `sim::invariants` and by `antiphon verify`.
 
-#[path = "../../crates/cli/src/bench/cluster.rs"]
+pub mod client_runtime;
+#[path = "../../crates/apps/cli/src/bench/cluster.rs"]
 pub mod cluster;
 pub mod damage;
 pub mod disk;
 pub mod faults;
+pub mod load;
+pub mod machine;
 pub mod metrics;
 #[cfg(test)]
 mod metrics_test;
-pub mod machine;
+pub mod monitor;
 pub mod network;
-pub mod load;
-pub mod client_runtime;
 pub mod plot;
 pub mod report;
 pub mod run;
@@ -31,4 +32,3 @@ pub mod scenario;
 mod scenario_test;
 pub mod shim;
 pub mod wan;
-pub mod monitor;

@@ -9,7 +9,7 @@ use anyhow::Context as _;
 
 use crate::disk::{Disk, MOUNT_PREFIX, unmount};
 use crate::scenario::{Prerequisite, Scenario};
-use crate::shim::{ShimControl, Shim};
+use crate::shim::{Shim, ShimControl};
 
 /// The clock, sync and disk fault controls of one node.
 #[derive(Default)]

@@ -12,7 +12,7 @@ use chaos::metrics::quantile;
 use chaos::report::ScenarioReport;
 use chaos::run::{Options, RunOutput, check_binary, run};
 use chaos::scenario::{self, Prerequisite, Scenario};
-use chaos::{machine, load, plot, wan};
+use chaos::{load, machine, plot, wan};
 use clap::{Args, Parser, Subcommand};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
@@ -227,7 +227,8 @@ async fn run_one(
             row.violations_seen
                 .push(format!("the scenario failed to run: {error:#}"));
             row.violations = 1;
-            row.floor_missed.push("the scenario failed to run".to_owned());
+            row.floor_missed
+                .push("the scenario failed to run".to_owned());
             return Ok(row);
         }
     };
@@ -251,7 +252,9 @@ async fn run_one(
 /// Returns the prerequisite of the scenario that this machine lacks, if any.
 fn missing_prerequisite(scenario: &Scenario, no_wan_reason: Option<&str>) -> Option<String> {
     scenario.needs.iter().find_map(|need| match need {
-        Prerequisite::Namespaces => no_wan_reason.map(|why| format!("requires network namespaces: {why}")),
+        Prerequisite::Namespaces => {
+            no_wan_reason.map(|why| format!("requires network namespaces: {why}"))
+        }
         Prerequisite::Mount => chaos::disk::missing_prerequisite(),
         Prerequisite::Compiler => chaos::shim::missing_prerequisite(),
     })
@@ -269,7 +272,10 @@ fn write(ran: &RunOutput, folder: &Path) -> anyhow::Result<()> {
     for (name, log) in &ran.logs {
         std::fs::write(folder.join(format!("{name}.log")), log)?;
     }
-    let title = format!("row {} {}: {}", ran.report.row, ran.report.name, ran.report.about);
+    let title = format!(
+        "row {} {}: {}",
+        ran.report.row, ran.report.name, ran.report.about
+    );
     let svg = plot::svg(&title, &ran.calls, &ran.events, ran.lasted_us);
     std::fs::write(folder.join("plot.svg"), svg).context("cannot write the plot")
 }
@@ -289,7 +295,10 @@ fn summary(rows: &[ScenarioReport]) {
         ) {
             (false, _, _) => format!("skipped: {}", row.skipped),
             (true, false, _) => format!("REQUIREMENTS NOT MET: {}", row.floor_missed.join("; ")),
-            (true, true, false) => format!("requirements met, goal missed: {}", row.goal_missed.join("; ")),
+            (true, true, false) => format!(
+                "requirements met, goal missed: {}",
+                row.goal_missed.join("; ")
+            ),
             (true, true, true) if row.has_goal => "requirements and goal met".to_owned(),
             (true, true, true) => "requirements met, no goal set".to_owned(),
         };

@@ -13,7 +13,10 @@ use sim::checker::history::{Call, Outcome};
 
 use crate::scenario::Scenario;
 
-pub use cluster::{DrainOutcome, count_drains, leaders_changed, abandon_timeout_error_percent, continued_after_sync_failure};
+pub use cluster::{
+    DrainOutcome, abandon_timeout_error_percent, continued_after_sync_failure, count_drains,
+    leaders_changed,
+};
 
 /// Names of the metrics that a scenario can set a limit on.
 pub const METRIC_NAMES: &[&str] = &[
@@ -251,7 +254,9 @@ impl<'c> CustomerHistories<'c> {
                 && (is_ended(after) || !is_queued_or_assigned(after, before))
             {
                 fell_out += 1;
-            } else if let (Some(before), Some(after)) = (before, after.filter(|it| has_position(it))) {
+            } else if let (Some(before), Some(after)) =
+                (before, after.filter(|it| has_position(it)))
+            {
                 let queue = before.value["queue"].as_str().unwrap_or_default();
                 let positions = (position(before), position(after));
                 queues.entry(queue.to_owned()).or_default().push(positions);
@@ -455,12 +460,19 @@ pub fn opens_in_doubt(calls: &[Call], timeline: &RunTimeline) -> Option<usize> {
     is_tried.then(|| in_doubt(calls, timeline, is_open))
 }
 
-fn in_doubt(calls: &[Call], timeline: &RunTimeline, matches_filter: impl Fn(&Call) -> bool) -> usize {
+fn in_doubt(
+    calls: &[Call],
+    timeline: &RunTimeline,
+    matches_filter: impl Fn(&Call) -> bool,
+) -> usize {
     let in_round = |round: &Round| {
         let mut seen = BTreeSet::new();
         let in_doubt = calls.iter().filter(|call| {
             let is_in_window = round.is_broken_at(call.call_ns / 1_000);
-            is_in_window && customer(&call.client).is_some() && matches_filter(call) && is_in_doubt(call)
+            is_in_window
+                && customer(&call.client).is_some()
+                && matches_filter(call)
+                && is_in_doubt(call)
         });
         let clients = in_doubt.map(|call| call.client.as_str());
         clients.filter(|client| !seen.insert(*client)).count()

@@ -4,11 +4,12 @@ use serde_json::{Value, json};
 use sim::checker::history::{Call, Outcome};
 
 use super::metrics::{
-    RunTimeline, DrainOutcome, Durability, READER, Round, CustomerHistories, RecoveryScope, calls_failed_percent, double_owners,
-    elsewhere_p99_ratio, count_drains, durability, late_accepted, leaders_changed, left_in_doubt,
-    minority_accepted, opens_in_doubt, abandon_timeout_error_percent, quantile, reads_failed, continued_after_sync_failure,
+    CustomerHistories, DrainOutcome, Durability, READER, RecoveryScope, Round, RunTimeline,
+    abandon_timeout_error_percent, calls_failed_percent, continued_after_sync_failure,
+    count_drains, double_owners, durability, elsewhere_p99_ratio, late_accepted, leaders_changed,
+    left_in_doubt, minority_accepted, opens_in_doubt, quantile, reads_failed,
 };
-use super::monitor::{LeaderObservation, CommitSample};
+use super::monitor::{CommitSample, LeaderObservation};
 
 const MS_NS: u64 = 1_000_000;
 const MS_US: u64 = 1_000;
@@ -66,7 +67,8 @@ fn conversation_is_served_again_by_first_successful_call_after_fault() {
         call("talk-sha-2", "send", (900, 950)),
         call("talk-sha-2", "send", (9_500, 9_600)),
     ];
-    let served = CustomerHistories::from_calls(&calls).recovery_times(&timeline(), RecoveryScope::Connected);
+    let served =
+        CustomerHistories::from_calls(&calls).recovery_times(&timeline(), RecoveryScope::Connected);
     assert_eq!((served.p50, served.max), (700.0, 1_400.0));
     assert_eq!((served.conversations, served.never), (3, 1));
 }
@@ -81,10 +83,20 @@ fn isolated_customers_are_measured_from_link_restoration() {
     course.rounds[0].isolated = Some("fra".to_owned());
     course.rounds[0].links_restored_us = Some(5_000 * MS_US);
     let stories = CustomerHistories::from_calls(&calls);
-    assert_eq!(stories.recovery_times(&course, RecoveryScope::Isolated).max, 1_300.0);
-    assert_eq!(stories.recovery_times(&course, RecoveryScope::Connected).max, 200.0);
     assert_eq!(
-        stories.recovery_times(&course, RecoveryScope::AllOnceHealed).conversations,
+        stories.recovery_times(&course, RecoveryScope::Isolated).max,
+        1_300.0
+    );
+    assert_eq!(
+        stories
+            .recovery_times(&course, RecoveryScope::Connected)
+            .max,
+        200.0
+    );
+    assert_eq!(
+        stories
+            .recovery_times(&course, RecoveryScope::AllOnceHealed)
+            .conversations,
         0
     );
 }
@@ -100,7 +112,9 @@ fn position_read(client: &str, ms: u64, position: u64) -> Call {
 fn order_changed_counts_only_relative_position_changes() {
     let before = [("wait-fra-0", 4), ("wait-fra-1", 5), ("wait-fra-2", 6)];
     let reads = |after: [u64; 3]| -> Vec<Call> {
-        let earlier = before.iter().map(|(who, place)| position_read(who, 500, *place));
+        let earlier = before
+            .iter()
+            .map(|(who, place)| position_read(who, 500, *place));
         let later = before
             .iter()
             .zip(after)
@@ -110,15 +124,23 @@ fn order_changed_counts_only_relative_position_changes() {
     let changed = |calls: &[Call]| CustomerHistories::from_calls(calls).order_changed(&timeline());
     assert_eq!(changed(&reads([4, 5, 6])), 0);
     assert_eq!(changed(&reads([1, 2, 3])), 0, "all moved up");
-    assert_eq!(changed(&reads([5, 4, 6])), 2, "two customers swapped positions");
+    assert_eq!(
+        changed(&reads([5, 4, 6])),
+        2,
+        "two customers swapped positions"
+    );
     let ended = Call {
         value: json!({ "position": 0, "ended": true }),
         ..call("wait-fra-2", "read", (3_000, 3_001))
     };
     let calls = [reads([4, 5, 6]), vec![ended.clone()]].concat();
     assert_eq!(changed(&calls), 1, "one customer dropped out of the queue");
-    let served = CustomerHistories::from_calls(&[ended]).recovery_times(&timeline(), RecoveryScope::Connected);
-    assert_eq!(served.never, 1, "a read of an ended conversation does not count as service");
+    let served = CustomerHistories::from_calls(&[ended])
+        .recovery_times(&timeline(), RecoveryScope::Connected);
+    assert_eq!(
+        served.never, 1,
+        "a read of an ended conversation does not count as service"
+    );
 }
 
 #[test]
@@ -185,10 +207,19 @@ fn opens_in_doubt_is_unmeasured_if_no_open_failed() {
 fn drain_outcomes_follow_exit_codes() {
     let ended = [Some(0), Some(5), Some(6), None].map(DrainOutcome::from_exit_code);
     let mut course = timeline();
-    assert_eq!(count_drains(&course, |_| true), None, "no drain was attempted");
+    assert_eq!(
+        count_drains(&course, |_| true),
+        None,
+        "no drain was attempted"
+    );
     course.drains = ended.to_vec();
     let count = |how| count_drains(&course, |ended| ended == how).unwrap();
-    let counts = [DrainOutcome::Done, DrainOutcome::Refused, DrainOutcome::Unclear].map(count);
+    let counts = [
+        DrainOutcome::Done,
+        DrainOutcome::Refused,
+        DrainOutcome::Unclear,
+    ]
+    .map(count);
     assert_eq!(counts, [1, 1, 2]);
 }
 
@@ -217,10 +248,23 @@ fn detects_node_that_commits_after_failed_sync() {
     );
     course.record_sync_failure("fra-n1", 1_000 * MS_US);
     course.record_restart("fra-n1", 5_000 * MS_US);
-    assert_eq!(continued_after_sync_failure(&samples(Some(5)), &course), Some(0));
-    assert_eq!(continued_after_sync_failure(&samples(None), &course), Some(0));
-    assert_eq!(continued_after_sync_failure(&samples(Some(6)), &course), Some(1));
-    assert_eq!(continued_after_sync_failure(&[], &course), None, "there are no samples");
+    assert_eq!(
+        continued_after_sync_failure(&samples(Some(5)), &course),
+        Some(0)
+    );
+    assert_eq!(
+        continued_after_sync_failure(&samples(None), &course),
+        Some(0)
+    );
+    assert_eq!(
+        continued_after_sync_failure(&samples(Some(6)), &course),
+        Some(1)
+    );
+    assert_eq!(
+        continued_after_sync_failure(&[], &course),
+        None,
+        "there are no samples"
+    );
 }
 
 #[test]
@@ -279,10 +323,18 @@ fn final_reads_reveal_lost_and_duplicate_messages() {
         last_read(json!([[1, "a"], [2, "b"]])),
         last_read(json!([[1, "a"]])),
     ];
-    assert_eq!(with(missing_on_one), of(1, 0), "the message is missing on one node");
+    assert_eq!(
+        with(missing_on_one),
+        of(1, 0),
+        "the message is missing on one node"
+    );
     let twice = vec![last_read(json!([[1, "a"], [2, "b"], [3, "a"]]))];
     assert_eq!(with(twice), of(0, 1));
-    assert_eq!(with(Vec::new()), of(2, 0), "no node could read the conversation");
+    assert_eq!(
+        with(Vec::new()),
+        of(2, 0),
+        "no node could read the conversation"
+    );
 }
 
 #[test]
@@ -359,7 +411,11 @@ fn detects_early_and_late_abandon_timeouts() {
     assert_eq!(off(&[gone(3_000), gone(2_500)]), Some(25.0), "too soon");
     assert_eq!(off(&[gone(4_000), gone(3_000)]), Some(50.0), "too late");
     let kept = |from_ms: u64| failed("leave-fra-0", "gone", from_ms);
-    assert_eq!(off(&[kept(5_000)]), Some(100.0), "never abandoned before the run ended");
+    assert_eq!(
+        off(&[kept(5_000)]),
+        Some(100.0),
+        "never abandoned before the run ended"
+    );
     assert_eq!(off(&[kept(8_000)]), None, "the timeout had not passed yet");
     assert_eq!(off(&[call("talk-fra-0", "send", (1_000, 9_000))]), None);
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use runtime::{AbortOnDrop, Env};
+use platform::{AbortOnDrop, Env};
 use sim::checker::Checker;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{MissedTickBehavior, interval, timeout};
@@ -96,7 +96,11 @@ impl ClusterMonitor {
         {
             return;
         }
-        let (env, checker, known) = (self.env.clone(), self.checker.clone(), self.observations.clone());
+        let (env, checker, known) = (
+            self.env.clone(),
+            self.checker.clone(),
+            self.observations.clone(),
+        );
         let node = (name.to_owned(), admin.to_owned());
         let cell = self.cell.clone();
         let task = async move {

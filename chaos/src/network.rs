@@ -7,10 +7,10 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use crate::cluster::NodeLocation;
 use crate::client_runtime::ClientRuntime;
+use crate::cluster::NodeLocation;
 use crate::scenario::Scenario;
-use crate::wan::{PacketCounts, EndpointId, Link, Namespace, Switch};
+use crate::wan::{EndpointId, Link, Namespace, PacketCounts, Switch};
 
 /// Host number of the clients in each site's subnet.
 const CLIENTS_HOST: u8 = 200;
@@ -43,9 +43,11 @@ impl TestNetwork {
     /// Fails without root, network namespaces or TUN devices.
     pub fn wan(scenario: &Scenario) -> anyhow::Result<Self> {
         let wide = Wan::make(scenario)?;
-        let outlet = |namespace: &Namespace, seed| ClientRuntime::start(Some(namespace.path()), seed);
+        let outlet =
+            |namespace: &Namespace, seed| ClientRuntime::start(Some(namespace.path()), seed);
         let clients = wide.clients.iter().zip(scenario.seed + 1..);
-        let client_runtimes: anyhow::Result<_> = clients.map(|(space, seed)| outlet(space, seed)).collect();
+        let client_runtimes: anyhow::Result<_> =
+            clients.map(|(space, seed)| outlet(space, seed)).collect();
         Ok(Self {
             client_runtimes: client_runtimes?,
             observer: outlet(&wide.observer, scenario.seed)?,
@@ -60,8 +62,9 @@ impl TestNetwork {
     pub fn loopback(scenario: &Scenario) -> anyhow::Result<Self> {
         let seeds = scenario.seed + 1..;
         let client_runtimes = scenario.sites.iter().zip(seeds);
-        let client_runtimes: anyhow::Result<_> =
-            client_runtimes.map(|(_, seed)| ClientRuntime::start(None, seed)).collect();
+        let client_runtimes: anyhow::Result<_> = client_runtimes
+            .map(|(_, seed)| ClientRuntime::start(None, seed))
+            .collect();
         Ok(Self {
             client_runtimes: client_runtimes?,
             observer: ClientRuntime::start(None, scenario.seed)?,
@@ -102,7 +105,11 @@ impl TestNetwork {
     }
 
     /// Applies `change` to the link of each given pair of endpoints.
-    fn change(&self, pairs: impl Iterator<Item = (EndpointId, EndpointId)>, change: impl Fn(&mut Link)) {
+    fn change(
+        &self,
+        pairs: impl Iterator<Item = (EndpointId, EndpointId)>,
+        change: impl Fn(&mut Link),
+    ) {
         let Some(wide) = &self.wan else { return };
         for (from, to) in pairs {
             let mut link = wide.switch.get(from, to);
@@ -215,7 +222,10 @@ impl Wan {
 
     /// Returns the scenario's settings for the links between `inside` and all other endpoints
     /// except the observer.
-    fn boundary_links(&self, inside: &[EndpointId]) -> impl Iterator<Item = ((EndpointId, EndpointId), Link)> {
+    fn boundary_links(
+        &self,
+        inside: &[EndpointId],
+    ) -> impl Iterator<Item = ((EndpointId, EndpointId), Link)> {
         let observer = self.observer_end();
         let links = self.links.iter().copied();
         links.filter(move |((from, to), _)| {

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 
 use sim::checker::history::{Call, Outcome};
 
-use crate::metrics::{quantile, latency_ms};
+use crate::metrics::{latency_ms, quantile};
 
 /// Width and height of the chart. `MARGIN` is the border around it.
 const SIZE: (f64, f64) = (1_200.0, 560.0);
@@ -39,7 +39,10 @@ pub fn svg(title: &str, calls: &[Call], events: &[TimelineEvent], lasted_us: u64
     let mut buckets = buckets(calls, lasted_us);
     let most = buckets.iter().map(|it| it.succeeded.max(it.failed)).max();
     let most = most.unwrap_or(0).max(1) as f64;
-    let slowest = buckets.iter().flat_map(|it| it.latencies_ms.iter()).copied();
+    let slowest = buckets
+        .iter()
+        .flat_map(|it| it.latencies_ms.iter())
+        .copied();
     let slowest = slowest.fold(10.0, f64::max);
     let (width, height) = SIZE;
     let half = (height - 2.0 * MARGIN) / 2.0;
@@ -63,7 +66,8 @@ pub fn svg(title: &str, calls: &[Call], events: &[TimelineEvent], lasted_us: u64
         .into_iter()
         .for_each(&mut draw);
     let level = |ms: f64| {
-        let share = (ms.max(LATENCY_MIN_MS) / LATENCY_MIN_MS).ln() / (slowest / LATENCY_MIN_MS).ln();
+        let share =
+            (ms.max(LATENCY_MIN_MS) / LATENCY_MIN_MS).ln() / (slowest / LATENCY_MIN_MS).ln();
         height - MARGIN - (half - 10.0) * share
     };
     for (share, color) in [(0.5, "#0969da"), (1.0, "#e16f24")] {
@@ -163,9 +167,7 @@ fn line(
             let _fits = write!(points, "{x:.1},{y:.1} ");
         }
     }
-    format!(
-        "<polyline points=\"{points}\" fill=\"none\" stroke=\"{color}\" stroke-width=\"1.5\"/>"
-    )
+    format!("<polyline points=\"{points}\" fill=\"none\" stroke=\"{color}\" stroke-width=\"1.5\"/>")
 }
 
 fn text(x: f64, y: f64, what: &str) -> String {

@@ -9,7 +9,7 @@ use std::fmt::Write as _;
 use serde::Serialize;
 use sim::checker::history::{Call, Outcome};
 
-use crate::metrics::{self, RecoveryTimes, quantile, latency_ms};
+use crate::metrics::{self, RecoveryTimes, latency_ms, quantile};
 use crate::scenario::Scenario;
 
 /// Number of leader freezes that are required, with all stale writes fenced afterward, before the
@@ -223,26 +223,16 @@ impl ScenarioReport {
     /// Formats the metrics that only some scenarios measure.
     fn optional_metrics_text(&self) -> Vec<String> {
         let failed = self.calls_failed_percent.map(|percent| {
-            format!(
-                "  failed customer and agent calls outside isolated sites: {percent:.3} %"
-            )
+            format!("  failed customer and agent calls outside isolated sites: {percent:.3} %")
         });
         let abandon_timeout = self.patience_off_percent.map(|percent| {
-            format!(
-                "  worst deviation from the configured abandon timeout: {percent:.2} %"
-            )
+            format!("  worst deviation from the configured abandon timeout: {percent:.2} %")
         });
-        let frozen = (self.leaders_frozen > 0).then(|| {
-            format!(
-                "  leader freezes: {}",
-                self.leaders_frozen
-            )
-        });
+        let frozen =
+            (self.leaders_frozen > 0).then(|| format!("  leader freezes: {}", self.leaders_frozen));
         let drains = self.drains_failed.map(|failed| {
             let unclear = self.drains_unclear.unwrap_or(0);
-            format!(
-                "  failed drains: {failed}, {unclear} of them without a definite result"
-            )
+            format!("  failed drains: {failed}, {unclear} of them without a definite result")
         });
         let lines = [failed, abandon_timeout, frozen, drains];
         lines.into_iter().flatten().collect()
@@ -266,7 +256,10 @@ impl ScenarioReport {
             push_line(format!("  deviation from the scorecard: {short}"));
         }
         push_line("  client calls:".to_owned());
-        self.clients.iter().map(format_call_stats).for_each(&mut push_line);
+        self.clients
+            .iter()
+            .map(format_call_stats)
+            .for_each(&mut push_line);
         push_line(format!(
             "  {} conversations, {} messages acknowledged: {} lost, {} duplicates, {} double \
              owners, {} reordered in queue",
@@ -283,7 +276,10 @@ impl ScenarioReport {
                 "isolated clients served again after links were restored",
                 &self.back_again_ms,
             ),
-            ("served again after the last recovery action", &self.recovered_ms),
+            (
+                "served again after the last recovery action",
+                &self.recovered_ms,
+            ),
         ] {
             if served.conversations > 0 {
                 push_line(format!("  {what}: {}", format_recovery_times(served)));
@@ -305,7 +301,9 @@ impl ScenarioReport {
                 .map_or("not measured".to_owned(), |ratio| format!("{ratio:.2} x")),
         ));
         push_line(self.unreported_failures_text());
-        self.optional_metrics_text().into_iter().for_each(&mut push_line);
+        self.optional_metrics_text()
+            .into_iter()
+            .for_each(&mut push_line);
         for proof in &self.proofs {
             push_line(format!("  {proof}"));
         }

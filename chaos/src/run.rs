@@ -19,17 +19,17 @@ use sim::checker::history::Call;
 use tempfile::TempDir;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 
-use crate::cluster::{LocalCluster, START_TIMEOUT, ClusterSetup};
+use crate::cluster::{ClusterSetup, LocalCluster, START_TIMEOUT};
 use crate::damage;
-use crate::faults::{Roles, FaultInjector};
-use crate::metrics::{self, RunTimeline, DrainOutcome, Round, CustomerHistories, RecoveryScope};
+use crate::faults::{FaultInjector, Roles};
+use crate::load::{Dialogues, LoadGenerator, routing_config};
 use crate::machine::{self, Machine};
+use crate::metrics::{self, CustomerHistories, DrainOutcome, RecoveryScope, Round, RunTimeline};
+use crate::monitor::{ClusterMonitor, ReplicaProgress};
 use crate::network::TestNetwork;
-use crate::load::{LoadGenerator, Dialogues, routing_config};
 use crate::plot::TimelineEvent;
 use crate::report::{ScenarioReport, clients};
-use crate::scenario::{Fault, Scenario, FaultAction};
-use crate::monitor::{ReplicaProgress, ClusterMonitor};
+use crate::scenario::{Fault, FaultAction, Scenario};
 
 /// Maximum time to wait for all nodes to become healthy after the faults.
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -108,7 +108,8 @@ pub async fn run(scenario: &Scenario, options: &Options) -> anyhow::Result<RunOu
     };
     let dir = TempDir::with_prefix(format!("antiphon-chaos-{}-", std::process::id()))?;
     let machines = machine::create_all(scenario, dir.path())?;
-    let mut scenario_run = ScenarioRun::start(scenario, options, (&network, machines, dir.path())).await?;
+    let mut scenario_run =
+        ScenarioRun::start(scenario, options, (&network, machines, dir.path())).await?;
     let (lasted_us, converged) = scenario_run.inject_faults().await?;
     scenario_run.revert_faults(converged).await?;
     scenario_run.read_back().await;
@@ -142,7 +143,7 @@ impl<'r> ScenarioRun<'r> {
         options: &'r Options,
         (network, machines, dir): (&'r TestNetwork, Vec<Machine>, &Path),
     ) -> anyhow::Result<Self> {
-        let plan = dir.join("floor.toml");
+        let plan = dir.join("routing.toml");
         std::fs::write(&plan, routing_config(scenario))?;
         let mut locations = network.placements(scenario);
         for (place, machines) in locations.iter_mut().zip(&machines) {
@@ -219,7 +220,10 @@ impl<'r> ScenarioRun<'r> {
         for fault in faults {
             sleep_until(began + Duration::from_secs_f64(fault.at_s)).await;
             let current_leader = self.current_leader().unwrap_or(roles.current_leader);
-            let roles = Roles { current_leader, ..roles };
+            let roles = Roles {
+                current_leader,
+                ..roles
+            };
             let at_us = self.checker.now_us();
             self.injector.apply(&fault.what, roles).await?;
             self.operate(&fault.what, roles).await;
@@ -282,16 +286,23 @@ impl<'r> ScenarioRun<'r> {
             // Clients that are served through the far end of a degraded link are affected by it.
             FaultAction::Spoil { to, .. } | FaultAction::SlowSync { node: to, .. } => {
                 let touched = self.injector.nodes(to, roles);
-                self.timeline.affected_sites.extend(touched.iter().map(site));
+                self.timeline
+                    .affected_sites
+                    .extend(touched.iter().map(site));
             }
-            FaultAction::Kill { node } | FaultAction::PowerOff { node } | FaultAction::Start { node } => {
+            FaultAction::Kill { node }
+            | FaultAction::PowerOff { node }
+            | FaultAction::Start { node } => {
                 for at in self.injector.nodes(node, roles) {
                     let name = &self.injector.cluster.nodes[at].name;
                     self.timeline.record_restart(name, at_us);
                 }
             }
             FaultAction::Freeze { node } => {
-                let leads = self.injector.nodes(node, roles).contains(&roles.current_leader);
+                let leads = self
+                    .injector
+                    .nodes(node, roles)
+                    .contains(&roles.current_leader);
                 self.report.leaders_frozen += usize::from(leads);
             }
             FaultAction::FailSync { node, .. } => {
@@ -303,7 +314,9 @@ impl<'r> ScenarioRun<'r> {
             FaultAction::Flip { node, file } | FaultAction::Shorten { node, file } => {
                 for at in self.injector.nodes(node, roles) {
                     let name = self.injector.cluster.nodes[at].name.clone();
-                    self.timeline.damaged.insert((name, damage::corruption_log_message(*file)));
+                    self.timeline
+                        .damaged
+                        .insert((name, damage::corruption_log_message(*file)));
                 }
             }
             _ => {}
@@ -335,7 +348,11 @@ impl<'r> ScenarioRun<'r> {
             Some(_) => seen,
             None => longer(seen, healed.map(|ms| ms + late_ms)),
         };
-        self.report.converged_ms = whole(converged.caught_up_ms, last.caught_up_ms, healed.caught_up_ms);
+        self.report.converged_ms = whole(
+            converged.caught_up_ms,
+            last.caught_up_ms,
+            healed.caught_up_ms,
+        );
         self.report.well_ms = whole(converged.healthy_ms, last.healthy_ms, healed.healthy_ms);
         let left = self.load.shutdown().await;
         if left > 0 {
@@ -355,15 +372,16 @@ impl<'r> ScenarioRun<'r> {
         let since = |then: Instant| (then - began).as_secs_f64() * 1e3;
         let caught_up_ms = self.wait_caught_up(until).await.map(since);
         if let Some(ms) = caught_up_ms {
-            self.record_event(format!(
-                "all replicas caught up after {ms:.0} ms"
-            ));
+            self.record_event(format!("all replicas caught up after {ms:.0} ms"));
         }
         let healthy_ms = self.wait_healthy(until).await.map(since);
         if let Some(ms) = healthy_ms {
             self.record_event(format!("all nodes healthy after {ms:.0} ms"));
         }
-        Convergence { caught_up_ms, healthy_ms }
+        Convergence {
+            caught_up_ms,
+            healthy_ms,
+        }
     }
 
     /// Waits until every replica of the cell has applied the highest commit index that any replica
@@ -445,7 +463,11 @@ impl<'r> ScenarioRun<'r> {
             let wanted = wanted.unwrap_or(0);
             let is_there = cell.is_some_and(|cell| cell.applied >= wanted);
             next += usize::from(is_there && is_well);
-            let lacks = unhealthy_reason((&self.injector.cluster.nodes[at].name, &status), cell, wanted);
+            let lacks = unhealthy_reason(
+                (&self.injector.cluster.nodes[at].name, &status),
+                cell,
+                wanted,
+            );
             if !(is_there && is_well) && Instant::now() >= next_report {
                 self.record_event(lacks);
                 next_report = Instant::now() + PROGRESS_INTERVAL;
@@ -480,15 +502,19 @@ impl<'r> ScenarioRun<'r> {
         report.order_changed = histories.order_changed(&self.timeline);
         report.served_again_ms = histories.recovery_times(&self.timeline, RecoveryScope::Connected);
         report.back_again_ms = histories.recovery_times(&self.timeline, RecoveryScope::Isolated);
-        report.recovered_ms = histories.recovery_times(&self.timeline, RecoveryScope::AllOnceHealed);
+        report.recovered_ms =
+            histories.recovery_times(&self.timeline, RecoveryScope::AllOnceHealed);
         report.minority_accepted = metrics::minority_accepted(&calls, &self.timeline);
         report.reads_failed = metrics::reads_failed(&calls, &self.timeline);
         report.late_accepted = metrics::late_accepted(&calls);
         report.left_in_doubt = metrics::left_in_doubt(&calls, &self.timeline);
         report.opens_in_doubt = metrics::opens_in_doubt(&calls, &self.timeline);
-        report.drains_failed = metrics::count_drains(&self.timeline, |ended| ended != DrainOutcome::Done);
-        report.drains_unclear = metrics::count_drains(&self.timeline, |ended| ended == DrainOutcome::Unclear);
-        report.went_on = metrics::continued_after_sync_failure(&self.monitor.samples(), &self.timeline);
+        report.drains_failed =
+            metrics::count_drains(&self.timeline, |ended| ended != DrainOutcome::Done);
+        report.drains_unclear =
+            metrics::count_drains(&self.timeline, |ended| ended == DrainOutcome::Unclear);
+        report.went_on =
+            metrics::continued_after_sync_failure(&self.monitor.samples(), &self.timeline);
         let logs = self.injector.logs();
         let is_reported = |(node, words): &&(String, &str)| {
             let mut said = logs.iter();
@@ -498,19 +524,21 @@ impl<'r> ScenarioRun<'r> {
         report.undetected = damaged.filter(|damaged| !is_reported(damaged)).count();
         report.calls_failed_percent = metrics::calls_failed_percent(&calls, &self.timeline);
         report.elsewhere_p99_ratio = metrics::elsewhere_p99_ratio(&calls, &self.timeline);
-        report.patience_off_percent = metrics::abandon_timeout_error_percent(&calls, &self.timeline);
+        report.patience_off_percent =
+            metrics::abandon_timeout_error_percent(&calls, &self.timeline);
         report.violations = report.violations_seen.len();
         report.clients = clients(&calls);
         let led = self.monitor.leader_history();
         report.leaders_changed = metrics::leaders_changed(&led, &self.timeline, lasted_us);
         report.leader_changes = report.leaders_changed.values().copied().max().unwrap_or(0);
-        self.events.extend(led.into_iter().map(|leads| TimelineEvent {
-            at_us: leads.at_us,
-            label: format!(
-                "{} leads {} in term {}",
-                leads.node, leads.group, leads.term
-            ),
-        }));
+        self.events
+            .extend(led.into_iter().map(|leads| TimelineEvent {
+                at_us: leads.at_us,
+                label: format!(
+                    "{} leads {} in term {}",
+                    leads.node, leads.group, leads.term
+                ),
+            }));
         self.events.sort_by_key(|mark| mark.at_us);
         report.check_limits(self.scenario);
         if let Some(counts) = self.network.counts() {
@@ -555,7 +583,10 @@ async fn wait_for_five_voters(cluster: &LocalCluster, cell: &str) -> anyhow::Res
             return Ok(());
         }
     }
-    bail!("{cell} did not reach five voters in time\n{}", cluster.logs())
+    bail!(
+        "{cell} did not reach five voters in time\n{}",
+        cluster.logs()
+    )
 }
 
 /// Explains, from a node's status, why it has not recovered yet.

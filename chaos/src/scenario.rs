@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context as _, bail, ensure};
-use runtime::Random;
+use platform::Random;
 use serde::Deserialize;
 
 use crate::metrics;
 
-pub use fault::{Fault, DataFile, FaultAction, NodeSelector};
+pub use fault::{DataFile, Fault, FaultAction, NodeSelector};
 
 /// Maximum number of nodes per site. With three sites, more would overload the test machines.
 const NODES_MAX: u8 = 4;
@@ -224,7 +224,10 @@ fn two_minutes() -> u64 {
 /// # Errors
 /// Fails if a scenario is invalid.
 pub fn all() -> anyhow::Result<Vec<Scenario>> {
-    BUILT_IN.iter().map(|(name, text)| parse(name, text)).collect()
+    BUILT_IN
+        .iter()
+        .map(|(name, text)| parse(name, text))
+        .collect()
 }
 
 /// Loads a built-in scenario by name, or a scenario file by path.
@@ -237,7 +240,9 @@ pub fn find(name: &str) -> anyhow::Result<Scenario> {
     }
     let path = Path::new(name);
     if path.extension().is_none_or(|ending| ending != "toml") {
-        bail!("unknown scenario `{name}`; run `chaos list` for the names, or pass a path that ends in .toml");
+        bail!(
+            "unknown scenario `{name}`; run `chaos list` for the names, or pass a path that ends in .toml"
+        );
     }
     let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {name}"))?;
     let stem = path.file_stem().unwrap_or_default().to_string_lossy();
@@ -330,8 +335,13 @@ impl Scenario {
         let parts = self.parts.iter().map(|part| &part.faults);
         for faults in parts.chain([&self.faults]) {
             for selector in faults.iter().flat_map(|fault| fault.what.targets()) {
-                let NodeSelector::Site(site) = selector else { continue };
-                ensure!(self.sites.contains(site), "`{site}` is not a role or site in this scenario");
+                let NodeSelector::Site(site) = selector else {
+                    continue;
+                };
+                ensure!(
+                    self.sites.contains(site),
+                    "`{site}` is not a role or site in this scenario"
+                );
             }
             let adds = |fault: &Fault| matches!(fault.what, FaultAction::Add { .. });
             ensure!(
@@ -342,7 +352,8 @@ impl Scenario {
                 fault::removals_follow_additions(faults),
                 "`remove` requires an earlier `add` for the same node"
             );
-            let replaces_site = |fault: &Fault| matches!(fault.what, FaultAction::ReplaceSite { .. });
+            let replaces_site =
+                |fault: &Fault| matches!(fault.what, FaultAction::ReplaceSite { .. });
             ensure!(
                 self.nodes == 1 || !faults.iter().any(replaces_site),
                 "`replace_site` requires one node per site"

@@ -29,7 +29,10 @@ fn unknown_names_are_rejected() {
 
 #[test]
 fn remove_requires_earlier_add() {
-    let (_, text) = BUILT_IN.iter().find(|(name, _)| *name == "node-added").unwrap();
+    let (_, text) = BUILT_IN
+        .iter()
+        .find(|(name, _)| *name == "node-added")
+        .unwrap();
     let refused = parse("x", &text.replacen("do = \"add\"", "do = \"kill\"", 1)).unwrap_err();
     assert!(format!("{refused:#}").contains("`remove` requires an earlier `add`"));
 }
@@ -102,7 +105,10 @@ fn everything_scenarios_never_lose_quorum() {
                 _ => {}
             }
             unavailable.dedup();
-            assert!(unavailable.len() <= 1 && !unavailable.contains(&&NodeSelector::All), "{part:?}");
+            assert!(
+                unavailable.len() <= 1 && !unavailable.contains(&&NodeSelector::All),
+                "{part:?}"
+            );
         }
         assert!(unavailable.is_empty(), "a node is never restored: {part:?}");
     }

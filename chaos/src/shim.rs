@@ -29,9 +29,8 @@ pub fn missing_prerequisite() -> Option<String> {
         .stderr(Stdio::null())
         .status();
     let is_available = asked.is_ok_and(|status| status.success());
-    (!is_available).then(|| {
-        format!("requires a C compiler (`{COMPILER}`) to build the clock and sync shim")
-    })
+    (!is_available)
+        .then(|| format!("requires a C compiler (`{COMPILER}`) to build the clock and sync shim"))
 }
 
 /// The compiled shim library.

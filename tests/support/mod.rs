@@ -18,7 +18,7 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, interval, timeout};
 
-use crate::cluster::{LocalCluster, ClusterSetup};
+use crate::cluster::{ClusterSetup, LocalCluster};
 
 /// Default timeout for waits. It is generous because a busy two-core machine is several times
 /// slower than an idle one.
@@ -143,7 +143,10 @@ impl TestCluster {
     /// Waits until agents have answered at least ten conversations, which shows that a replay is
     /// under way.
     pub async fn wait_until_busy(&self) -> anyhow::Result<()> {
-        wait_until("agents to answer ten conversations", || async { self.answered().await >= 10 }).await
+        wait_until("agents to answer ten conversations", || async {
+            self.answered().await >= 10
+        })
+        .await
     }
 
     /// Starts a replay of the test dialogues against all three nodes.

@@ -5,7 +5,7 @@
 
 use anyhow::bail;
 use client::api::{self, ErrorReason};
-use client::{AgentSession, CallError, Client, AgentSessionEvent, AgentLogin};
+use client::{AgentLogin, AgentSession, AgentSessionEvent, CallError, Client};
 
 use super::with_timeout;
 

@@ -4,9 +4,12 @@
 //! reconnect.
 
 use anyhow::Context as _;
-use client::api::{self, stream_conversation_request, stream_conversation_response, agent_session_request, agent_session_response};
-use rpc::api::v1::agent_service_client::AgentServiceClient;
-use rpc::api::v1::conversation_service_client::ConversationServiceClient;
+use client::api::{
+    self, agent_session_request, agent_session_response, stream_conversation_request,
+    stream_conversation_response,
+};
+use grpc::api::v1::agent_service_client::AgentServiceClient;
+use grpc::api::v1::conversation_service_client::ConversationServiceClient;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
@@ -36,14 +39,25 @@ pub struct RawConversationStream {
 
 impl RawConversationStream {
     /// Opens a stream and sends `first` as its first message, without reading a response.
-    pub async fn open(channel: Channel, first: stream_conversation_request::Request) -> Result<Self, Status> {
+    pub async fn open(
+        channel: Channel,
+        first: stream_conversation_request::Request,
+    ) -> Result<Self, Status> {
         let (requests, request_queue) = mpsc::channel(8);
         let request = Some(first);
         // The channel is empty, so this send cannot fail.
-        requests.try_send(api::StreamConversationRequest { request }).ok();
+        requests
+            .try_send(api::StreamConversationRequest { request })
+            .ok();
         let mut stub = ConversationServiceClient::new(channel);
-        let responses = stub.stream_conversation(ReceiverStream::new(request_queue)).await?.into_inner();
-        Ok(Self { requests, responses })
+        let responses = stub
+            .stream_conversation(ReceiverStream::new(request_queue))
+            .await?
+            .into_inner();
+        Ok(Self {
+            requests,
+            responses,
+        })
     }
 
     /// Observes a conversation from its beginning, and reads the welcome.
@@ -66,7 +80,10 @@ impl RawConversationStream {
     /// Reads until the server ends the stream, and returns the end message.
     pub async fn ended(&mut self) -> anyhow::Result<api::StreamEnded> {
         loop {
-            let message = self.next().await?.context("the stream closed without an end message")?;
+            let message = self
+                .next()
+                .await?
+                .context("the stream closed without an end message")?;
             if let stream_conversation_response::Response::Ended(ended) = message {
                 return Ok(ended);
             }
@@ -75,7 +92,11 @@ impl RawConversationStream {
 }
 
 /// Builds a valid first message for a conversation stream.
-pub fn begin(conversation_id: &str, cursor: u64, observe: bool) -> stream_conversation_request::Request {
+pub fn begin(
+    conversation_id: &str,
+    cursor: u64,
+    observe: bool,
+) -> stream_conversation_request::Request {
     stream_conversation_request::Request::Start(api::ConversationStreamStart {
         conversation_id: conversation_id.to_owned(),
         cursor,
@@ -102,20 +123,27 @@ impl RawAgentSession {
         let request = Some(hello);
         requests.try_send(api::AgentSessionRequest { request })?;
         let mut stub = AgentServiceClient::new(channel);
-        let mut responses = stub.agent_session(ReceiverStream::new(request_queue)).await?.into_inner();
+        let mut responses = stub
+            .agent_session(ReceiverStream::new(request_queue))
+            .await?
+            .into_inner();
         let first = with_timeout("the welcome", responses.message()).await??;
         let first = first.and_then(|first| first.response);
         anyhow::ensure!(
             matches!(first, Some(agent_session_response::Response::Welcome(_))),
             "expected a welcome, got {first:?}"
         );
-        Ok(Self { _requests: requests, responses })
+        Ok(Self {
+            _requests: requests,
+            responses,
+        })
     }
 
     /// Reads until the server ends the stream, and returns the end message.
     pub async fn ended(&mut self) -> anyhow::Result<api::StreamEnded> {
         loop {
-            let message = with_timeout("an agent session message", self.responses.message()).await??;
+            let message =
+                with_timeout("an agent session message", self.responses.message()).await??;
             let message = message.context("the stream closed without an end message")?;
             if let Some(agent_session_response::Response::Ended(ended)) = message.response {
                 return Ok(ended);

@@ -7,11 +7,11 @@
 use std::collections::BTreeMap;
 
 use client::api::{TranscriptItem, author, transcript_item::Content};
-use client::{AgentSession, AgentSessionEvent, AgentSessionHandle, AgentLogin};
+use client::{AgentLogin, AgentSession, AgentSessionEvent, AgentSessionHandle};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use sim::load::agents::{LoginCall, accept, stale_reply, reply};
+use sim::load::agents::{LoginCall, accept, reply, stale_reply};
 use sim::load::{ClientCtx, readers};
 
 use super::LoadSignals;

@@ -11,7 +11,9 @@ use client::api::{ConversationState, OpenResponse, conversation_change};
 use client::{Conversation, ConversationEvent};
 use serde_json::Value;
 use sim::checker::history::Outcome;
-use sim::load::customers::{StreamPosition, SendOutcome, close, listen_until, open, open_request, send};
+use sim::load::customers::{
+    SendOutcome, StreamPosition, close, listen_until, open, open_request, send,
+};
 use sim::load::{ClientCtx, readers};
 use tokio::time::sleep;
 
@@ -162,7 +164,9 @@ fn is_abandoned(event: &ConversationEvent) -> bool {
     match event {
         ConversationEvent::Summary(summary) => summary.state() == ConversationState::Abandoned,
         ConversationEvent::Item(item) => match &item.content {
-            Some(Content::Change(changed)) => changed.kind() == conversation_change::Kind::Abandoned,
+            Some(Content::Change(changed)) => {
+                changed.kind() == conversation_change::Kind::Abandoned
+            }
             _ => false,
         },
         _ => false,
@@ -205,7 +209,12 @@ async fn open_as(
 
 /// Returns the next line for `side` in the customer's dialogue, with the sender and a timestamp
 /// appended.
-pub fn next_message(ctx: &ClientCtx, signals: &LoadSignals, side: Speaker, customer: &str) -> String {
+pub fn next_message(
+    ctx: &ClientCtx,
+    signals: &LoadSignals,
+    side: Speaker,
+    customer: &str,
+) -> String {
     let text = signals.scripts.next(customer, side);
     format!("{text} ({} at {})", ctx.name, ctx.now_us())
 }

@@ -3,7 +3,7 @@
 //! Both sides of a conversation follow the same dialogue, turn by turn, and start over at its end.
 //! The `customers` and `agents` modules decide when to send.
 
-#[path = "../../../crates/cli/src/replay/dialogue.rs"]
+#[path = "../../../crates/apps/cli/src/replay/dialogue.rs"]
 pub mod dialogue;
 
 use std::collections::BTreeMap;
@@ -72,7 +72,11 @@ impl Scripts {
         let Some(cursor) = cursors.get_mut(name) else {
             return String::new();
         };
-        let turns = cursor.dialogue.turns.iter().filter(|turn| turn.from == side);
+        let turns = cursor
+            .dialogue
+            .turns
+            .iter()
+            .filter(|turn| turn.from == side);
         let texts: Vec<&String> = turns.map(|turn| &turn.text).collect();
         let said = &mut cursor.turns_sent[usize::from(side == Speaker::Agent)];
         let text = texts.get(*said % texts.len().max(1));

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use sim::checker::history::{Call, Outcome};
 
 use super::RunTimeline;
-use crate::monitor::{LeaderObservation, CommitSample};
+use crate::monitor::{CommitSample, LeaderObservation};
 
 /// After a failed sync, a node must stop committing entries within this time.
 const STOPS_WITHIN_US: u64 = 1_000_000;
@@ -39,18 +39,25 @@ impl DrainOutcome {
 
 /// Counts the drain attempts whose outcome matches the predicate. Returns `None` if there were no
 /// attempts.
-pub fn count_drains(timeline: &RunTimeline, predicate: impl Fn(DrainOutcome) -> bool) -> Option<usize> {
+pub fn count_drains(
+    timeline: &RunTimeline,
+    predicate: impl Fn(DrainOutcome) -> bool,
+) -> Option<usize> {
     let matching = timeline.drains.iter().filter(|ended| predicate(**ended));
     (!timeline.drains.is_empty()).then(|| matching.count())
 }
 
 /// Counts the nodes that kept committing entries in the cell after a failed sync. Returns `None` if
 /// no sync failed or there are no samples.
-pub fn continued_after_sync_failure(samples: &[CommitSample], timeline: &RunTimeline) -> Option<usize> {
+pub fn continued_after_sync_failure(
+    samples: &[CommitSample],
+    timeline: &RunTimeline,
+) -> Option<usize> {
     let mut continued_after_sync_failure = 0;
     for unsynced in &timeline.sync_failures {
         let then = unsynced.from_us + STOPS_WITHIN_US..unsynced.until_us;
-        let seen = |sample: &&CommitSample| sample.node == unsynced.node && then.contains(&sample.at_us);
+        let seen =
+            |sample: &&CommitSample| sample.node == unsynced.node && then.contains(&sample.at_us);
         let mut committed = samples.iter().filter(seen).map(|sample| sample.committed);
         let first = committed.next()?;
         continued_after_sync_failure += usize::from(committed.next_back()? > first);
@@ -60,7 +67,11 @@ pub fn continued_after_sync_failure(samples: &[CommitSample], timeline: &RunTime
 
 /// Counts, for each group, the new leadership terms between the first fault and the end of the
 /// load. Re-election of the same node also counts.
-pub fn leaders_changed(led: &[LeaderObservation], timeline: &RunTimeline, lasted_us: u64) -> BTreeMap<String, usize> {
+pub fn leaders_changed(
+    led: &[LeaderObservation],
+    timeline: &RunTimeline,
+    lasted_us: u64,
+) -> BTreeMap<String, usize> {
     let began_us = timeline.rounds.first().map_or(0, |round| round.began_us);
     let mut changed = BTreeMap::<String, usize>::new();
     for leads in led {

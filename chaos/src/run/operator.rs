@@ -52,9 +52,12 @@ impl ScenarioRun<'_> {
     async fn replace_site(&mut self, site: &str) {
         let args = ["site", "replace", site, "--yes", "--wait", REPLACE_WAIT];
         let ended = self.command(&args).await;
-        self.record_event(format!("`antiphon site replace {site}` exit code: {ended:?}"));
+        self.record_event(format!(
+            "`antiphon site replace {site}` exit code: {ended:?}"
+        ));
         if ended != Some(0) {
-            let violation = format!("a single command did not replace {site}, exit code: {ended:?}");
+            let violation =
+                format!("a single command did not replace {site}, exit code: {ended:?}");
             self.report.violations_seen.push(violation);
         }
     }
@@ -76,7 +79,14 @@ impl ScenarioRun<'_> {
 
     async fn drain(&mut self, name: String) {
         let args = [
-            "node", "drain", &name, "--yes", "--spread", DRAIN_SPREAD, "--wait", DRAIN_WAIT,
+            "node",
+            "drain",
+            &name,
+            "--yes",
+            "--spread",
+            DRAIN_SPREAD,
+            "--wait",
+            DRAIN_WAIT,
         ];
         let outcome = DrainOutcome::from_exit_code(self.command(&args).await);
         self.record_event(format!("drain of {name}: {outcome:?}"));
@@ -99,7 +109,10 @@ impl ScenarioRun<'_> {
     /// not finish.
     async fn command(&self, args: &[&str]) -> Option<i32> {
         let addresses = self.injector.cluster.addresses().join(",");
-        let mut command = self.network.observer_placement().run(&self.options.antiphon);
+        let mut command = self
+            .network
+            .observer_placement()
+            .run(&self.options.antiphon);
         command.args(args).args(["--addr", &addresses]);
         command.stdin(Stdio::null()).kill_on_drop(true);
         let ended = timeout(COMMAND_TIMEOUT, command.output()).await;

@@ -60,8 +60,12 @@ impl ScenarioRun<'_> {
             }
             let data = self.injector.cluster.nodes[at].data.display().to_string();
             let what = format!("the files of {}", self.injector.cluster.nodes[at].name);
-            self.run_verify(&NodeLocation::default(), &what, &["verify", "--data", &data])
-                .await;
+            self.run_verify(
+                &NodeLocation::default(),
+                &what,
+                &["verify", "--data", &data],
+            )
+            .await;
         }
     }
 
@@ -69,7 +73,9 @@ impl ScenarioRun<'_> {
         let mut command = placement.run(&self.options.antiphon);
         command.args(args).stdin(Stdio::null()).kill_on_drop(true);
         match timeout(VERIFY_TIMEOUT, command.output()).await {
-            Ok(Ok(out)) if out.status.success() => self.report.proofs.push(format!("verified: {what}")),
+            Ok(Ok(out)) if out.status.success() => {
+                self.report.proofs.push(format!("verified: {what}"))
+            }
             Ok(Ok(out)) => {
                 let output = [out.stdout, out.stderr].concat();
                 let output = String::from_utf8_lossy(&output).trim().to_owned();

@@ -7,7 +7,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
-use runtime::Random;
+use platform::Random;
 
 /// Buffer size of one link: 110 ms of traffic at 1.2 Gbit/s.
 const LINK_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -124,7 +124,12 @@ impl Links {
     }
 
     /// Sends a packet over a link and returns its outcome.
-    pub fn send(&mut self, now_ns: u64, (from, to): (EndpointId, EndpointId), packet: Vec<u8>) -> PacketOutcome {
+    pub fn send(
+        &mut self,
+        now_ns: u64,
+        (from, to): (EndpointId, EndpointId),
+        packet: Vec<u8>,
+    ) -> PacketOutcome {
         let state = self.states.entry((from, to)).or_default();
         let outcome = state.outcome(now_ns, packet.len(), &self.random);
         if let PacketOutcome::Arrives(at_ns) = outcome {

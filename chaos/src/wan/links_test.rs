@@ -1,6 +1,6 @@
 //! Tests of the link model: delay, jitter, loss, bandwidth, cuts, buffer limits and determinism.
 
-use super::links::{PacketCounts, EndpointId, PacketOutcome, Link, Links};
+use super::links::{EndpointId, Link, Links, PacketCounts, PacketOutcome};
 
 const A: EndpointId = EndpointId(0);
 const B: EndpointId = EndpointId(1);
@@ -94,7 +94,10 @@ fn loss_rate_matches_setting() {
         ..delayed(1)
     });
     let outcomes = arrivals(&mut links, 10_000);
-    let lost = outcomes.iter().filter(|outcome| **outcome == PacketOutcome::Lost).count();
+    let lost = outcomes
+        .iter()
+        .filter(|outcome| **outcome == PacketOutcome::Lost)
+        .count();
     assert!((400..600).contains(&lost), "{lost} of 10,000");
     assert_eq!(
         links.counts(),
@@ -124,11 +127,17 @@ fn full_buffer_drops_packets_until_drained() {
     let mut links = links_with(delayed(1));
     let mebibyte = || vec![0; 1024 * 1024];
     for _ in 0..16 {
-        assert_eq!(links.send(0, (A, B), mebibyte()), PacketOutcome::Arrives(MS_NS));
+        assert_eq!(
+            links.send(0, (A, B), mebibyte()),
+            PacketOutcome::Arrives(MS_NS)
+        );
     }
     assert_eq!(links.send(0, (A, B), vec![1]), PacketOutcome::BufferFull);
     assert!(links.pop_arrived(MS_NS).is_some());
-    assert_eq!(links.send(0, (A, B), mebibyte()), PacketOutcome::Arrives(MS_NS));
+    assert_eq!(
+        links.send(0, (A, B), mebibyte()),
+        PacketOutcome::Arrives(MS_NS)
+    );
 }
 
 #[test]

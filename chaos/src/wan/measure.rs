@@ -38,7 +38,10 @@ pub fn round_trips(link: Link, packets: usize, seed: u64) -> anyhow::Result<Vec<
     switch.set(to, from, link);
     let echo_thread = spawn(other.path(), move || echo(packets))?;
     let probe_thread = spawn(one.path(), move || send_probes(packets))?;
-    let asked = probe_thread.join().ok().context("the sender thread panicked")?;
+    let asked = probe_thread
+        .join()
+        .ok()
+        .context("the sender thread panicked")?;
     let _answered = echo_thread.join();
     Ok(asked?)
 }

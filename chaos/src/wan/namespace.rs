@@ -72,7 +72,10 @@ impl Namespace {
             tun::enter(&path)?;
             tun::open(DEVICE)
         });
-        let opened = opened.join().ok().context("the thread that opens the TUN device panicked")?;
+        let opened = opened
+            .join()
+            .ok()
+            .context("the thread that opens the TUN device panicked")?;
         opened.with_context(|| format!("cannot create a TUN device in {}", self.name))
     }
 }
@@ -151,7 +154,11 @@ fn ip(words: &[&str]) -> anyhow::Result<()> {
         .context("cannot run `ip`; install iproute2")?;
     if !output.status.success() {
         let why = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-        bail!("`ip {}` failed with {}: {why}", words.join(" "), output.status);
+        bail!(
+            "`ip {}` failed with {}: {why}",
+            words.join(" "),
+            output.status
+        );
     }
     Ok(())
 }

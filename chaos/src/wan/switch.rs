@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tokio::time::Instant;
 
-use super::links::{PacketCounts, EndpointId, Link, Links};
+use super::links::{EndpointId, Link, Links, PacketCounts};
 
 /// The maximum size of an IP packet.
 const PACKET_BYTES_MAX: usize = 65_535;
@@ -167,9 +167,7 @@ impl SwitchLoop {
             return;
         };
         let now_ns = self.now_ns();
-        self.links
-            .lock()
-            .send(now_ns, (from, *to), packet.to_vec());
+        self.links.lock().send(now_ns, (from, *to), packet.to_vec());
     }
 }
 

@@ -1,0 +1,240 @@
+//! The load generator: chatting customers, waiting customers and agents, each on the client runtime
+//! of their site.
+//!
+//! Messages come from real dialogues, with the sender and a timestamp appended to make each one
+//! unique. When a fault is injected, every customer calls immediately instead of finishing their
+//! pause, so that the whole outage is observed. Calls are made and recorded by `sim::load` and
+//! measured by `metrics`.
+
+mod agents;
+mod customers;
+mod script;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::bail;
+use platform::Task;
+use sim::checker::Checker;
+use sim::checker::history::Outcome;
+use sim::load::{
+    ClientCtx, ClientProfile, RoutingParams, WorkloadState, agent_name, render_routing_config,
+};
+use tokio::sync::watch;
+use tokio::time::{Instant, interval, timeout_at};
+
+use crate::client_runtime::ClientRuntime;
+use crate::scenario::Scenario;
+use script::Scripts;
+pub use script::{Dialogues, read};
+
+/// Time allowed for opening hundreds of conversations over slow links on a busy machine.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(120);
+/// Time allowed for in-flight calls to finish at the end: the 15 s call budget plus a margin.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(25);
+/// Interval between progress checks.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The offer timeout in seconds. It is long, like the other timeouts here, so that first offers do
+/// not expire.
+const OFFER_S: u64 = 60;
+
+/// The dialogue scripts and control signals that all clients of a run share.
+#[derive(Clone)]
+struct LoadSignals {
+    scripts: Arc<Scripts>,
+    /// Incremented on each fault.
+    faults: watch::Receiver<u64>,
+    /// Set when the load stops.
+    stop: watch::Receiver<bool>,
+}
+
+/// All simulated customers and agents of a run.
+pub struct LoadGenerator {
+    shared: WorkloadState,
+    signals: LoadSignals,
+    signal_fault: watch::Sender<u64>,
+    stop: watch::Sender<bool>,
+    customers: Vec<Task<()>>,
+    agents: Vec<Task<()>>,
+}
+
+/// Returns the routing configuration for a scenario, as TOML.
+pub fn routing_config(scenario: &Scenario) -> String {
+    let sites: Vec<&str> = scenario.sites.iter().map(String::as_str).collect();
+    let capacity = scenario.load.per_agent * 25;
+    let queued = scenario.load.waiting + scenario.load.leaving;
+    render_routing_config(&RoutingParams {
+        sites: &sites,
+        offer_s: OFFER_S,
+        agents: scenario.agents(),
+        capacity: [capacity, capacity],
+        waiting_max: queued.max(100),
+        abandon_timeout: &format!("{}s", scenario.load.gone_s),
+    })
+}
+
+impl LoadGenerator {
+    /// Creates a load generator without any clients.
+    pub fn new(scenario: &Scenario, checker: &Checker, dialogues: &Dialogues) -> Self {
+        let (signal_fault, pulses) = watch::channel(0);
+        let (stop, stops) = watch::channel(false);
+        Self {
+            shared: WorkloadState::new(checker, scenario.load.pause_ms),
+            signals: LoadSignals {
+                scripts: Arc::new(Scripts::new(dialogues)),
+                faults: pulses,
+                stop: stops,
+            },
+            signal_fault,
+            stop,
+            customers: Vec::new(),
+            agents: Vec::new(),
+        }
+    }
+
+    /// Returns the state that all clients share, for use by the final readers.
+    pub fn shared(&self) -> &WorkloadState {
+        &self.shared
+    }
+
+    /// Ramps up the load: agents sign in, active customers open conversations and are accepted, and
+    /// then the remaining customers queue.
+    ///
+    /// `addresses` lists the nodes for each site, nearest first. `leader` is the only address that
+    /// the `loyal` customers know.
+    ///
+    /// # Errors
+    /// Fails if the clients are not all connected in time.
+    pub async fn ramp_up(
+        &mut self,
+        scenario: &Scenario,
+        runtimes: &[ClientRuntime],
+        addresses: &[Vec<String>],
+        leader: &str,
+    ) -> anyhow::Result<()> {
+        let sites = &scenario.sites;
+        for (at, site) in sites.iter().enumerate() {
+            for number in 0..scenario.agents() {
+                let ctx = self.ctx(
+                    &runtimes[at],
+                    &addresses[at],
+                    (&agent_name(site, number), ClientProfile::NoRetry),
+                );
+                let task = agents::run(ctx, self.signals.clone());
+                self.agents
+                    .push(runtimes[at].executor().spawn("agent", task));
+            }
+        }
+        let load = &scenario.load;
+        let everywhere = (sites.as_slice(), runtimes, addresses);
+        let only_leader = vec![vec![leader.to_owned()]; sites.len()];
+        self.add(("talk", load.active, ClientProfile::NoRetry), everywhere);
+        self.add(
+            ("loyal", load.loyal, ClientProfile::Sticky),
+            (sites, runtimes, &only_leader),
+        );
+        self.add(("pass", load.passing, ClientProfile::NoRetry), everywhere);
+        let talking = load.active + load.loyal + load.passing;
+        self.wait_for_calls("accept", talking).await?;
+        self.add(("wait", load.waiting, ClientProfile::NoRetry), everywhere);
+        self.wait_for_calls("open", talking + load.waiting).await?;
+        // These queue behind the waiting customers, so no queue position changes when they
+        // disconnect.
+        self.add(("leave", load.leaving, ClientProfile::NoRetry), everywhere);
+        self.wait_for_calls("open", talking + load.waiting + load.leaving)
+            .await
+    }
+
+    /// Starts `count` customers of one kind, distributed round-robin over the sites.
+    fn add(
+        &mut self,
+        (kind, count, temper): (&str, usize, ClientProfile),
+        (sites, runtimes, addresses): (&[String], &[ClientRuntime], &[Vec<String>]),
+    ) {
+        for number in 0..count {
+            let at = number % sites.len();
+            let (site, signals) = (&sites[at], self.signals.clone());
+            let name = format!("{kind}-{site}-{number}");
+            // Except for `pass` customers, all use the channel account of the site that the faults
+            // target, wherever they are located.
+            let home = if kind == "pass" { site } else { &sites[0] };
+            let site = home.clone();
+            let ctx = self.ctx(&runtimes[at], &addresses[at], (&name, temper));
+            self.signals.scripts.assign(&name, number);
+            let lane = runtimes[at].executor();
+            self.customers.push(match kind {
+                "wait" => lane.spawn("customer", customers::wait(ctx, site, signals)),
+                "leave" => lane.spawn("customer", customers::leave(ctx, site, signals)),
+                "pass" => lane.spawn("customer", customers::visit_briefly(ctx, site, signals)),
+                _ => lane.spawn("customer", customers::talk(ctx, site, signals)),
+            });
+        }
+    }
+
+    fn ctx(
+        &self,
+        client_runtime: &ClientRuntime,
+        addresses: &[String],
+        who: (&str, ClientProfile),
+    ) -> ClientCtx {
+        ClientCtx::new(client_runtime.env(), addresses, &self.shared, who)
+    }
+
+    /// Waits until `wanted` calls of the given operation have succeeded.
+    async fn wait_for_calls(&self, op: &str, wanted: usize) -> anyhow::Result<()> {
+        let deadline = Instant::now() + OPEN_TIMEOUT;
+        let mut ticker = interval(POLL_INTERVAL);
+        loop {
+            ticker.tick().await;
+            let done = self.shared.checker.history(|history| {
+                let calls = history.calls().iter();
+                calls
+                    .filter(|call| call.op == op && call.outcome == Outcome::Ok)
+                    .count()
+            });
+            if done >= wanted {
+                return Ok(());
+            }
+            if Instant::now() >= deadline {
+                bail!("only {done} of {wanted} `{op}` calls succeeded within {OPEN_TIMEOUT:?}");
+            }
+        }
+    }
+
+    /// Signals a fault, so that every customer calls immediately.
+    pub fn signal_fault(&self) {
+        self.signal_fault.send_modify(|count| *count += 1);
+    }
+
+    /// Stops all clients after their in-flight calls. Returns the number of clients that did not
+    /// stop in time.
+    pub async fn shutdown(&mut self) -> usize {
+        self.shared.wind_down();
+        self.stop.send_replace(true);
+        let deadline = Instant::now() + CLOSE_TIMEOUT;
+        let mut left = 0;
+        // Stop customers first. It does not matter if their last messages get no reply.
+        for mut task in self.customers.drain(..).chain(self.agents.drain(..)) {
+            if timeout_at(deadline, &mut task).await.is_err() {
+                task.abort();
+                left += 1;
+            }
+        }
+        left
+    }
+}
+
+impl LoadSignals {
+    fn is_stopped(&self) -> bool {
+        *self.stop.borrow()
+    }
+
+    /// Waits until a new fault is signaled or the load stops.
+    async fn fault_or_stop(&mut self) {
+        tokio::select! {
+            biased;
+            _ = self.stop.wait_for(|stop| *stop) => {}
+            _ = self.faults.changed() => {}
+        }
+    }
+}

@@ -1,0 +1,374 @@
+//! Converts customer and agent requests into ACD commands.
+//!
+//! The same request always produces the same command, so the ACD can recognize a retry. Heartbeats
+//! and indicators are not logged; `leader` handles them directly.
+
+use std::str::FromStr;
+
+use acd::command::{
+    Accept, Actor, AgentStatus, AgentTarget, ClientInstance, Close, Command, Decline, LogIn,
+    LogOut, Note, OfferRef, Open, OwnerAction, Rate, Send, SetStatus, Transfer, TransferTarget,
+};
+use proto_api::v1::agent_session_request::Request;
+use proto_api::v1::{
+    CloseRequest, EndConversationRequest, LogInRequest, OpenRequest, RateRequest, Refusal,
+    SendRequest, TransferConversationRequest, transfer_conversation_request,
+};
+use types::ids::{
+    AgentId, Body, ConversationId, DeviceId, IdError, LogIndex, OwnerEpoch, Session, SiteId,
+    StaffId,
+};
+use types::routing_config::CustomerAttribute;
+
+use crate::errors::field_invalid;
+use crate::validate;
+
+/// Parses a required name, reporting errors against `field`.
+pub(super) fn parse_field<T: FromStr<Err = IdError>>(
+    field: &'static str,
+    text: &str,
+) -> Result<T, Refusal> {
+    text.parse().map_err(|error| field_invalid(field, error))
+}
+
+/// Parses an optional name. Returns `None` if `text` is empty.
+fn parse_optional<T: FromStr<Err = IdError>>(
+    field: &'static str,
+    text: &str,
+) -> Result<Option<T>, Refusal> {
+    if text.is_empty() {
+        Ok(None)
+    } else {
+        parse_field(field, text).map(Some)
+    }
+}
+
+/// Parses an agent name.
+pub fn agent_name(text: &str) -> Result<AgentId, Refusal> {
+    parse_field("agent", text)
+}
+
+fn instance(device_id: &str, counter: u64) -> Result<Option<ClientInstance>, Refusal> {
+    let device: Option<DeviceId> = parse_optional("device_id", device_id)?;
+    Ok(device.map(|device| ClientInstance { device, counter }))
+}
+
+/// Builds the command that opens a conversation. `site` is the site of the edge that received the
+/// request.
+pub fn open(request: OpenRequest, site: &str) -> Result<Open, Refusal> {
+    validate::open(&request)?;
+    let given = request.attributes.iter().map(attribute);
+    let attributes = given.collect::<Result<Vec<_>, Refusal>>()?;
+    Ok(Open {
+        request_id: validate::parse_request_id(&request.request_id)?,
+        account: parse_field("account", &request.account)?,
+        customer: parse_field("customer", &request.customer)?,
+        display_name: request.display_name,
+        site: parse_field::<SiteId>("site", site)?,
+        queue: parse_optional("queue", &request.queue)?,
+        language: parse_optional("language", &request.language)?,
+        topics: request.topics,
+        attributes,
+        boost_ms: 0,
+        bot_first: false,
+        body: if request.text.is_empty() {
+            None
+        } else {
+            Some(Body::plaintext(&request.text))
+        },
+        sent_ms: request.sent_ms,
+        instance: instance(&request.device_id, request.device_counter)?,
+        previous: None,
+        last_agent: None,
+        staffed_elsewhere: false,
+        cleared_by_cell: None,
+        closed: None,
+        intake_matches: None,
+        hook_result: None,
+    })
+}
+
+fn attribute(given: &proto_api::v1::CustomerAttribute) -> Result<CustomerAttribute, Refusal> {
+    Ok(CustomerAttribute {
+        name: parse_field("attributes", &given.name)?,
+        value: given.value.as_str().into(),
+    })
+}
+
+/// Builds the command that adds a customer message to `conversation`.
+pub fn send(request: &SendRequest, conversation: ConversationId) -> Result<Command, Refusal> {
+    validate::text(&request.text)?;
+    Ok(Command::Send(Send {
+        conversation,
+        request_id: validate::parse_request_id(&request.request_id)?,
+        author: Actor::Customer,
+        body: Body::plaintext(&request.text),
+        sent_ms: request.sent_ms,
+        instance: instance(&request.device_id, request.device_counter)?,
+    }))
+}
+
+/// Builds the command for a customer closing a conversation.
+pub fn close(request: CloseRequest) -> Result<Command, Refusal> {
+    validate::close(&request)?;
+    Ok(Command::Close(Close {
+        conversation: validate::conversation(&request.conversation_id)?,
+        request_id: validate::parse_request_id(&request.request_id)?,
+        by: Actor::Customer,
+        reason: request.reason,
+        wrap_up: false,
+    }))
+}
+
+/// Builds the command for a supervisor ending a conversation.
+pub fn end(request: EndConversationRequest) -> Result<Command, Refusal> {
+    Ok(Command::Close(Close {
+        conversation: validate::conversation(&request.conversation_id)?,
+        request_id: validate::parse_request_id(&request.request_id)?,
+        by: Actor::Supervisor {
+            supervisor: parse_field::<StaffId>("staff", &request.supervisor)?,
+        },
+        reason: request.reason,
+        wrap_up: false,
+    }))
+}
+
+/// Builds the command for a customer rating a conversation.
+pub fn rate(request: RateRequest) -> Result<Command, Refusal> {
+    validate::rate(&request)?;
+    Ok(Command::Rate(Rate {
+        conversation: validate::conversation(&request.conversation_id)?,
+        request_id: validate::parse_request_id(&request.request_id)?,
+        score: request.score,
+        comment: request.comment,
+    }))
+}
+
+/// Builds the command that logs in an agent's device. `site` is the site of the edge that received
+/// the request.
+pub fn log_in(request: &LogInRequest, site: &str) -> Result<LogIn, Refusal> {
+    Ok(LogIn {
+        agent: agent_name(&request.agent)?,
+        request_id: validate::parse_request_id(&request.request_id)?,
+        device: parse_field("device_id", &request.device_id)?,
+        session: if request.session == 0 {
+            None
+        } else {
+            Some(Session(request.session))
+        },
+        status: agent_status(request.status.as_ref()),
+        site: parse_field("site", site)?,
+        placement: LogIndex(0),
+    })
+}
+
+/// The agent performing an action, taken from the stream or, for a unary call, from the request.
+#[derive(Debug, Clone)]
+pub struct AgentIdentity {
+    /// The ID of the agent.
+    pub agent: AgentId,
+    /// The session to use if the action does not specify one.
+    pub session: Session,
+}
+
+impl AgentIdentity {
+    fn session(&self, given: u64) -> Session {
+        if given == 0 {
+            self.session
+        } else {
+            Session(given)
+        }
+    }
+
+    fn actor(&self, session: u64, owner_epoch: u64) -> Actor {
+        Actor::Agent {
+            agent: self.agent.clone(),
+            session: self.session(session),
+            owner_epoch: OwnerEpoch(owner_epoch),
+        }
+    }
+
+    fn offer(&self, session: u64, offer_id: &str) -> Result<OfferRef, Refusal> {
+        Ok(OfferRef {
+            offer: validate::offer(offer_id)?,
+            agent: self.agent.clone(),
+            session: self.session(session),
+        })
+    }
+}
+
+/// Converts an agent action into a command. Returns `None` for heartbeats and indicators, which are
+/// not logged.
+///
+/// `current_status` returns the agent's current status. It is used to cancel a pending next status.
+pub fn action(
+    request: &Request,
+    identity: &AgentIdentity,
+    current_status: impl FnOnce() -> AgentStatus,
+) -> Result<Option<Command>, Refusal> {
+    validate::action(request)?;
+    let command = match request {
+        Request::Hello(_) => {
+            return Err(field_invalid(
+                "request",
+                "must be an agent action, not a login",
+            ));
+        }
+        Request::Heartbeat(_) | Request::Indicator(_) => return Ok(None),
+        Request::AckOffer(_) | Request::Accept(_) | Request::Decline(_) => {
+            offer_action(request, identity)?
+        }
+        Request::SetStatus(action) => {
+            let choice = agent_status(action.status.as_ref());
+            Command::SetStatus(status_change(
+                identity,
+                &action.request_id,
+                action.session,
+                choice,
+            )?)
+        }
+        Request::SetNextStatus(action) => {
+            let choice = action
+                .status
+                .as_ref()
+                .map_or_else(current_status, |choice| agent_status(Some(choice)));
+            Command::SetNextStatus(status_change(
+                identity,
+                &action.request_id,
+                action.session,
+                choice,
+            )?)
+        }
+        Request::LogOut(action) => Command::LogOut(LogOut {
+            agent: identity.agent.clone(),
+            request_id: validate::parse_request_id(&action.request_id)?,
+            session: identity.session(action.session),
+            device: parse_optional("device_id", &action.device_id)?,
+        }),
+        _ => conversation_action(request, identity)?,
+    };
+    Ok(Some(command))
+}
+
+/// Converts an action on an offer: accept, decline or acknowledge.
+fn offer_action(request: &Request, identity: &AgentIdentity) -> Result<Command, Refusal> {
+    let command = match request {
+        Request::Accept(action) => Command::Accept(Accept {
+            request_id: validate::parse_request_id(&action.request_id)?,
+            offer: identity.offer(action.session, &action.offer_id)?,
+            owner_epoch: OwnerEpoch(action.owner_epoch),
+        }),
+        Request::Decline(action) => Command::Decline(Decline {
+            request_id: validate::parse_request_id(&action.request_id)?,
+            offer: identity.offer(action.session, &action.offer_id)?,
+            reason: action.reason.clone(),
+        }),
+        Request::AckOffer(action) => {
+            Command::AckOffer(identity.offer(action.session, &action.offer_id)?)
+        }
+        _ => return Err(field_invalid("request", "is not an action on an offer")),
+    };
+    Ok(command)
+}
+
+/// Converts an action by the assignee on a conversation.
+fn conversation_action(request: &Request, identity: &AgentIdentity) -> Result<Command, Refusal> {
+    macro_rules! owner_action {
+        ($kind:ident, $action:expr) => {
+            Command::$kind(OwnerAction {
+                conversation: validate::conversation(&$action.conversation_id)?,
+                request_id: validate::parse_request_id(&$action.request_id)?,
+                by: identity.actor($action.session, $action.owner_epoch),
+            })
+        };
+    }
+    let command = match request {
+        Request::Reply(action) => Command::Send(Send {
+            conversation: validate::conversation(&action.conversation_id)?,
+            request_id: validate::parse_request_id(&action.request_id)?,
+            author: identity.actor(action.session, action.owner_epoch),
+            body: Body::plaintext(&action.text),
+            sent_ms: action.sent_ms,
+            instance: None,
+        }),
+        Request::Note(action) => Command::Note(Note {
+            conversation: validate::conversation(&action.conversation_id)?,
+            request_id: validate::parse_request_id(&action.request_id)?,
+            author: identity.actor(action.session, action.owner_epoch),
+            body: Body::plaintext(&action.text),
+        }),
+        Request::Hold(action) => owner_action!(Hold, action),
+        Request::Resume(action) => owner_action!(Resume, action),
+        Request::FinishWrapUp(action) => owner_action!(FinishWrapUp, action),
+        Request::Transfer(action) => transfer(action, identity)?,
+        Request::Close(action) => Command::Close(Close {
+            conversation: validate::conversation(&action.conversation_id)?,
+            request_id: validate::parse_request_id(&action.request_id)?,
+            by: identity.actor(action.session, action.owner_epoch),
+            reason: action.reason.clone(),
+            wrap_up: action.wrap_up,
+        }),
+        _ => {
+            return Err(field_invalid(
+                "request",
+                "is not an action on a conversation",
+            ));
+        }
+    };
+    Ok(command)
+}
+
+fn transfer(
+    action: &TransferConversationRequest,
+    identity: &AgentIdentity,
+) -> Result<Command, Refusal> {
+    let target = match &action.target {
+        Some(transfer_conversation_request::Target::ToAgent(agent)) => TransferTarget::Agent(
+            AgentTarget::new(parse_field("to_agent", agent)?, action.wait),
+        ),
+        Some(transfer_conversation_request::Target::ToQueue(queue)) => {
+            TransferTarget::Queue(parse_field("to_queue", queue)?)
+        }
+        None => return Err(field_invalid("target", IdError::Empty)),
+    };
+    Ok(Command::Transfer(Transfer {
+        conversation: validate::conversation(&action.conversation_id)?,
+        request_id: validate::parse_request_id(&action.request_id)?,
+        by: identity.actor(action.session, action.owner_epoch),
+        target,
+        note: if action.note.is_empty() {
+            None
+        } else {
+            Some(Body::plaintext(&action.note))
+        },
+    }))
+}
+
+fn status_change(
+    identity: &AgentIdentity,
+    request_id: &str,
+    session: u64,
+    agent_status: AgentStatus,
+) -> Result<SetStatus, Refusal> {
+    Ok(SetStatus {
+        agent: identity.agent.clone(),
+        request_id: validate::parse_request_id(request_id)?,
+        session: Some(identity.session(session)),
+        supervisor: None,
+        status: agent_status,
+        reason: String::new(),
+    })
+}
+
+/// Converts an agent status. A missing status means not ready.
+pub(super) fn agent_status(agent_status: Option<&proto_api::v1::AgentStatus>) -> AgentStatus {
+    match agent_status {
+        Some(agent_status) if agent_status.ready => AgentStatus::Ready,
+        Some(agent_status) => AgentStatus::NotReady {
+            reason: agent_status.reason.clone(),
+        },
+        None => AgentStatus::NotReady {
+            reason: String::new(),
+        },
+    }
+}

@@ -1,0 +1,196 @@
+//! Converts transcript items and internal notes into API messages.
+//!
+//! Every item is returned, even if its text cannot be decoded. `leader` determines the delivery
+//! order.
+
+use std::collections::BTreeMap;
+
+use acd::conversation::Conversation;
+use acd::transcript::{
+    Author as By, HoldReason, Item, ItemKind, Message, RemarkItem, RequeueReason,
+};
+use proto_api::v1::author::Kind;
+use proto_api::v1::conversation_change::Kind as ChangeKind;
+use proto_api::v1::{self as api, Author, ConversationChange, InternalNote};
+use types::ids::{AgentId, Body};
+
+/// Caches the display names of a conversation's authors for one stream or listing.
+pub(crate) struct AuthorCache {
+    customer: Author,
+    agents: BTreeMap<AgentId, String>,
+}
+
+impl AuthorCache {
+    /// Creates a cache that contains the conversation's customer.
+    pub(crate) fn for_conversation(conversation: &Conversation) -> Self {
+        let customer = Author {
+            kind: Kind::Customer.into(),
+            name: conversation.customer.to_string(),
+            display_name: conversation.display_name.to_string(),
+        };
+        Self {
+            customer,
+            agents: BTreeMap::new(),
+        }
+    }
+
+    /// Converts an author. `look_up` is called once per agent to get the display name.
+    pub(crate) fn author(&mut self, by: &By, look_up: impl FnOnce(&AgentId) -> String) -> Author {
+        match by {
+            By::Customer => self.customer.clone(),
+            By::Agent(agent) => {
+                let display_name = match self.agents.get(agent) {
+                    Some(name) => name.clone(),
+                    None => self
+                        .agents
+                        .entry(agent.clone())
+                        .or_insert_with(|| look_up(agent))
+                        .clone(),
+                };
+                Author {
+                    kind: Kind::Agent.into(),
+                    name: agent.to_string(),
+                    display_name,
+                }
+            }
+            By::Bot => Author {
+                kind: Kind::Bot.into(),
+                ..Author::default()
+            },
+            By::Supervisor(staff) => Author {
+                kind: Kind::Supervisor.into(),
+                name: staff.to_string(),
+                display_name: staff.to_string(),
+            },
+            By::System => Author {
+                kind: Kind::System.into(),
+                ..Author::default()
+            },
+        }
+    }
+}
+
+/// Converts a transcript item into its API form.
+pub(crate) fn item(
+    item: &Item,
+    speakers: &mut AuthorCache,
+    look_up: impl FnOnce(&AgentId) -> String,
+) -> api::TranscriptItem {
+    use api::transcript_item::Content;
+    let content = match &item.kind {
+        ItemKind::Message(message) => Content::Message(self::message(message, speakers, look_up)),
+        kind => Content::Change(change(kind, speakers, look_up)),
+    };
+    api::TranscriptItem {
+        sequence: item.sequence.0,
+        at_ms: item.at.0,
+        wall_ms: item.wall_ms,
+        content: Some(content),
+    }
+}
+
+fn message(
+    message: &Message,
+    speakers: &mut AuthorCache,
+    look_up: impl FnOnce(&AgentId) -> String,
+) -> api::Message {
+    api::Message {
+        request_id: message.id.to_string(),
+        author: Some(speakers.author(&message.author, look_up)),
+        text: text(&message.body),
+        sent_ms: message.sent_ms,
+    }
+}
+
+fn change(
+    kind: &ItemKind,
+    speakers: &mut AuthorCache,
+    look_up: impl FnOnce(&AgentId) -> String,
+) -> ConversationChange {
+    let change = |kind: ChangeKind, text: String| ConversationChange {
+        kind: kind.into(),
+        text,
+        ..ConversationChange::default()
+    };
+    match kind {
+        // Unreachable: `item` handles messages itself.
+        ItemKind::Message(_) => ConversationChange::default(),
+        ItemKind::Joined {
+            agent,
+            display_name,
+        } => {
+            let by = Author {
+                kind: Kind::Agent.into(),
+                name: agent.to_string(),
+                display_name: display_name.to_string(),
+            };
+            ConversationChange {
+                by: Some(by),
+                ..change(ChangeKind::Joined, String::new())
+            }
+        }
+        ItemKind::Requeued { reason } => change(
+            ChangeKind::Requeued,
+            requeue_reason_text(*reason).to_owned(),
+        ),
+        ItemKind::Held { reason } => change(ChangeKind::Held, hold_reason_text(*reason).to_owned()),
+        ItemKind::Resumed => change(ChangeKind::Resumed, String::new()),
+        ItemKind::TransferredToQueue { queue } => {
+            change(ChangeKind::Transferred, queue.to_string())
+        }
+        ItemKind::TransferredToAgent { agent } => {
+            let by = speakers.author(&By::Agent(agent.clone()), look_up);
+            change(ChangeKind::Transferred, by.display_name)
+        }
+        ItemKind::Continued { to } => ConversationChange {
+            conversation_id: to.to_string(),
+            ..change(ChangeKind::Continued, String::new())
+        },
+        ItemKind::Notice { text, .. } => change(ChangeKind::Notice, text.to_string()),
+        ItemKind::Closed { by, .. } => ConversationChange {
+            by: Some(speakers.author(by, look_up)),
+            ..change(ChangeKind::Closed, String::new())
+        },
+    }
+}
+
+/// Converts an internal note, which only agents and supervisors see, into its API form.
+pub(crate) fn note(
+    note: &RemarkItem,
+    speakers: &mut AuthorCache,
+    look_up: impl FnOnce(&AgentId) -> String,
+) -> InternalNote {
+    InternalNote {
+        number: note.number,
+        after_sequence: note.after.0,
+        at_ms: note.at.0,
+        wall_ms: note.wall_ms,
+        author: Some(speakers.author(&note.author, look_up)),
+        text: text(&note.body),
+    }
+}
+
+/// Decodes a message body. Bytes that are not valid UTF-8 (for example, because the encryption key
+/// is gone) become replacement characters.
+fn text(body: &Body) -> String {
+    String::from_utf8_lossy(&body.bytes).into_owned()
+}
+
+fn requeue_reason_text(reason: RequeueReason) -> &'static str {
+    match reason {
+        RequeueReason::AgentLost => "agent disconnected",
+        RequeueReason::AgentLeft => "agent logged out",
+        RequeueReason::NoFirstReply => "no first response",
+        RequeueReason::AgentBusy => "agent busy",
+        RequeueReason::Quarantined => "quarantined",
+        RequeueReason::BySupervisor => "by a supervisor",
+    }
+}
+
+fn hold_reason_text(reason: HoldReason) -> &'static str {
+    match reason {
+        HoldReason::ByAgent => "by the agent",
+        HoldReason::CustomerSilent => "customer idle",
+        HoldReason::AgentLost => "agent disconnected",
+    }
+}

@@ -1,0 +1,261 @@
+//! Converts routing decisions into their API form.
+//!
+//! Each decision names the rule that applied, the actor that made it, and why other agents were
+//! excluded. The decisions themselves are made by the ACD.
+
+use acd::cell_selection::{AgentQuery, CellLoadSample, CellSelection, SkipReason};
+use acd::routing_decisions::{
+    Exclusion, RankMetric, RankedCandidate, RoutingDecision, RoutingMethod,
+};
+use acd::transcript::Author as By;
+use proto_api::v1::author::Kind;
+use proto_api::v1::{self as api, Author};
+use types::ids::{CellId, CellTime, LogIndex};
+use types::routing_config::Strategy;
+
+/// Looks up the display name of a cell.
+pub(crate) type CellNameFn<'n> = &'n dyn Fn(CellId) -> String;
+
+/// Converts a routing decision into the form shown to supervisors.
+pub(crate) fn routing_decision(
+    routing_decision: &RoutingDecision,
+    names: CellNameFn<'_>,
+) -> api::RoutingDecision {
+    let excluded = routing_decision
+        .excluded
+        .iter()
+        .map(|(agent, why)| api::ExcludedAgent {
+            agent: agent.to_string(),
+            reason: exclusion_text(*why).to_owned(),
+        });
+    let considered = routing_decision.considered.iter();
+    let considered = considered.map(|one| api::AgentConsidered {
+        agent: one.agent.to_string(),
+        reason: candidate_text(one, routing_decision.at),
+    });
+    let ordered = routing_decision.directive.as_deref();
+    let to = ordered.and_then(|order| order.to.as_ref());
+    api::RoutingDecision {
+        log_index: routing_decision.index.0,
+        at_ms: routing_decision.at.0,
+        routing_config_version: routing_decision.config_version.0,
+        decision: decision_name(routing_decision.method).to_owned(),
+        agent: routing_decision
+            .chosen
+            .as_ref()
+            .map(ToString::to_string)
+            .unwrap_or_default(),
+        rule: rule_text(routing_decision.method).to_owned(),
+        candidates: routing_decision.candidates,
+        considered: considered.collect(),
+        excluded: excluded.collect(),
+        excluded_omitted: routing_decision.excluded_more,
+        waited_ms: routing_decision.waited_ms,
+        outcome: routing_decision
+            .outcome
+            .map_or("", |outcome| outcome.as_str())
+            .to_owned(),
+        decline_reason: routing_decision
+            .declined
+            .as_deref()
+            .unwrap_or_default()
+            .to_owned(),
+        by: ordered
+            .filter(|order| order.by != By::System)
+            .map(|order| author(&order.by)),
+        reason: ordered.map_or("", |order| &order.reason).to_owned(),
+        to_queue: to.map(ToString::to_string).unwrap_or_default(),
+        overflow_level: routing_decision.overflow_steps.into(),
+        cells: routing_decision
+            .selection
+            .iter()
+            .flat_map(|one| cells(one, names))
+            .collect(),
+        cells_omitted: routing_decision
+            .selection
+            .as_ref()
+            .map_or(0, |one| one.more),
+    }
+}
+
+/// Describes the values by which the routing strategy ranked an available agent.
+fn candidate_text(one: &RankedCandidate, at: CellTime) -> String {
+    let since = seconds(at.since_ms(one.idle_since));
+    let idle = match one.count {
+        0 => format!("idle for {since}"),
+        count => format!("{count} active, last conversation ended {since} ago"),
+    };
+    match one.metric {
+        RankMetric::Idle => idle,
+        RankMetric::Load { used, capacity } => {
+            format!(
+                "{used} of {capacity} capacity units in use, last conversation ended {since} ago"
+            )
+        }
+        RankMetric::LastOffer(LogIndex(0)) => "no previous offer".to_owned(),
+        RankMetric::LastOffer(index) => format!("last offer at log index {}", index.0),
+        RankMetric::Levels(levels) => format!("total skill level {levels}, {idle}"),
+        RankMetric::Tier(tier) => format!("tier {tier}, {idle}"),
+        RankMetric::Weighted(counted_ms) => {
+            let now_ms = i64::try_from(at.0).unwrap_or(i64::MAX);
+            let for_s = now_ms.saturating_sub(counted_ms) / 1_000;
+            format!("weighted idle time {for_s} s")
+        }
+    }
+}
+
+/// Converts the cells that were considered for a remote agent request, starting with the chosen
+/// one.
+fn cells(choice: &CellSelection, names: CellNameFn<'_>) -> Vec<api::CellConsidered> {
+    let chosen = choice.chosen();
+    let cells = choice.cells.iter().map(|sample| api::CellConsidered {
+        cell: names(sample.cell),
+        requested: chosen == Some(sample.cell),
+        reason: match choice.query.skip_reason(sample) {
+            Some(why) => skip_reason_text(why, sample, &choice.query),
+            None => eligible_cell_text(sample, &choice.query),
+        },
+        idle_capacity: sample.idle,
+        report_age_ms: sample.age_ms,
+        cost_ms: sample.cost_ms,
+    });
+    cells.collect()
+}
+
+/// Describes the availability and cost of an eligible cell, which determine its rank.
+fn eligible_cell_text(sample: &CellLoadSample, query: &AgentQuery) -> String {
+    let known = match sample.queue.filter(|_| query.queued) {
+        Some(ahead) if ahead.priority.is_some_and(|first| query.priority < first) => {
+            "no idle agents, head of queue had lower priority".to_owned()
+        }
+        Some(ahead) => format!(
+            "no idle agents, head of queue had waited {}",
+            seconds(ahead.waited_ms)
+        ),
+        None => format!("{} idle", sample.idle),
+    };
+    match sample.cost_ms {
+        0 => known,
+        cost_ms => format!("{known}, cost {}", seconds(cost_ms)),
+    }
+}
+
+fn skip_reason_text(why: SkipReason, sample: &CellLoadSample, query: &AgentQuery) -> String {
+    match why {
+        SkipReason::Residency => "excluded by data residency".to_owned(),
+        SkipReason::NoRecentReport => "unreachable".to_owned(),
+        SkipReason::NoIdleAgent => "no idle agents".to_owned(),
+        SkipReason::BackingOff => "backing off after repeated refusals".to_owned(),
+        SkipReason::TooCostly => {
+            let (cost, worth) = (seconds(sample.cost_ms), seconds(query.max_cost_ms));
+            format!("cost {cost}, compared with a local wait of {worth}")
+        }
+        SkipReason::NoEligibleAgent => "no eligible agents".to_owned(),
+        SkipReason::QueueFull => "too many remote requests already queued".to_owned(),
+        SkipReason::NotSooner => "queue is no shorter".to_owned(),
+    }
+}
+
+fn seconds(ms: u64) -> String {
+    format!("{} s", ms.div_ceil(1_000))
+}
+
+/// Converts the actor that made a decision. Names are the IDs from the routing configuration.
+fn author(by: &By) -> Author {
+    let of = |kind: Kind, name: String| Author {
+        kind: kind.into(),
+        display_name: name.clone(),
+        name,
+    };
+    match by {
+        By::Customer => of(Kind::Customer, String::new()),
+        By::Agent(agent) => of(Kind::Agent, agent.to_string()),
+        By::Bot => of(Kind::Bot, String::new()),
+        By::Supervisor(staff) => of(Kind::Supervisor, staff.to_string()),
+        By::System => of(Kind::System, String::new()),
+    }
+}
+
+fn decision_name(found: RoutingMethod) -> &'static str {
+    match found {
+        RoutingMethod::ByStrategy(_) | RoutingMethod::RemoteCell(_) => "offered",
+        RoutingMethod::Preferred => "preferred",
+        RoutingMethod::Named | RoutingMethod::ToQueue => "transferred",
+        RoutingMethod::Assigned => "assigned",
+        RoutingMethod::ToPersonalQueue => "kept",
+        RoutingMethod::Requeued => "requeued",
+        RoutingMethod::Unquarantined => "released",
+        RoutingMethod::Ended => "ended",
+        RoutingMethod::ByFirstMessage => "sorted",
+        RoutingMethod::UnknownDetailsDropped => "taken",
+    }
+}
+
+fn rule_text(found: RoutingMethod) -> &'static str {
+    match found {
+        RoutingMethod::ByStrategy(Strategy::LongestIdle) => "longest idle",
+        RoutingMethod::ByStrategy(Strategy::LeastLoad) => "least load",
+        RoutingMethod::ByStrategy(Strategy::RoundRobin) => "round robin",
+        RoutingMethod::ByStrategy(Strategy::BestSkill) => "best skill match",
+        RoutingMethod::ByStrategy(Strategy::TierOrder) => "tier order",
+        RoutingMethod::ByStrategy(Strategy::Weighted) => "best weighted score",
+        RoutingMethod::Preferred => "preferred agent",
+        RoutingMethod::Named => "direct transfer",
+        RoutingMethod::ToQueue => "transfer to a queue",
+        RoutingMethod::Assigned => "assigned by a supervisor",
+        RoutingMethod::ToPersonalQueue => "waiting in the agent's personal queue",
+        RoutingMethod::Requeued => "requeued by a supervisor",
+        RoutingMethod::Unquarantined => "released from quarantine",
+        RoutingMethod::Ended => "ended by a supervisor",
+        RoutingMethod::ByFirstMessage => "classified by the first message",
+        RoutingMethod::UnknownDetailsDropped => {
+            "without values unknown to the routing configuration"
+        }
+        RoutingMethod::RemoteCell(_) => "selected by another cell",
+    }
+}
+
+fn exclusion_text(why: Exclusion) -> &'static str {
+    match why {
+        Exclusion::NotReady => "not ready",
+        Exclusion::Unreachable => "logged out or disconnected",
+        Exclusion::AtCapacity => "at capacity",
+        Exclusion::NotResponding => "not responding",
+        Exclusion::BackOff => "backing off after a missed offer",
+        // Both cases temporarily exclude the agent in the same way, so they cannot be distinguished
+        // here.
+        Exclusion::RecentlyDeclined => "declined or was removed from this conversation",
+        Exclusion::Retired => "retired",
+        Exclusion::OffShift => "off shift or near end of shift",
+        Exclusion::Residency => "excluded by data residency",
+        Exclusion::Contract => "outsourcer contract limit reached",
+        Exclusion::Ramp => "ramping up after login",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn candidate_text_shows_the_values_the_strategy_compared() {
+        let describe = |metric, count| {
+            let one = RankedCandidate {
+                agent: "ana".parse().unwrap(),
+                metric,
+                count,
+                idle_since: CellTime(10_000),
+            };
+            candidate_text(&one, CellTime(70_000))
+        };
+        assert_eq!(describe(RankMetric::Idle, 0), "idle for 60 s");
+        assert_eq!(
+            describe(RankMetric::Tier(2), 1),
+            "tier 2, 1 active, last conversation ended 60 s ago"
+        );
+        assert_eq!(
+            describe(RankMetric::Weighted(-5_000), 0),
+            "weighted idle time 75 s"
+        );
+    }
+}

@@ -1,0 +1,220 @@
+//! Builds conversation and agent summaries.
+//!
+//! Durations are relative to the time of the read. Transcripts are converted in `items` and queues
+//! in `stats`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use acd::State;
+use acd::command::{AgentStatus, LeaseState};
+use acd::conversation::{Closed, Conversation, Ending, Phase};
+use acd::event::Warning;
+use proto_api::v1 as api;
+use proto_api::v1::{AgentSummary, ConversationState, ConversationSummary, CustomerAttribute};
+use types::ids::{AgentId, ConversationId, QueueId};
+
+use super::StateAt;
+
+/// Returns the summary of a conversation, including its queue position.
+pub(crate) fn conversation_summary(
+    state: StateAt<'_>,
+    found: &Conversation,
+) -> ConversationSummary {
+    let waits = matches!(found.phase, Phase::Queued(_));
+    let position = waits.then(|| state.position(found.id)).flatten();
+    summary_at(state, found, position.unwrap_or(0))
+}
+
+/// Returns the summaries of several conversations, in the given order. Scans each queue once to
+/// find the queue positions, rather than once per conversation.
+pub(crate) fn conversation_summaries(
+    state: StateAt<'_>,
+    ids: &[ConversationId],
+) -> Vec<ConversationSummary> {
+    let found = ids.iter().filter_map(|id| state.conversation(*id));
+    let mut waiting: BTreeMap<&QueueId, BTreeSet<ConversationId>> = BTreeMap::new();
+    for conversation in found.clone() {
+        if matches!(conversation.phase, Phase::Queued(_)) {
+            let queue_request = waiting.entry(&conversation.queue).or_default();
+            queue_request.insert(conversation.id);
+        }
+    }
+    let mut positions = BTreeMap::new();
+    for (queue, wanted) in waiting {
+        let line = (1..).zip(state.queued_conversations(queue));
+        let ranks = line.filter(|(_, id)| wanted.contains(id));
+        positions.extend(ranks.take(wanted.len()).map(|(rank, id)| (id, rank)));
+    }
+    let position = |conversation: &Conversation| positions.get(&conversation.id).copied();
+    found
+        .map(|conversation| summary_at(state, conversation, position(conversation).unwrap_or(0)))
+        .collect()
+}
+
+/// Returns the summary of a conversation with the given queue position (0 if it is not queued).
+fn summary_at(state: StateAt<'_>, found: &Conversation, position: u64) -> ConversationSummary {
+    let now = state.now();
+    let waits = matches!(found.phase, Phase::Queued(_));
+    let known = found.attributes.iter().map(|known| CustomerAttribute {
+        name: known.name.to_string(),
+        value: known.value.to_string(),
+    });
+    let (ended_at, ended_wall_ms) = match &found.phase {
+        Phase::Closed(closed) => (closed.at, found.last_wall_ms()),
+        _ => (now, 0),
+    };
+    ConversationSummary {
+        conversation_id: found.id.to_string(),
+        state: conversation_state(&found.phase).into(),
+        queue: found.queue.to_string(),
+        account: found.account.to_string(),
+        customer: found.customer.to_string(),
+        customer_display_name: found.display_name.to_string(),
+        site: found.site.to_string(),
+        language: found
+            .language
+            .as_ref()
+            .map(ToString::to_string)
+            .unwrap_or_default(),
+        topics: found.topics.iter().map(ToString::to_string).collect(),
+        agent: phase_agent(&found.phase)
+            .map(ToString::to_string)
+            .unwrap_or_default(),
+        owner_epoch: found.owner_epoch.0,
+        age_ms: ended_at.since_ms(found.created_at),
+        waited_ms: if waits {
+            now.since_ms(found.entered_at)
+        } else {
+            0
+        },
+        position: u32::try_from(position).unwrap_or(u32::MAX),
+        last_sequence: found.last_sequence().0,
+        quarantined: found.quarantined.is_some(),
+        score: found.rating.as_ref().map_or(0, |rating| rating.score),
+        previous_conversation_id: found.previous.map(|id| id.to_string()).unwrap_or_default(),
+        opened_wall_ms: found.created_wall_ms,
+        ended_wall_ms,
+        cursor: String::new(),
+        wait_estimate: None,
+        attributes: known.collect(),
+    }
+}
+
+/// Converts a conversation phase into its API state.
+pub(crate) fn conversation_state(phase: &Phase) -> ConversationState {
+    match phase {
+        Phase::Bot => ConversationState::Bot,
+        Phase::Queued(_) => ConversationState::Queued,
+        Phase::Offered(_) => ConversationState::Offered,
+        Phase::Active(_) => ConversationState::Active,
+        Phase::OnHold(_) => ConversationState::OnHold,
+        Phase::WrapUp(_) => ConversationState::WrapUp,
+        Phase::Closed(Closed {
+            how: Ending::Abandoned { .. },
+            ..
+        }) => ConversationState::Abandoned,
+        Phase::Closed(_) => ConversationState::Closed,
+    }
+}
+
+/// Returns the conversation's assignee, the first agent it is offered to, or its last assignee if
+/// it is closed.
+pub(crate) fn phase_agent(phase: &Phase) -> Option<&AgentId> {
+    match phase {
+        Phase::Closed(closed) => closed.agent.as_ref(),
+        phase => phase.holder(),
+    }
+}
+
+/// Returns an agent's display name, falling back to the agent ID.
+pub(crate) fn agent_display_name(state: &State, agent: &AgentId) -> String {
+    match state.agent(agent) {
+        Some(found) if !found.profile.display_name.is_empty() => found.profile.display_name.clone(),
+        _ => agent.to_string(),
+    }
+}
+
+/// Returns the summary of an agent, or `None` if the cell does not know the agent.
+pub(crate) fn agent_summary(state: StateAt<'_>, name: &AgentId) -> Option<AgentSummary> {
+    let view = state.agent_view(name)?;
+    let agent = view.agent;
+    let profile = &agent.profile;
+    let set_by = agent.status_override.as_deref();
+    let moved = agent.assignment_override.as_deref();
+    let not_responding = agent.backoffs.iter().filter(|pause| pause.not_responding);
+    Some(AgentSummary {
+        agent: agent.name.to_string(),
+        display_name: profile.display_name.clone(),
+        site: profile.site.to_string(),
+        session: agent.session.map_or(0, |session| session.0),
+        status: Some(agent_status(&agent.status)),
+        next_status: agent.next_status.as_ref().map(agent_status),
+        lease: lease(agent.session.is_some(), agent.lease).into(),
+        used_units: view.load.used,
+        capacity: profile.capacity,
+        conversations: u32::try_from(view.conversations.len() + view.remote_conversations)
+            .unwrap_or(u32::MAX),
+        not_responding_channels: not_responding
+            .map(|pause| pause.channel.to_string())
+            .collect(),
+        idle_ms: state.now().since_ms(agent.idle_since),
+        handled: agent.handled,
+        skills: profile
+            .skills
+            .iter()
+            .map(|(name, level)| (name.to_string(), u32::from(level.0)))
+            .collect(),
+        languages: profile
+            .languages
+            .iter()
+            .map(|(name, level)| (name.to_string(), u32::from(level.0)))
+            .collect(),
+        team: profile.team.clone(),
+        pool: profile.pool.name().to_owned(),
+        reassigned_by: moved
+            .map(|moved| moved.supervisor.to_string())
+            .unwrap_or_default(),
+        reassign_reason: moved
+            .map(|moved| moved.reason.to_string())
+            .unwrap_or_default(),
+        status_set_by: set_by
+            .map(|set_by| set_by.supervisor.to_string())
+            .unwrap_or_default(),
+        status_set_reason: set_by
+            .map(|set_by| set_by.reason.to_string())
+            .unwrap_or_default(),
+    })
+}
+
+/// Converts an agent status into its API form.
+fn agent_status(agent_status: &AgentStatus) -> api::AgentStatus {
+    match agent_status {
+        AgentStatus::Ready => api::AgentStatus {
+            ready: true,
+            reason: String::new(),
+        },
+        AgentStatus::NotReady { reason } => api::AgentStatus {
+            ready: false,
+            reason: reason.clone(),
+        },
+    }
+}
+
+/// Converts a warning for an agent into its API form.
+pub(crate) fn warning(warning: Warning) -> api::conversation_warning::Warning {
+    match warning {
+        Warning::FirstReply => api::conversation_warning::Warning::FirstReply,
+        Warning::CustomerSilent => api::conversation_warning::Warning::CustomerIdle,
+        Warning::OwnerLost => api::conversation_warning::Warning::OwnerLost,
+    }
+}
+
+fn lease(logged_in: bool, lease: LeaseState) -> api::LeaseState {
+    match lease {
+        _ if !logged_in => api::LeaseState::Offline,
+        LeaseState::Alive => api::LeaseState::Alive,
+        LeaseState::Suspect => api::LeaseState::Suspect,
+        LeaseState::Lost => api::LeaseState::Lost,
+        LeaseState::Gone => api::LeaseState::Offline,
+    }
+}

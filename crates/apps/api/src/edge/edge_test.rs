@@ -1,0 +1,292 @@
+//! Tests for unary calls at the edge. The test acts as the cell leader.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::StreamExt;
+use grpc::api::v1::agent_service_server::AgentService;
+use grpc::api::v1::cluster_service_server::ClusterService;
+use grpc::api::v1::conversation_service_server::ConversationService;
+use grpc::api::v1::supervisor_service_server::SupervisorService;
+use proto_api::v1::*;
+use proto_internal::raft::v1::{AgentActionResponse, forward_call, forward_reply};
+use tonic::{Code, Request, Status};
+use tonic_types::StatusExt;
+
+use super::fake::{edge, remote_endpoint};
+use super::{AgentApi, ClusterApi, ConversationApi, SupervisorApi};
+use crate::errors;
+
+fn reason_of(status: &Status) -> String {
+    status
+        .get_error_details()
+        .error_info()
+        .map(|info| info.reason.clone())
+        .unwrap_or_default()
+}
+
+fn an_open() -> OpenRequest {
+    OpenRequest {
+        request_id: "r1".into(),
+        account: "web-cn".into(),
+        customer: "li".into(),
+        ..OpenRequest::default()
+    }
+}
+
+#[tokio::test]
+async fn open_is_routed_to_customers_cell_and_returns_endpoints() {
+    let (edge, fake) = edge();
+    let answer = OpenResponse {
+        conversation_id: "c1-7".into(),
+        ..OpenResponse::default()
+    };
+    fake.answers
+        .lock()
+        .expect("lock is not poisoned")
+        .push_back(Ok(forward_reply::Response::Open(answer)));
+    let mut request = Request::new(an_open());
+    request.set_timeout(Duration::from_secs(2));
+    let opened = ConversationApi(edge)
+        .open(request)
+        .await
+        .expect("open")
+        .into_inner();
+    assert_eq!(
+        (opened.conversation_id.as_str(), opened.endpoints),
+        ("c1-7", vec![remote_endpoint()])
+    );
+    let calls = fake.calls.lock().expect("lock is not poisoned");
+    assert_eq!(
+        (calls[0].group, calls[0].site.as_str(), calls[0].deadline_ms),
+        (1, "fra", 1_500)
+    );
+}
+
+#[tokio::test]
+async fn invalid_request_is_not_forwarded() {
+    let (edge, fake) = edge();
+    let conversations = ConversationApi(edge);
+    let empty = SendRequest {
+        conversation_id: "c1-7".into(),
+        request_id: "r1".into(),
+        ..SendRequest::default()
+    };
+    let refused = conversations
+        .send(Request::new(empty))
+        .await
+        .expect_err("empty");
+    assert_eq!(
+        (refused.code(), reason_of(&refused).as_str()),
+        (Code::InvalidArgument, "MESSAGE_EMPTY")
+    );
+    let nowhere = SendRequest {
+        conversation_id: "7".into(),
+        request_id: "r1".into(),
+        ..SendRequest::default()
+    };
+    let refused = conversations
+        .send(Request::new(nowhere))
+        .await
+        .expect_err("malformed conversation ID");
+    assert_eq!(
+        refused
+            .get_error_details()
+            .error_info()
+            .expect("has error details")
+            .metadata["field"],
+        "conversation_id"
+    );
+    assert!(fake.calls.lock().expect("lock is not poisoned").is_empty());
+}
+
+#[tokio::test]
+async fn leader_refusal_keeps_its_reason_and_retry_hint() {
+    let (edge, fake) = edge();
+    fake.answers
+        .lock()
+        .expect("lock is not poisoned")
+        .push_back(Err(errors::not_leader(Some("sha-n1"))));
+    let refused = ConversationApi(edge)
+        .open(Request::new(an_open()))
+        .await
+        .expect_err("not the leader");
+    assert_eq!(
+        (refused.code(), reason_of(&refused).as_str()),
+        (Code::Unavailable, "NOT_LEADER")
+    );
+    assert!(refused.get_error_details().retry_info().is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn timeout_is_outcome_unknown_for_writes_and_quorum_lost_for_reads() {
+    let (edge, fake) = edge();
+    fake.unresponsive.store(true, Ordering::Relaxed);
+    let conversations = ConversationApi(edge);
+    let unknown = conversations
+        .open(Request::new(an_open()))
+        .await
+        .expect_err("no answer");
+    assert_eq!(
+        (unknown.code(), reason_of(&unknown).as_str()),
+        (Code::Unknown, "OUTCOME_UNKNOWN")
+    );
+    let read = GetTranscriptRequest {
+        conversation_id: "c1-7".into(),
+        ..GetTranscriptRequest::default()
+    };
+    let lost = conversations
+        .get_transcript(Request::new(read))
+        .await
+        .expect_err("no answer");
+    assert_eq!(
+        (lost.code(), reason_of(&lost).as_str()),
+        (Code::Unavailable, "QUORUM_LOST")
+    );
+}
+
+#[tokio::test]
+async fn unary_action_is_forwarded_as_stream_action() {
+    let (edge, fake) = edge();
+    let done = ActionDone {
+        conversation_id: "c1-7".into(),
+        owner_epoch: 4,
+        ..ActionDone::default()
+    };
+    let answer = AgentActionResponse {
+        done: Some(done),
+        log_in: None,
+    };
+    fake.answers
+        .lock()
+        .expect("lock is not poisoned")
+        .push_back(Ok(forward_reply::Response::AgentAction(answer)));
+    let agents = AgentApi(edge);
+    let accept = AcceptOfferRequest {
+        agent: "ana".into(),
+        session: 3,
+        request_id: "r1".into(),
+        offer_id: "o1-1-5".into(),
+        owner_epoch: 3,
+    };
+    let accepted = agents
+        .accept_offer(Request::new(accept.clone()))
+        .await
+        .expect("taken")
+        .into_inner();
+    assert_eq!(accepted.owner_epoch, 4);
+    let forwarded = fake.calls.lock().expect("lock is not poisoned")[0]
+        .request
+        .clone();
+    let expected = AgentSessionRequest {
+        request: Some(agent_session_request::Request::Accept(accept.clone())),
+    };
+    assert_eq!(
+        forwarded,
+        Some(forward_call::Request::AgentAction(expected))
+    );
+    let anonymous = AcceptOfferRequest {
+        agent: String::new(),
+        ..accept
+    };
+    let refused = agents
+        .accept_offer(Request::new(anonymous))
+        .await
+        .expect_err("no agent");
+    assert_eq!(reason_of(&refused), "FIELD_INVALID");
+}
+
+#[tokio::test(start_paused = true)]
+async fn stats_stream_reports_index_and_ends_with_endpoints_on_drain() {
+    let (edge, _fake) = edge();
+    let service = SupervisorApi(edge.clone());
+    let mut views = service
+        .watch_realtime_stats(Request::new(WatchRealtimeStatsRequest::default()))
+        .await
+        .expect("on")
+        .into_inner();
+    let first = views
+        .next()
+        .await
+        .expect("a view")
+        .expect("no error status")
+        .response
+        .expect("a response");
+    let watch_realtime_stats_response::Response::Stats(view) = first else {
+        panic!("not a view")
+    };
+    assert_eq!(
+        (view.applied_index, view.endpoints),
+        (7, vec![remote_endpoint()])
+    );
+    edge.streams().drain(Duration::ZERO).await;
+    let last = views
+        .next()
+        .await
+        .expect("an end")
+        .expect("no error status")
+        .response
+        .expect("a response");
+    let watch_realtime_stats_response::Response::Ended(ended) = last else {
+        panic!("not the end")
+    };
+    assert_eq!(
+        (ended.reason(), ended.endpoints),
+        (ErrorReason::NodeDraining, vec![remote_endpoint()])
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_stats_stream_sends_update_within_advertised_interval() {
+    for interval_ms in [250, 0, 60_000] {
+        let (edge, _fake) = edge();
+        let service = SupervisorApi(edge);
+        let request = Request::new(WatchRealtimeStatsRequest {
+            interval_ms,
+            ..WatchRealtimeStatsRequest::default()
+        });
+        let views = service.watch_realtime_stats(request).await.expect("on");
+        let mut views = views.into_inner();
+        let first = views
+            .next()
+            .await
+            .expect("a view")
+            .expect("no error status");
+        let within = Duration::from_millis(first.next_within_ms);
+        let second = tokio::time::timeout(within, views.next()).await;
+        let second = second.expect("no timeout").expect("a view");
+        assert_eq!(
+            second.expect("no error status").next_within_ms,
+            first.next_within_ms
+        );
+    }
+}
+
+#[tokio::test]
+async fn admin_call_is_routed_by_node_name_and_rejects_control_characters() {
+    let (edge, fake) = edge();
+    let answer = GetLogLevelResponse {
+        level: Some(LogLevelView {
+            filter: "info".into(),
+            ..LogLevelView::default()
+        }),
+    };
+    let answered = Ok(forward_reply::Response::GetLogLevel(answer.clone()));
+    fake.answers
+        .lock()
+        .expect("lock is not poisoned")
+        .push_back(answered);
+    let ask = |node: &str| {
+        let request = Request::new(GetLogLevelRequest { node: node.into() });
+        let clusters = ClusterApi(edge.clone());
+        async move { clusters.get_log_level(request).await }
+    };
+    let actual = ask("fra-n1").await.expect("an answer").into_inner();
+    assert_eq!(actual, answer);
+    assert_eq!(
+        fake.admin_calls.lock().expect("lock is not poisoned")[0].0,
+        "fra-n1"
+    );
+    let refused = ask("fra\n").await.expect_err("invalid node name");
+    assert_eq!(reason_of(&refused), "FIELD_INVALID");
+}

@@ -1,0 +1,250 @@
+//! A test edge with no cluster behind it. The test acts as the leader and sees every forwarded
+//! request in order.
+
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll};
+
+use futures::{Stream, StreamExt};
+use platform::{Executor, mailbox};
+use ports::{
+    CallResult, ClusterAdmin, ClusterInfo, LeaderClient, NodeAdmin, OpenedStream, StreamRequest,
+    StreamResponse,
+};
+use proto_api::v1::{
+    EndDrillRequest, EndDrillResponse, Endpoint, GetStatusResponse, RealtimeStats, Refusal,
+    SkipEntryRequest, SkipEntryResponse, StartDrillRequest, StartDrillResponse, VerifyCellRequest,
+    VerifyCellResponse,
+};
+use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest, forward_call};
+use tokio::sync::watch;
+use tonic::Status;
+use types::ids::CellId;
+
+use super::{CellLocator, Edge, EdgeDeps, SingleCell, StatsDetail, StatsSource, StreamRegistry};
+
+/// The leader's ends of a forwarded stream.
+pub(crate) struct LeaderEnds {
+    pub first: ForwardStreamRequest,
+    pub up: mailbox::Receiver<StreamRequest>,
+    pub down: mailbox::Sender<StreamResponse>,
+}
+
+/// Fake edge dependencies that record requests and return responses scripted by the test.
+#[derive(Default)]
+pub(crate) struct FakeDeps {
+    pub calls: Mutex<Vec<ForwardCall>>,
+    /// The admin requests received, each with its target node.
+    pub admin_calls: Mutex<Vec<(String, forward_call::Request)>>,
+    pub answers: Mutex<VecDeque<CallResult>>,
+    pub refuse_open: Mutex<Option<Refusal>>,
+    pub opened: Mutex<VecDeque<LeaderEnds>>,
+    pub draining: AtomicBool,
+    pub unresponsive: AtomicBool,
+    pub applied: watch::Sender<u64>,
+}
+
+#[async_trait::async_trait]
+impl LeaderClient for FakeDeps {
+    async fn call(&self, call: ForwardCall) -> CallResult {
+        self.calls.lock().expect("lock is not poisoned").push(call);
+        if self.unresponsive.load(Ordering::Relaxed) {
+            std::future::pending::<()>().await;
+        }
+        self.answers
+            .lock()
+            .expect("lock is not poisoned")
+            .pop_front()
+            .expect("the test queued a response")
+    }
+
+    async fn open(&self, first: ForwardStreamRequest) -> Result<OpenedStream, Refusal> {
+        if let Some(refusal) = self
+            .refuse_open
+            .lock()
+            .expect("lock is not poisoned")
+            .take()
+        {
+            return Err(refusal);
+        }
+        let (up, up_end) = mailbox::bounded("fake.up", 8);
+        let (down_end, mut down) = mailbox::bounded("fake.down", 8);
+        self.opened
+            .lock()
+            .expect("lock is not poisoned")
+            .push_back(LeaderEnds {
+                first,
+                up: up_end,
+                down: down_end,
+            });
+        Ok(OpenedStream::new(move |mut ups| {
+            let pulling = async move {
+                while let Some(message) = ups.next().await
+                    && up.send(message).await.is_ok()
+                {}
+            };
+            let lane = Executor::new("edge", tokio::runtime::Handle::current());
+            let pulling = lane.spawn("fake leader", pulling).abort_on_drop();
+            Box::pin(futures::stream::poll_fn(move |context| {
+                // The leader stops reading when its stream is dropped.
+                let _ = &pulling;
+                down.poll_next_unpin(context)
+            }))
+        }))
+    }
+}
+
+/// Returns the endpoint of a node at another site.
+pub(crate) fn remote_endpoint() -> Endpoint {
+    Endpoint {
+        site: "sha".into(),
+        node: "sha-n1".into(),
+        address: "127.0.0.1:7402".into(),
+    }
+}
+
+impl ClusterInfo for FakeDeps {
+    fn endpoints(&self) -> Vec<Endpoint> {
+        vec![remote_endpoint()]
+    }
+
+    fn site(&self) -> String {
+        "fra".into()
+    }
+
+    fn node_name(&self) -> String {
+        "fra-n1".into()
+    }
+
+    fn draining(&self) -> bool {
+        self.draining.load(Ordering::Relaxed)
+    }
+}
+
+#[async_trait::async_trait]
+impl ClusterAdmin for FakeDeps {
+    async fn status(&self) -> GetStatusResponse {
+        GetStatusResponse {
+            cluster: "test".into(),
+            ..GetStatusResponse::default()
+        }
+    }
+
+    async fn verify_cell(&self, request: VerifyCellRequest) -> Result<VerifyCellResponse, Refusal> {
+        Ok(VerifyCellResponse {
+            index: request.index,
+            replicas: Vec::new(),
+        })
+    }
+
+    async fn start_drill(
+        &self,
+        _request: StartDrillRequest,
+    ) -> Result<StartDrillResponse, Refusal> {
+        Ok(StartDrillResponse::default())
+    }
+
+    async fn end_drill(&self, _request: EndDrillRequest) -> Result<EndDrillResponse, Refusal> {
+        Ok(EndDrillResponse::default())
+    }
+
+    async fn skip_entry(&self, request: SkipEntryRequest) -> Result<SkipEntryResponse, Refusal> {
+        Ok(SkipEntryResponse {
+            marker_index: request.index + 1,
+            ..SkipEntryResponse::default()
+        })
+    }
+}
+
+#[async_trait::async_trait]
+impl NodeAdmin for FakeDeps {
+    async fn execute(&self, node: &str, request: forward_call::Request) -> CallResult {
+        let asked = (node.to_owned(), request);
+        self.admin_calls
+            .lock()
+            .expect("lock is not poisoned")
+            .push(asked);
+        let answer = self
+            .answers
+            .lock()
+            .expect("lock is not poisoned")
+            .pop_front();
+        answer.expect("the test queued a response")
+    }
+}
+
+#[tonic::async_trait]
+impl StatsSource for FakeDeps {
+    async fn realtime_stats(&self, _detail: StatsDetail) -> Option<RealtimeStats> {
+        Some(RealtimeStats {
+            cell: "main".into(),
+            applied_index: 7,
+            ..RealtimeStats::default()
+        })
+    }
+
+    fn routing_config(&self) -> Option<types::routing_config::VersionedRoutingConfig> {
+        None
+    }
+
+    fn applied(&self) -> Option<watch::Receiver<u64>> {
+        Some(self.applied.subscribe())
+    }
+}
+
+/// Returns an edge for a single cell, and the fake that controls it.
+pub(crate) fn edge() -> (Edge, Arc<FakeDeps>) {
+    edge_with_locator(Arc::new(SingleCell(CellId(1))))
+}
+
+/// Returns an edge that uses the given cell locator, and the fake that controls it.
+pub(crate) fn edge_with_locator(locator: Arc<dyn CellLocator>) -> (Edge, Arc<FakeDeps>) {
+    let fake = Arc::new(FakeDeps::default());
+    let edge = Edge::new(EdgeDeps {
+        leader_client: fake.clone(),
+        cluster: fake.clone(),
+        cluster_admin: fake.clone(),
+        node_admin: fake.clone(),
+        stats_source: fake.clone(),
+        locator,
+        streams: StreamRegistry::new(2),
+        rpc: Arc::new(crate::metrics::RpcMetrics::new().expect("compiled in")),
+        tracer: platform::Tracer::default(),
+        clock: Arc::new(platform::memory::ManualClock::default()),
+    });
+    (edge, fake)
+}
+
+/// The client's sending end of a stream.
+pub(crate) struct Client<Up>(pub mailbox::Sender<Result<Up, Status>>);
+
+/// The edge's receiving end of a client's stream.
+pub(crate) struct ClientMessages<Up>(mailbox::Receiver<Result<Up, Status>>);
+
+/// Returns a connected pair: the client's sender and the stream that the edge reads.
+pub(crate) fn client<Up>() -> (Client<Up>, ClientMessages<Up>) {
+    let (client, sent) = mailbox::bounded("fake.client", 64);
+    (Client(client), ClientMessages(sent))
+}
+
+impl<Up: Send + 'static> Client<Up> {
+    pub(crate) fn send(&self, message: Up) {
+        assert!(
+            self.0.try_send(Ok(message)).is_ok(),
+            "the fake client's mailbox is full"
+        );
+    }
+}
+
+impl<Up> Stream for ClientMessages<Up> {
+    type Item = Result<Up, Status>;
+
+    fn poll_next(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Up, Status>>> {
+        self.0.poll_next_unpin(context)
+    }
+}

@@ -1,0 +1,223 @@
+//! Merges paginated lists from several cells.
+//!
+//! The merge preserves each cell's order. The page token resumes each cell exactly after the last
+//! row returned from it. `supervisor` queries the cells and `convert` merges counters.
+
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto_api::v1::{ConversationState, ConversationSummary, Refusal};
+use types::ids::CellId;
+
+use crate::errors::field_invalid;
+
+/// The cursor at which a list resumes in each cell. A cell that is absent has no more rows.
+pub type CellCursors = BTreeMap<CellId, String>;
+
+/// Parses a page token for a list over `cells`. An empty token starts from the beginning in every
+/// cell.
+///
+/// # Errors
+///
+/// Returns `FIELD_INVALID` if the token is malformed or names an unknown cell.
+pub fn cell_cursors(cells: &[CellId], token: &str) -> Result<CellCursors, Refusal> {
+    if token.is_empty() {
+        return Ok(cells.iter().map(|cell| (*cell, String::new())).collect());
+    }
+    let cursor = |part: &str| {
+        let (cell, cursor) = part.split_once(':')?;
+        let cell = CellId(cell.parse().ok()?);
+        cells.contains(&cell).then(|| (cell, cursor.to_owned()))
+    };
+    let cell_cursors: Option<CellCursors> = token.split(',').map(cursor).collect();
+    cell_cursors.ok_or_else(|| {
+        field_invalid(
+            "page_token",
+            "is not valid; pass the next_page_token of the previous response, or leave it empty",
+        )
+    })
+}
+
+/// Encodes per-cell cursors as a page token.
+#[must_use]
+pub fn token(cell_cursors: &CellCursors) -> String {
+    let parts = cell_cursors
+        .iter()
+        .map(|(cell, cursor)| format!("{cell}:{cursor}"));
+    parts.collect::<Vec<_>>().join(",")
+}
+
+/// One page of rows from one cell.
+pub(super) struct CellPage {
+    pub(super) cell: CellId,
+    pub(super) rows: Vec<ConversationSummary>,
+    /// The cell's token for the next page, or empty if there are no more rows.
+    pub(super) next: String,
+}
+
+/// Merges the cells' pages and returns the first `size` rows with the next page token.
+///
+/// A cell that was queried but did not respond is queried again for the next page, as long as other
+/// cells still return rows.
+pub(super) fn merge(
+    queried: &CellCursors,
+    parts: Vec<CellPage>,
+    size: usize,
+    order: impl Fn(&ConversationSummary, &ConversationSummary) -> Ordering,
+) -> (Vec<ConversationSummary>, String) {
+    let mut cell_cursors = queried.clone();
+    let answered: BTreeSet<CellId> = parts.iter().map(|part| part.cell).collect();
+    let mut heads = Vec::new();
+    for part in parts {
+        let mut rows = part.rows.into_iter();
+        heads.push((part.cell, rows.next(), rows, part.next));
+    }
+    let mut page = Vec::new();
+    while page.len() < size {
+        let with_more = heads.iter_mut().filter(|(_, head, ..)| head.is_some());
+        let first = with_more.min_by(|(_, one, ..), (_, other, ..)| match (one, other) {
+            (Some(one), Some(other)) => order(one, other),
+            _ => Ordering::Equal,
+        });
+        let Some((cell, head, rows, _)) = first else {
+            break;
+        };
+        if let Some(row) = std::mem::replace(head, rows.next()) {
+            cell_cursors.insert(*cell, row.cursor.clone());
+            page.push(row);
+        }
+    }
+    for (cell, head, _, next) in heads {
+        if head.is_none() {
+            match next.is_empty() {
+                true => drop(cell_cursors.remove(&cell)),
+                false => drop(cell_cursors.insert(cell, next)),
+            }
+        }
+    }
+    if page.is_empty() {
+        cell_cursors.retain(|cell, _| answered.contains(cell));
+    }
+    (page, token(&cell_cursors))
+}
+
+/// Orders queued conversations first (longest wait first), then other open ones (oldest first),
+/// then ended ones (most recent first).
+pub(super) fn longest_waiting_first(
+    one: &ConversationSummary,
+    other: &ConversationSummary,
+) -> Ordering {
+    let group = |row: &ConversationSummary| match row.state() {
+        ConversationState::Queued => 0,
+        ConversationState::Closed | ConversationState::Abandoned => 2,
+        _ => 1,
+    };
+    let by_age = || match group(one) {
+        0 => other.waited_ms.cmp(&one.waited_ms),
+        1 => other.age_ms.cmp(&one.age_ms),
+        _ => newest_end_first(one, other),
+    };
+    group(one).cmp(&group(other)).then_with(by_age)
+}
+
+/// Orders conversations by end time, most recent first.
+pub(super) fn newest_end_first(one: &ConversationSummary, other: &ConversationSummary) -> Ordering {
+    other.ended_wall_ms.cmp(&one.ended_wall_ms)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CELLS: [CellId; 2] = [CellId(1), CellId(2)];
+
+    /// Returns a cell's queued conversations, longest wait first.
+    fn list(cell: CellId) -> Vec<ConversationSummary> {
+        let waited = match cell.0 {
+            1 => vec![90, 70, 20],
+            _ => vec![80, 60, 50, 40, 10],
+        };
+        let row = |waited_ms: u64| ConversationSummary {
+            conversation_id: format!("c{cell}-{waited_ms}"),
+            state: ConversationState::Queued.into(),
+            cursor: format!("after-{waited_ms}"),
+            waited_ms,
+            ..ConversationSummary::default()
+        };
+        waited.into_iter().map(row).collect()
+    }
+
+    /// Returns up to two rows after the cursor `from`.
+    fn queried(cell: CellId, from: &str) -> CellPage {
+        let all = list(cell);
+        let at = all.iter().position(|row| row.cursor == from);
+        let rest = &all[at.map_or(0, |at| at + 1)..];
+        let rows: Vec<_> = rest.iter().take(2).cloned().collect();
+        let last = rows.last().filter(|_| rest.len() > 2);
+        CellPage {
+            cell,
+            next: last.map(|row| row.cursor.clone()).unwrap_or_default(),
+            rows,
+        }
+    }
+
+    #[test]
+    fn paging_over_two_cells_returns_each_row_once_in_order() {
+        let mut waited = Vec::new();
+        let mut token = String::new();
+        loop {
+            let places = cell_cursors(&CELLS, &token).expect("valid token");
+            let parts = places.iter().map(|(cell, from)| queried(*cell, from));
+            let (rows, next) = merge(&places, parts.collect(), 2, longest_waiting_first);
+            assert!(rows.len() <= 2);
+            waited.extend(rows.iter().map(|row| row.waited_ms));
+            token = next;
+            if token.is_empty() {
+                break;
+            }
+        }
+        assert_eq!(waited, [90, 80, 70, 60, 50, 40, 20, 10]);
+    }
+
+    #[test]
+    fn cell_that_missed_a_page_resumes_on_the_next() {
+        let mut places = cell_cursors(&CELLS, "").expect("empty token is valid");
+        let first = |places: &CellCursors, silent: Option<CellId>| {
+            let responding = places.iter().filter(|(cell, _)| Some(**cell) != silent);
+            let parts = responding.map(|(cell, from)| queried(*cell, from));
+            merge(places, parts.collect(), 2, longest_waiting_first)
+        };
+        let mut waited = Vec::new();
+        for silent in [None, Some(CELLS[0]), None, None, None] {
+            let (rows, next) = first(&places, silent);
+            waited.extend(rows.iter().map(|row| row.waited_ms));
+            if next.is_empty() {
+                break;
+            }
+            places = super::cell_cursors(&CELLS, &next).expect("valid token");
+        }
+        waited.sort_unstable();
+        assert_eq!(waited, [10, 20, 40, 50, 60, 70, 80, 90]);
+    }
+
+    #[test]
+    fn empty_page_keeps_the_next_token() {
+        let queried = cell_cursors(&CELLS, "").expect("empty token is valid");
+        let part = CellPage {
+            cell: CELLS[0],
+            rows: Vec::new(),
+            next: "further".to_owned(),
+        };
+        let (rows, next) = merge(&queried, vec![part], 2, newest_end_first);
+        assert!(rows.is_empty());
+        let resumed = cell_cursors(&CELLS, &next).expect("valid token");
+        assert_eq!(resumed, BTreeMap::from([(CELLS[0], "further".to_owned())]));
+    }
+
+    #[test]
+    fn invalid_token_is_refused() {
+        for token in ["x", "1", "9:after-3", "1:a,2"] {
+            assert!(cell_cursors(&CELLS, token).is_err(), "{token}");
+        }
+    }
+}

@@ -1,0 +1,239 @@
+//! Builds the errors that clients receive.
+//!
+//! Each cause has one stable reason. Every value in an error message is also in the metadata, so
+//! clients never need to parse messages. A retry hint means that the request may be retried with
+//! the same request ID; the `client` crate does this automatically.
+
+mod actions;
+mod codes;
+
+use std::time::Duration;
+
+use mutants::{Mutant, mutant_enabled};
+use proto_api::v1::{ErrorReason, Refusal};
+use tonic::Status;
+use tonic_types::{ErrorDetails, StatusExt};
+
+use crate::limits;
+
+pub use actions::{acd_refusal, action_error};
+pub use codes::code;
+
+/// The `domain` field of every `google.rpc.ErrorInfo` that this API returns.
+pub const ERROR_DOMAIN: &str = "antiphon";
+
+/// Creates a refusal with no metadata and no retry hint.
+pub fn refusal(reason: ErrorReason, message: impl Into<String>) -> Refusal {
+    Refusal {
+        reason: reason.into(),
+        message: message.into(),
+        ..Refusal::default()
+    }
+}
+
+/// Returns the name of a reason without the `ERROR_REASON_` prefix, as it appears in `ErrorInfo`.
+pub fn reason_text(reason: ErrorReason) -> &'static str {
+    let name = reason.as_str_name();
+    name.strip_prefix("ERROR_REASON_").unwrap_or(name)
+}
+
+/// Converts a refusal into a gRPC status with `ErrorInfo` and, if it has a retry hint, `RetryInfo`.
+pub fn status(refusal: Refusal) -> Status {
+    let reason = refusal.reason();
+    let mut details = ErrorDetails::new();
+    details.set_error_info(reason_text(reason), ERROR_DOMAIN, refusal.metadata);
+    if refusal.retry_after_ms > 0 {
+        details.set_retry_info(Some(Duration::from_millis(refusal.retry_after_ms)));
+    }
+    Status::with_error_details(code(reason), refusal.message, details)
+}
+
+/// Builder methods that add metadata and a retry hint to a refusal.
+pub trait RefusalExt: Sized {
+    /// Adds a metadata value. `key` is in lowerCamelCase.
+    #[must_use]
+    fn with(self, key: &str, value: impl ToString) -> Self;
+    /// Sets the delay in milliseconds after which the client may retry with the same request ID.
+    #[must_use]
+    fn retry(self, after_ms: u64) -> Self;
+}
+
+impl RefusalExt for Refusal {
+    fn with(mut self, key: &str, value: impl ToString) -> Self {
+        self.metadata.insert(key.to_owned(), value.to_string());
+        self
+    }
+
+    fn retry(mut self, after_ms: u64) -> Self {
+        self.retry_after_ms = after_ms;
+        self
+    }
+}
+
+/// Returns `FIELD_INVALID` for a missing or malformed field. The message is `field` followed by
+/// `problem`, such as "is required".
+pub fn field_invalid(field: &str, problem: impl std::fmt::Display) -> Refusal {
+    refusal(ErrorReason::FieldInvalid, format!("{field} {problem}"))
+        .with("field", field)
+        .with("problem", problem)
+}
+
+/// Returns `MESSAGE_EMPTY` for a message without text.
+pub fn message_empty() -> Refusal {
+    refusal(
+        ErrorReason::MessageEmpty,
+        "the message text must not be empty",
+    )
+}
+
+/// Returns `MESSAGE_TOO_LARGE` for a message of `bytes` bytes that exceeds `limit`.
+pub fn message_too_large(bytes: usize, limit: usize) -> Refusal {
+    refusal(
+        ErrorReason::MessageTooLarge,
+        format!("the message is too large: {bytes} bytes exceeds the limit of {limit} bytes"),
+    )
+    .with("bytes", bytes)
+    .with("limitBytes", limit)
+}
+
+/// Returns `MESSAGE_MALFORMED` for a request that cannot be decoded.
+pub fn message_malformed() -> Refusal {
+    refusal(
+        ErrorReason::MessageMalformed,
+        "the request could not be decoded as this method's request type; check that the client \
+         uses the antiphon.api.v1 schema",
+    )
+}
+
+/// Returns `ARCHIVE_UNREACHABLE`, with a retry hint, for when no archive is currently readable.
+pub fn archive_unreachable(why: impl std::fmt::Display) -> Refusal {
+    refusal(ErrorReason::ArchiveUnreachable, why.to_string()).retry(limits::RETRY_ARCHIVE_MS)
+}
+
+/// Returns `STREAM_PROTOCOL` for a message that violates the stream's protocol.
+pub fn stream_protocol(problem: impl Into<String>) -> Refusal {
+    refusal(ErrorReason::StreamProtocol, problem)
+}
+
+/// Returns `NODE_DRAINING`, with a retry hint, for a node that is draining.
+pub fn node_draining(node: &str) -> Refusal {
+    refusal(
+        ErrorReason::NodeDraining,
+        format!("node {node} is draining; connect to another node and retry"),
+    )
+    .with("node", node)
+    .retry(limits::RETRY_OTHER_NODE_MS)
+}
+
+/// Returns `NOT_LEADER`, with a retry hint. The request was not applied. `leader` is the current
+/// leader, if known.
+pub fn not_leader(leader: Option<&str>) -> Refusal {
+    let refused = refusal(
+        ErrorReason::NotLeader,
+        "the request did not reach the current leader and was not applied; retry after a short delay",
+    );
+    let refused = match leader {
+        Some(leader) => refused.with("leader", leader),
+        None => refused,
+    };
+    refused.retry(limits::RETRY_LEADER_MS)
+}
+
+/// Returns `QUORUM_LOST`, with a retry hint. The request was not applied.
+pub fn quorum_lost() -> Refusal {
+    refusal(ErrorReason::QuorumLost, "a quorum of replicas is unreachable, so the request was not applied; retry after a short delay").retry(limits::RETRY_QUORUM_MS)
+}
+
+/// Returns `CLUSTER_FORMING`, with a retry hint, for when no routing configuration is active yet.
+pub fn no_routing_config() -> Refusal {
+    refusal(
+        ErrorReason::ClusterForming,
+        "no routing configuration is active yet; retry after the cluster has finished starting",
+    )
+    .retry(limits::RETRY_QUORUM_MS)
+}
+
+/// Returns `OUTCOME_UNKNOWN`, with a retry hint. The request may or may not have been applied.
+pub fn outcome_unknown() -> Refusal {
+    if mutant_enabled(Mutant::UnknownToldAsRefused) {
+        return refusal(ErrorReason::NotAllowed, "the request was not applied");
+    }
+    refusal(
+        ErrorReason::OutcomeUnknown,
+        "the request may or may not have been applied; retry with the same request_id, which \
+         never applies it twice",
+    )
+    .retry(limits::RETRY_LEADER_MS)
+}
+
+/// Returns `OUTCOME_UNKNOWN` for an action that at least one cell applied. `cells` lists the cells
+/// that did not confirm it, and `why` is the cause.
+pub(crate) fn partially_applied(cells: &str, why: &Refusal) -> Refusal {
+    refusal(
+        ErrorReason::OutcomeUnknown,
+        format!(
+            "the request was applied in some cells but not confirmed by {cells} ({}); retry with \
+             the same request_id to complete it",
+            why.message
+        ),
+    )
+    .with("cells", cells)
+    .retry(limits::RETRY_LEADER_MS.max(why.retry_after_ms))
+}
+
+/// Returns `RESOURCE_EXHAUSTED`, with a retry hint, for full disks. The request was not applied.
+/// Writes fail until space is freed, but reads still work.
+pub fn disks_full() -> Refusal {
+    let message =
+        "the nodes' disks are full; writes are refused until an operator frees disk space";
+    refusal(ErrorReason::ResourceExhausted, message).retry(limits::RETRY_QUORUM_MS)
+}
+
+/// Returns `RESOURCE_EXHAUSTED`, with a retry hint, for a limit that was reached. `what` is a
+/// plural noun for the limited resource.
+pub fn exhausted(what: &str, limit: usize) -> Refusal {
+    refusal(
+        ErrorReason::ResourceExhausted,
+        format!("too many {what} (limit {limit}); retry after a short delay"),
+    )
+    .with("what", what)
+    .with("limit", limit)
+    .retry(limits::RETRY_BUSY_MS)
+}
+
+/// Returns `RESOURCE_EXHAUSTED` for a node at its stream limit. The retry hint is short because
+/// another node may have capacity.
+pub(crate) fn node_full(node: &str, limit: usize) -> Refusal {
+    refusal(
+        ErrorReason::ResourceExhausted,
+        format!(
+            "node {node} has reached its limit of {limit} open streams; connect to another node"
+        ),
+    )
+    .with("node", node)
+    .with("limit", limit)
+    .retry(limits::RETRY_OTHER_NODE_MS)
+}
+
+/// Returns `SLOW_CONSUMER`, with a retry hint, for a client that does not read its stream fast
+/// enough.
+pub fn slow_consumer() -> Refusal {
+    refusal(
+        ErrorReason::SlowConsumer,
+        "the client did not read the stream fast enough; reconnect and resume from the last cursor",
+    )
+    .retry(limits::RETRY_BUSY_MS)
+}
+
+/// Logs a server bug and returns `INTERNAL`. The message is sent to the client, so it must not
+/// contain personal data.
+pub fn internal(what: impl Into<String>) -> Refusal {
+    let what = what.into();
+    tracing::error!(what, "internal error while handling a call");
+    refusal(ErrorReason::Internal, what)
+}
+
+#[cfg(test)]
+mod acd_refusals_test;
+#[cfg(test)]
+mod errors_test;

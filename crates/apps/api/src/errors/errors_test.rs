@@ -1,0 +1,116 @@
+//! Tests for the mapping from refusals to gRPC statuses.
+
+use acd::refusal::Refusal as Domain;
+use proto_api::v1::{ErrorReason, Refusal};
+use tonic::Code;
+use tonic_types::StatusExt;
+
+use super::*;
+
+/// Returns every reason in the schema, and checks that the list reaches `NODE_UNREACHABLE`.
+fn reasons() -> Vec<ErrorReason> {
+    let all: Vec<_> = (0..1_000)
+        .map_while(|number| ErrorReason::try_from(number).ok())
+        .collect();
+    assert!(all.contains(&ErrorReason::NodeUnreachable));
+    all
+}
+
+#[test]
+fn every_reason_has_a_code_and_a_valid_error_info_name() {
+    for reason in reasons() {
+        assert_ne!(code(reason), Code::Ok, "{reason:?}");
+        let text = reason_text(reason);
+        assert!(
+            text.len() <= 63 && !text.starts_with("ERROR_REASON"),
+            "{text}"
+        );
+        assert!(
+            text.bytes()
+                .all(|byte| byte.is_ascii_uppercase() || byte == b'_'),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn unavailable_means_definitely_not_applied() {
+    use ErrorReason as R;
+    let failed = [
+        R::RoutingConfigBehind,
+        R::MigrationInProgress,
+        R::NotLeader,
+        R::QuorumLost,
+        R::NodeDraining,
+        R::ClusterForming,
+        R::ArchiveUnreachable,
+        R::NodeUnreachable,
+    ];
+    for reason in reasons() {
+        assert_eq!(
+            code(reason) == Code::Unavailable,
+            failed.contains(&reason),
+            "{reason:?}"
+        );
+    }
+    assert_eq!(code(R::OutcomeUnknown), Code::Unknown);
+}
+
+#[test]
+fn a_status_carries_one_error_info_and_a_retry_hint() {
+    let refusal = Refusal {
+        retry_after_ms: 250,
+        ..message_too_large(70_000, 65_536)
+    };
+    let status = status(refusal);
+    assert_eq!(status.code(), Code::InvalidArgument);
+    let details = status.get_error_details();
+    let info = details.error_info().expect("an ErrorInfo");
+    assert_eq!(
+        (info.reason.as_str(), info.domain.as_str()),
+        ("MESSAGE_TOO_LARGE", "antiphon")
+    );
+    assert_eq!(info.metadata["limitBytes"], "65536");
+    let retry = details.retry_info().expect("a RetryInfo").retry_delay;
+    assert_eq!(retry, Some(std::time::Duration::from_millis(250)));
+}
+
+#[test]
+fn permanent_refusal_has_no_retry_hint() {
+    let status = status(message_empty());
+    assert!(status.get_error_details().retry_info().is_none());
+}
+
+#[test]
+fn action_errors_map_to_expected_reasons() {
+    use ErrorReason as R;
+    use actors::CellActionError;
+    let conversation = "c1-7".parse().unwrap();
+    let failures = [
+        (CellActionError::NotLeader { leader: Some(2) }, R::NotLeader),
+        (CellActionError::QuorumLost, R::QuorumLost),
+        (CellActionError::OutcomeUnknown, R::OutcomeUnknown),
+        (
+            CellActionError::Exhausted { retry_after_ms: 5 },
+            R::ResourceExhausted,
+        ),
+        (CellActionError::DiskFull, R::ResourceExhausted),
+        (CellActionError::Stopped, R::NotLeader),
+        (CellActionError::Lost { conversation }, R::ConversationLost),
+        (
+            CellActionError::Refused(Domain::MessageEmpty),
+            R::MessageEmpty,
+        ),
+    ];
+    for (failure, reason) in failures {
+        let refusal = action_error(&failure);
+        assert_eq!(refusal.reason(), reason);
+        let permanent = [R::MessageEmpty, R::ConversationLost];
+        let is_retryable = !permanent.contains(&reason);
+        assert_eq!(refusal.retry_after_ms > 0, is_retryable, "{failure:?}");
+    }
+    assert_eq!(
+        action_error(&CellActionError::NotLeader { leader: Some(2) }).metadata["leader"],
+        "2"
+    );
+}

@@ -1,0 +1,167 @@
+//! Tracks the in-flight actions of one stream.
+//!
+//! Each action is submitted to the cell before the next one is read, which preserves their order.
+//! The caller enforces the limit on in-flight actions through `poll_capacity`. `customer` and
+//! `agent_session` turn the results into responses.
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use acd::command::Command;
+use acd::refusal::Refusal;
+use acd::reply::CommandResult;
+use actors::{CellActionError, CellActionFuture, CellHandle};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use futures::stream::{FuturesUnordered, StreamExt};
+use platform::trace::{ActiveSpan, SpanKind, TraceContext};
+use tokio::time::{Sleep, sleep};
+
+use super::direct_transfer::ActionFailure;
+use crate::limits;
+
+/// An action's tag and its result.
+pub(crate) type CompletedAction<A> = (A, Result<CommandResult, ActionFailure>);
+
+/// The in-flight actions of a stream. Each has a tag of type `A` that identifies it to the client.
+pub(crate) struct InFlightActions<A> {
+    handle: CellHandle,
+    /// The trace that newly started actions belong to.
+    set_trace: Option<TraceContext>,
+    in_flight: FuturesUnordered<InFlightAction<A>>,
+    /// While this timer runs, messages from a rate-limited client are not read.
+    read_pause: Option<Pin<Box<Sleep>>>,
+}
+
+/// One in-flight action.
+struct InFlightAction<A> {
+    tag: Option<A>,
+    future: ActionFuture,
+    /// The action's span, which ends when the result arrives.
+    span: Option<ActiveSpan>,
+}
+
+/// The future that produces an action's result.
+enum ActionFuture {
+    /// A single log entry in this cell.
+    Single(CellActionFuture),
+    /// An action with several steps, such as one that first calls another cell.
+    MultiStep(BoxFuture<'static, Result<CommandResult, ActionFailure>>),
+}
+
+impl<A: Unpin> Future for InFlightAction<A> {
+    type Output = Option<CompletedAction<A>>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let outcome = std::task::ready!(match &mut self.future {
+            ActionFuture::Single(action) =>
+                action.poll_unpin(context).map_err(ActionFailure::Local),
+            ActionFuture::MultiStep(answer) => answer.poll_unpin(context),
+        });
+        self.span = None;
+        Poll::Ready(self.tag.take().map(|tag| (tag, outcome)))
+    }
+}
+
+impl<A: Unpin> InFlightActions<A> {
+    pub(crate) fn new(handle: CellHandle) -> Self {
+        Self {
+            handle,
+            set_trace: None,
+            in_flight: FuturesUnordered::new(),
+            read_pause: None,
+        }
+    }
+
+    /// Starts an action. It has been submitted to its conversation by the time this returns.
+    /// Returns the result if it is available immediately.
+    pub(crate) fn start(&mut self, tag: A, command: Command) -> Option<CompletedAction<A>> {
+        let (mut action, span) = self.begin(command);
+        // Poll once here because `FuturesUnordered` does not guarantee the order in which it first
+        // polls new futures, and a client's messages must stay in order.
+        if let Some(outcome) = (&mut action).now_or_never() {
+            let outcome = outcome.map_err(ActionFailure::Local);
+            self.apply_rate_limit(&outcome);
+            return Some((tag, outcome));
+        }
+        self.in_flight.push(InFlightAction {
+            tag: Some(tag),
+            future: ActionFuture::Single(action),
+            span,
+        });
+        None
+    }
+
+    /// Tracks an action that involves more than one log entry in this cell. Actions started later
+    /// may complete before it.
+    pub(crate) fn track(
+        &mut self,
+        tag: A,
+        answer: BoxFuture<'static, Result<CommandResult, ActionFailure>>,
+    ) {
+        self.in_flight.push(InFlightAction {
+            tag: Some(tag),
+            future: ActionFuture::MultiStep(answer),
+            span: None,
+        });
+    }
+
+    /// Sets the trace that subsequently started actions belong to.
+    pub(crate) fn set_trace(&mut self, trace: Option<TraceContext>) {
+        self.set_trace = trace;
+    }
+
+    fn begin(&self, command: Command) -> (CellActionFuture, Option<ActiveSpan>) {
+        let Some(trace) = self.set_trace else {
+            return (self.handle.submit(command), None);
+        };
+        let span =
+            self.handle
+                .tracer()
+                .start_child_span(trace, "handle action", SpanKind::Consumer);
+        // Propagate the trace even if this node does not record spans.
+        let trace = span.as_ref().map_or(trace, ActiveSpan::trace);
+        (self.handle.with_trace(trace).submit(command), span)
+    }
+
+    /// Polls for the next completed action. Returns `Pending` if none is in flight.
+    pub(crate) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<CompletedAction<A>> {
+        match self.in_flight.poll_next_unpin(context) {
+            Poll::Ready(Some(Some(completed))) => {
+                self.apply_rate_limit(&completed.1);
+                Poll::Ready(completed)
+            }
+            _ => Poll::Pending,
+        }
+    }
+
+    /// Pauses reading if the client was rate limited. Refusing every message of a flood would cost
+    /// other clients more than the flood itself.
+    fn apply_rate_limit(&mut self, outcome: &Result<CommandResult, ActionFailure>) {
+        if let Err(ActionFailure::Local(CellActionError::Refused(Refusal::TooManyRequests {
+            retry_after_ms,
+        }))) = outcome
+        {
+            let wait = Duration::from_millis(*retry_after_ms).min(limits::RATE_LIMIT_PAUSE_MAX);
+            self.read_pause.get_or_insert_with(|| Box::pin(sleep(wait)));
+        }
+    }
+
+    /// Returns `Ready` if the client's next message may be read.
+    pub(crate) fn poll_capacity(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        if let Some(read_pause) = &mut self.read_pause {
+            std::task::ready!(read_pause.poll_unpin(context));
+            self.read_pause = None;
+        }
+        // No waker is needed, because the stream polls again whenever an action completes.
+        match self.in_flight.len() < limits::STREAM_ACTIONS_MAX {
+            true => Poll::Ready(()),
+            false => Poll::Pending,
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.in_flight.is_empty()
+    }
+}

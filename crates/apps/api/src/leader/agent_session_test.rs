@@ -1,0 +1,411 @@
+//! Tests for agent streams on the leader of a cell.
+
+use std::time::Duration;
+
+use ports::{StreamRequest, StreamResponse};
+use proto_api::v1::agent_session_request::Request as Action;
+use proto_api::v1::agent_session_response::Response as AgentResponse;
+use proto_api::v1::stream_conversation_response::Response as CustomerResponse;
+use proto_api::v1::*;
+use proto_internal::raft::v1::forward_call::Request as Call;
+use proto_internal::raft::v1::forward_reply::Response as Answer;
+use tokio::time::timeout;
+use types::routing_config::{RoutingConfig, WrapUpMode};
+
+use super::test_cell::TestCell;
+use super::test_clients::*;
+
+#[tokio::test(start_paused = true)]
+async fn agent_accepts_offer_replies_and_closes() {
+    let node = TestCell::start().await;
+    let mut ana = TestAgent::log_in(&node, "ana", "d1").await;
+    assert!(matches!(
+        ana.next().await,
+        AgentResponse::SnapshotComplete(_)
+    ));
+    let id = open_conversation(&node, "o1", "li", "hello")
+        .await
+        .conversation_id;
+    let mut customer = attach(&node, &id, 0).await.expect("attached");
+    let offer = until!(ana.next(), AgentResponse::Offer(offer) => offer);
+    assert_eq!(
+        offer
+            .conversation
+            .as_ref()
+            .expect("a summary")
+            .conversation_id,
+        id
+    );
+    assert!(offer.expires_in_ms > 0);
+    ana.accept("a1", &offer);
+    let assigned = until!(ana.next(), AgentResponse::Conversation(assigned) => assigned);
+    let texts: Vec<_> = assigned
+        .items
+        .iter()
+        .filter_map(|item| item.content.clone())
+        .collect();
+    assert!(
+        texts
+            .iter()
+            .any(|content| matches!(content, transcript_item::Content::Message(message) if message.text == "hello"))
+    );
+    let owner_epoch = assigned.conversation.expect("a summary").owner_epoch;
+    ana.reply("m1", &id, owner_epoch, "good day");
+    let message = until!(next_response(&mut customer), CustomerResponse::Item(TranscriptItem { content: Some(transcript_item::Content::Message(message)), .. })
+        if message.text == "good day" => message);
+    assert_eq!(message.author.expect("an author").display_name, "ANA");
+    let done = until!(ana.next(), AgentResponse::Done(done) if done.request_id == "m1" => done);
+    assert!(done.sequence > 0);
+    ana.send_action(Action::Close(CloseConversationRequest {
+        request_id: "c1".into(),
+        conversation_id: id.clone(),
+        owner_epoch,
+        ..Default::default()
+    }));
+    until!(ana.next(), AgentResponse::Summary(summary) if summary.state() == ConversationState::WrapUp);
+    ana.send_action(Action::FinishWrapUp(FinishWrapUpRequest {
+        request_id: "f1".into(),
+        conversation_id: id.clone(),
+        owner_epoch,
+        ..Default::default()
+    }));
+    let gone = until!(ana.next(), AgentResponse::Removed(gone) => gone);
+    assert_eq!((gone.conversation_id, gone.reason.as_str()), (id, "closed"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn stale_actions_are_refused_and_return_the_draft() {
+    let node = TestCell::start().await;
+    let mut ana = TestAgent::log_in(&node, "ana", "d1").await;
+    let id = open_conversation(&node, "o1", "li", "hello")
+        .await
+        .conversation_id;
+    let offer = until!(ana.next(), AgentResponse::Offer(offer) => offer);
+    ana.accept("a1", &offer);
+    let assigned = until!(ana.next(), AgentResponse::Conversation(assigned) => assigned);
+    let owner_epoch = assigned.conversation.expect("a summary").owner_epoch;
+    ana.accept("a2", &offer);
+    let (reason, refused) = ana.refused().await;
+    assert_eq!(reason, ErrorReason::OfferEnded);
+    assert_eq!(
+        refused.refusal.expect("has error details").metadata["outcome"],
+        "accepted"
+    );
+    ana.reply("m1", &id, owner_epoch - 1, "too late");
+    let (reason, refused) = ana.refused().await;
+    assert_eq!(
+        (reason, refused.draft.as_str()),
+        (ErrorReason::StaleOwnerEpoch, "too late")
+    );
+    ana.send_action(Action::Reply(ReplyRequest {
+        session: ana.session + 1,
+        request_id: "m2".into(),
+        conversation_id: id,
+        owner_epoch,
+        text: "from another login".into(),
+        ..ReplyRequest::default()
+    }));
+    let (reason, refused) = ana.refused().await;
+    assert_eq!(
+        (reason, refused.draft.as_str()),
+        (ErrorReason::StaleSession, "from another login")
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn reconnect_sends_assigned_conversations_before_ready() {
+    let node = TestCell::start().await;
+    let mut ana = TestAgent::log_in(&node, "ana", "d1").await;
+    let id = open_conversation(&node, "o1", "li", "hello")
+        .await
+        .conversation_id;
+    let offer = until!(ana.next(), AgentResponse::Offer(offer) => offer);
+    ana.accept("a1", &offer);
+    until!(ana.next(), AgentResponse::Conversation(_));
+    drop(ana);
+    open_conversation(&node, "o2", "wu", "me too").await;
+    let mut again = TestAgent::log_in(&node, "ana", "d1").await;
+    let AgentResponse::Conversation(assigned) = again.next().await else {
+        panic!("expected the assigned conversation")
+    };
+    assert_eq!(
+        assigned.conversation.expect("a summary").conversation_id,
+        id
+    );
+    assert!(matches!(again.next().await, AgentResponse::Offer(_)));
+    assert!(matches!(
+        again.next().await,
+        AgentResponse::SnapshotComplete(_)
+    ));
+}
+
+#[tokio::test(start_paused = true)]
+async fn logout_ends_the_sessions_stream() {
+    let node = TestCell::start().await;
+    let mut ana = TestAgent::log_in(&node, "ana", "d1").await;
+    let log_out = LogOutRequest {
+        agent: "ana".into(),
+        request_id: "x1".into(),
+        session: ana.session,
+        device_id: String::new(),
+    };
+    let out = node
+        .call(Call::AgentAction(AgentSessionRequest {
+            request: Some(Action::LogOut(log_out)),
+        }))
+        .await;
+    assert!(matches!(out, Ok(Answer::AgentAction(_))), "{out:?}");
+    let refusal = loop {
+        match timeout(TIMEOUT, ana.stream.down.recv())
+            .await
+            .expect("no timeout")
+            .expect("a reason")
+        {
+            StreamResponse::Failed(refusal) => break refusal,
+            StreamResponse::Message(_) => {}
+        }
+    };
+    assert_eq!(refusal.reason(), ErrorReason::StaleSession);
+}
+
+#[tokio::test(start_paused = true)]
+async fn queues_agents_and_routing_decisions_can_be_read() {
+    let node = TestCell::start().await;
+    let mut ana = TestAgent::log_in(&node, "ana", "d1").await;
+    let id = open_conversation(&node, "o1", "li", "hello")
+        .await
+        .conversation_id;
+    until!(ana.next(), AgentResponse::Offer(_));
+    let Ok(Answer::ListQueues(queues)) = node.call(Call::ListQueues(ListQueuesRequest {})).await
+    else {
+        panic!("no queues");
+    };
+    assert_eq!(
+        (queues.queues[0].queue.as_str(), queues.queues[0].offered),
+        ("help", 1)
+    );
+    let Ok(Answer::ListAgents(agents)) = node
+        .call(Call::ListAgents(ListAgentsRequest::default()))
+        .await
+    else {
+        panic!("no agents");
+    };
+    let names: Vec<_> = agents
+        .agents
+        .iter()
+        .map(|agent| (agent.agent.as_str(), agent.used_units))
+        .collect();
+    assert_eq!(names, [("ana", 25), ("bo", 0)]);
+    let ask = GetConversationRequest {
+        conversation_id: id,
+    };
+    let Ok(Answer::GetConversation(shown)) = node.call(Call::GetConversation(ask)).await else {
+        panic!("not shown")
+    };
+    assert_eq!(
+        (
+            shown.routing_decisions[0].decision.as_str(),
+            shown.routing_decisions[0].agent.as_str()
+        ),
+        ("offered", "ana")
+    );
+}
+
+/// Logs in `agent` and accepts a new conversation. Returns the agent, the conversation ID and the
+/// owner epoch.
+async fn agent_with_conversation(node: &TestCell, agent: &str) -> (TestAgent, String, u64) {
+    let mut test_agent = TestAgent::log_in(node, agent, &format!("device-{agent}")).await;
+    let opened =
+        open_conversation(node, &format!("o-{agent}"), &format!("li-{agent}"), "hello").await;
+    let offer = until!(test_agent.next(), AgentResponse::Offer(offer) => offer);
+    test_agent.accept("a1", &offer);
+    let assigned = until!(test_agent.next(), AgentResponse::Conversation(assigned) => assigned);
+    let owner_epoch = assigned.conversation.expect("a summary").owner_epoch;
+    (test_agent, opened.conversation_id, owner_epoch)
+}
+
+fn close(request_id: &str, id: &str, owner_epoch: u64, wrap_up: bool) -> Action {
+    Action::Close(CloseConversationRequest {
+        request_id: request_id.into(),
+        conversation_id: id.into(),
+        owner_epoch,
+        wrap_up,
+        ..Default::default()
+    })
+}
+
+fn wrap_up_on_request(plan: &mut RoutingConfig) {
+    for queue in plan.queues.values_mut() {
+        queue.wrap_up = WrapUpMode::OnRequest;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn optional_wrap_up_starts_only_when_requested() {
+    let node = TestCell::start_with(wrap_up_on_request).await;
+    let (mut ana, id, owner_epoch) = agent_with_conversation(&node, "ana").await;
+    ana.send_action(close("c1", &id, owner_epoch, true));
+    until!(ana.next(), AgentResponse::Summary(summary) if summary.state() == ConversationState::WrapUp);
+    let node = TestCell::start_with(wrap_up_on_request).await;
+    let (mut ana, id, owner_epoch) = agent_with_conversation(&node, "ana").await;
+    ana.send_action(close("c1", &id, owner_epoch, false));
+    let gone = until!(ana.next(), AgentResponse::Removed(gone) => gone);
+    assert_eq!((gone.conversation_id, gone.reason.as_str()), (id, "closed"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn unary_close_can_request_wrap_up() {
+    let node = TestCell::start_with(wrap_up_on_request).await;
+    let (mut ana, id, owner_epoch) = agent_with_conversation(&node, "ana").await;
+    let Action::Close(mut close_request) = close("c1", &id, owner_epoch, true) else {
+        panic!("not a close")
+    };
+    (close_request.agent, close_request.session) = ("ana".into(), ana.session);
+    let request = Some(Action::Close(close_request));
+    let done = node
+        .call(Call::AgentAction(AgentSessionRequest { request }))
+        .await;
+    assert!(matches!(done, Ok(Answer::AgentAction(_))), "{done:?}");
+    until!(ana.next(), AgentResponse::Summary(summary) if summary.state() == ConversationState::WrapUp);
+}
+
+/// Sets or clears the next status and returns the next agent summary on the stream.
+async fn set_next_status(
+    ana: &mut TestAgent,
+    status: Option<AgentStatus>,
+    request_id: &str,
+) -> AgentSummary {
+    ana.send_action(Action::SetNextStatus(SetNextStatusRequest {
+        request_id: request_id.into(),
+        status,
+        ..Default::default()
+    }));
+    until!(ana.next(), AgentResponse::Agent(agent) => agent)
+}
+
+#[tokio::test(start_paused = true)]
+async fn clearing_next_status_keeps_current_status() {
+    let node = TestCell::start().await;
+    let (mut ana, ..) = agent_with_conversation(&node, "ana").await;
+    let lunch = AgentStatus {
+        ready: false,
+        reason: "lunch".into(),
+    };
+    let later = await_next_status(&mut ana, &lunch).await;
+    assert!(later.status.expect("a status").ready);
+    let back = set_next_status(&mut ana, None, "n2").await;
+    assert_eq!(back.next_status, None);
+    assert!(back.status.expect("a status").ready);
+}
+
+/// Sets a next status and waits until the stream reports it.
+async fn await_next_status(ana: &mut TestAgent, next: &AgentStatus) -> AgentSummary {
+    let mut shown = set_next_status(ana, Some(next.clone()), "n1").await;
+    while shown.next_status.as_ref() != Some(next) {
+        shown = until!(ana.next(), AgentResponse::Agent(agent) => agent);
+    }
+    shown
+}
+
+#[tokio::test(start_paused = true)]
+async fn agent_is_warned_about_missing_first_response() {
+    let node = TestCell::start().await;
+    let (mut ana, id, _) = agent_with_conversation(&node, "ana").await;
+    let warned = loop {
+        // Keep the lease alive, so that only the reply is missing.
+        ana.send_action(Action::Heartbeat(HeartbeatRequest::default()));
+        tokio::time::advance(Duration::from_secs(1)).await;
+        match ana.next_within(Duration::from_millis(100)).await {
+            Some(AgentResponse::Warning(warned)) => break warned,
+            Some(AgentResponse::Removed(gone)) => panic!("gone without a warning: {gone:?}"),
+            _ => {}
+        }
+    };
+    assert_eq!(
+        (warned.warning(), warned.conversation_id),
+        (conversation_warning::Warning::FirstReply, id)
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn not_owner_and_not_allowed_are_distinct_reasons() {
+    let node = TestCell::start().await;
+    let (mut ana, id, owner_epoch) = agent_with_conversation(&node, "ana").await;
+    let bo = TestAgent::log_in(&node, "bo", "device-bo").await;
+    let hold = Action::Hold(HoldConversationRequest {
+        agent: "bo".into(),
+        session: bo.session,
+        request_id: "h1".into(),
+        conversation_id: id.clone(),
+        owner_epoch,
+    });
+    let request = Some(hold);
+    let refused = node
+        .call(Call::AgentAction(AgentSessionRequest { request }))
+        .await;
+    let refused = refused.expect_err("the conversation is assigned to ana");
+    assert_eq!(refused.reason(), ErrorReason::NotOwner);
+    assert_eq!(refused.metadata["owner"], "ana");
+    assert!(refused.message.contains("transfer"), "{}", refused.message);
+    ana.send_action(close("c1", &id, owner_epoch, false));
+    until!(ana.next(), AgentResponse::Summary(summary) if summary.state() == ConversationState::WrapUp);
+    let rate = |request_id: &str| {
+        Call::Rate(RateRequest {
+            conversation_id: id.clone(),
+            request_id: request_id.into(),
+            score: 5,
+            ..Default::default()
+        })
+    };
+    node.call(rate("s1")).await.expect("the first rating");
+    let refused = node
+        .call(rate("s2"))
+        .await
+        .expect_err("a second rating is refused");
+    assert_eq!(refused.reason(), ErrorReason::NotAllowed);
+    assert_eq!(refused.metadata["act"], "rate twice");
+}
+
+#[tokio::test(start_paused = true)]
+async fn agent_summary_is_sent_only_on_change() {
+    let node = TestCell::start().await;
+    let mut ana = TestAgent::log_in(&node, "ana", "d1").await;
+    assert!(matches!(
+        ana.next().await,
+        AgentResponse::SnapshotComplete(_)
+    ));
+    let ready = |request_id: &str, reason: &str| {
+        Action::SetStatus(SetStatusRequest {
+            request_id: request_id.into(),
+            status: Some(AgentStatus {
+                ready: reason.is_empty(),
+                reason: reason.into(),
+            }),
+            ..Default::default()
+        })
+    };
+    // The first action leaves the status unchanged, so only the second is reported.
+    ana.send_action(ready("i1", ""));
+    ana.send_action(ready("i2", "lunch"));
+    let agent = until!(ana.next(), AgentResponse::Agent(agent) => agent);
+    assert_eq!(agent.status.expect("a status").reason, "lunch");
+    let again = TestAgent::log_in(&node, "ana", "d2").await;
+    assert_eq!(
+        again.session, ana.session,
+        "a second device joins the same session"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn half_closed_agent_stream_gets_responses_then_ends_cleanly() {
+    let node = TestCell::start().await;
+    let (mut ana, id, owner_epoch) = agent_with_conversation(&node, "ana").await;
+    ana.reply("m1", &id, owner_epoch, "last words");
+    let stop = StreamRequest::Stop {
+        server_caused: false,
+    };
+    ana.stream.up.try_send(stop).expect("has capacity");
+    until!(ana.next(), AgentResponse::Done(done) if done.request_id == "m1");
+    until!(ana.next(), AgentResponse::Ended(ended) if ended.reason() == ErrorReason::Unspecified);
+    assert!(ana.stream.down.recv().await.is_none());
+}

@@ -1,0 +1,179 @@
+//! Archive search and historical reports for one cell.
+//!
+//! A conversation is searchable as soon as it ends. Results are paginated, newest first, and
+//! conflicting filters are refused. Reading a single conversation works the same way for open and
+//! archived ones, and is in `lists` and `calls`.
+
+use actors::{archive_key, archive_position};
+use platform::day::day_from_unix_ms;
+use ports::{ArchiveCursor, ArchiveFilter, ArchiveQuery, ReportQuery};
+use proto_api::v1::{
+    ConversationSummary, GetAgentRequest, GetQueueRequest, GetReportRequest, GetReportResponse,
+    Refusal, ReportDimension, SearchArchiveRequest, SearchArchiveResponse,
+};
+use types::ids::{AccountId, CustomerKey};
+
+use super::LeaderHandler;
+use super::page_token::PageCursor;
+use crate::errors::{archive_unreachable, field_invalid};
+use crate::{convert, limits};
+
+impl LeaderHandler {
+    pub(super) async fn search_archive(
+        &self,
+        request: &SearchArchiveRequest,
+    ) -> Result<SearchArchiveResponse, Refusal> {
+        let found = self.handle.list_ended(query(request)?).await;
+        let found = found.map_err(|error| archive_unreachable(&error))?;
+        Ok(SearchArchiveResponse {
+            conversations: found
+                .conversations
+                .iter()
+                .map(|found| ConversationSummary {
+                    cursor: token(archive_position(found)),
+                    ..self.summary(found)
+                })
+                .collect(),
+            next_page_token: found.next.map(token).unwrap_or_default(),
+            damaged: found.damaged,
+            lost: found.lost.iter().map(ToString::to_string).collect(),
+            missing_cells: Vec::new(),
+        })
+    }
+
+    /// Returns historical totals for ended conversations, with agent occupancy. A queue or agent
+    /// that is no longer configured is still reported if it has data.
+    pub(super) async fn report(
+        &self,
+        request: &GetReportRequest,
+    ) -> Result<GetReportResponse, Refusal> {
+        let query = report_query(request)?;
+        let found = self.handle.report(query.clone()).await;
+        let mut found = found.map_err(|error| archive_unreachable(&error))?;
+        if found.rows.is_empty() && !request.name.is_empty() {
+            self.check_known(request).await?;
+        }
+        let busy = self.handle.view();
+        let busy = busy.with(|cell, _| convert::occupancy_rows(cell.state(), &query));
+        found.rows.extend(busy);
+        Ok(found)
+    }
+
+    /// Returns a not-found refusal if the request names an unknown queue or agent.
+    async fn check_known(&self, request: &GetReportRequest) -> Result<(), Refusal> {
+        let name = request.name.clone();
+        match request.group_by() {
+            ReportDimension::Unspecified | ReportDimension::Queue => {
+                self.get_queue(&GetQueueRequest { queue: name }).await?;
+            }
+            ReportDimension::Agent => drop(self.get_agent(&GetAgentRequest { agent: name }).await?),
+            ReportDimension::Site
+            | ReportDimension::Channel
+            | ReportDimension::Topic
+            | ReportDimension::Attribute => {}
+        }
+        Ok(())
+    }
+}
+
+/// Returns the page token that resumes after `position`.
+fn token(position: ArchiveCursor) -> String {
+    let position = PageCursor {
+        group: 0,
+        time: position.closed_ms,
+        index: position.conversation,
+    };
+    position.token()
+}
+
+/// Converts a search request into an archive query.
+///
+/// # Errors
+///
+/// Returns `FIELD_INVALID` if both `customer` and `agent` are set, or if a name or the page token
+/// is invalid.
+pub fn query(request: &SearchArchiveRequest) -> Result<ArchiveQuery, Refusal> {
+    let by = match (request.customer.is_empty(), request.agent.is_empty()) {
+        (false, false) => {
+            return Err(field_invalid(
+                "agent",
+                "cannot be combined with customer; set only one of them",
+            ));
+        }
+        (false, true) => {
+            let account = AccountId::new(&request.account);
+            let account = account.map_err(|error| field_invalid("account", error))?;
+            let customer = CustomerKey::new(&request.customer);
+            let customer = customer.map_err(|error| field_invalid("customer", error))?;
+            ArchiveFilter::Customer(archive_key(&account, &customer))
+        }
+        (true, false) => ArchiveFilter::Agent(convert::agent_name(&request.agent)?.to_string()),
+        (true, true) => ArchiveFilter::Time,
+    };
+    let after = PageCursor::parse(&request.page_token)?.map(|position| ArchiveCursor {
+        closed_ms: position.time,
+        conversation: position.index,
+    });
+    Ok(ArchiveQuery {
+        by,
+        from_ms: request.from_ms,
+        to_ms: match request.to_ms {
+            0 => u64::MAX,
+            requested => requested,
+        },
+        after,
+        size: limits::ARCHIVE_PAGE.size(request.page_size),
+    })
+}
+
+/// Converts a report request into a query for the whole days that overlap its time range.
+fn report_query(request: &GetReportRequest) -> Result<ReportQuery, Refusal> {
+    let day = |wall_ms| day_from_unix_ms(wall_ms).map_or(u32::MAX, u32::from);
+    let to = match request.to_ms {
+        0 => u32::MAX,
+        to if to <= request.from_ms => {
+            return Err(field_invalid("to_ms", "must be later than from_ms"));
+        }
+        to => day(to - 1),
+    };
+    Ok(ReportQuery {
+        by: request.group_by(),
+        name: Some(request.name.clone()).filter(|name| !name.is_empty()),
+        days: day(request.from_ms)..=to,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn search_by_both_customer_and_agent_is_refused() {
+        let requested = SearchArchiveRequest {
+            customer: "zoe".to_owned(),
+            account: "web".to_owned(),
+            agent: "ana".to_owned(),
+            ..SearchArchiveRequest::default()
+        };
+        let refused = query(&requested).expect_err("the filters conflict");
+        assert_eq!(refused.metadata["field"], "agent");
+    }
+
+    #[test]
+    fn report_covers_whole_days() {
+        const DAY_MS: u64 = 86_400_000;
+        let days = |from_ms, to_ms| {
+            let requested = GetReportRequest {
+                from_ms,
+                to_ms,
+                ..GetReportRequest::default()
+            };
+            report_query(&requested).map(|query| query.days)
+        };
+        assert_eq!(days(0, 0), Ok(0..=u32::MAX));
+        assert_eq!(days(2 * DAY_MS + 5, 3 * DAY_MS), Ok(2..=2));
+        assert_eq!(days(2 * DAY_MS + 5, 3 * DAY_MS + 1), Ok(2..=3));
+        let refused = days(2 * DAY_MS, 2 * DAY_MS).expect_err("the time range is empty");
+        assert_eq!(refused.metadata["field"], "to_ms");
+    }
+}

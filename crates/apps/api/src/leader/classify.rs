@@ -1,0 +1,66 @@
+//! Matches a customer's first message and recent history against the intake rules.
+//!
+//! Rules are compiled once per routing configuration version. The intent model is trained in the
+//! background so that customers never wait for it; until it is ready, rules that require an intent
+//! do not match. `router` does the text matching, and the ACD checks customer attributes and picks
+//! the winning rule.
+
+use std::sync::{Arc, OnceLock};
+
+use acd::command::{IntakeMatches, Open};
+use router::intake_rules::{self, IntakeMatcher, IntentModel};
+use types::routing_config::RoutingConfig;
+
+use super::LeaderHandler;
+
+/// The compiled classifier, or `None` if no intake rule needs one.
+pub(super) type SharedClassifier = Option<Arc<IntakeClassifier>>;
+
+pub(super) struct IntakeClassifier {
+    reader: IntakeMatcher,
+    /// The intent model, set when training finishes.
+    intents: OnceLock<IntentModel>,
+}
+
+impl LeaderHandler {
+    /// Returns the intake rules that match the first message and the customer's history, or `None`
+    /// if no rule depends on either.
+    pub(super) async fn classify(&self, open: &Open) -> Option<Box<IntakeMatches>> {
+        let (config_version, classifier) = self.handle.view().with(|cell, _| {
+            let state = cell.state();
+            let classifier = self.classifier.get(state, |config_version| {
+                self.compile_classifier(config_version)
+            })??;
+            Some((state.meta().config_version, classifier))
+        })?;
+        let earlier = match classifier.reader.history_window_ms {
+            Some(within_ms) => self.recent_conversations(open, within_ms).await,
+            None => Vec::new(),
+        };
+        let intents = classifier.intents.get();
+        let rows = (classifier.reader).matching_rows(open.body.as_ref(), &earlier, intents);
+        Some(Box::new(IntakeMatches {
+            config_version,
+            rows,
+        }))
+    }
+
+    /// Compiles the intake rules and starts training the intent model in the background.
+    fn compile_classifier(&self, plan: &Arc<RoutingConfig>) -> SharedClassifier {
+        let reader = intake_rules::compile(plan);
+        if let Err(error) = &reader {
+            tracing::warn!(%error, "failed to compile the intake rules; rules that depend on message text will not match");
+        }
+        let (reader, intents) = (reader.ok()??, OnceLock::new());
+        let classifier = Arc::new(IntakeClassifier { reader, intents });
+        let (plan, training) = (plan.clone(), classifier.clone());
+        let env = self.handle.env();
+        let training = env.compute.run(move || {
+            if let Some(intents) = intake_rules::train_intents(&plan) {
+                let _ = training.intents.set(intents);
+            }
+        });
+        env.edge.spawn("intents", training).detach();
+        Some(classifier)
+    }
+}

@@ -1,0 +1,145 @@
+//! Transfers and assignments that name an agent whose home is another cell.
+//!
+//! The agent's home cell is consulted before anything is proposed. A retry of a request that was
+//! already processed skips this check and gets its original result. `router` and `acd::cross_cell`
+//! then deliver the conversation to the agent.
+
+use acd::command::{AgentTarget, Assign, Command, Transfer, TransferTarget};
+use acd::reply::CommandResult;
+use actors::CellActionError;
+use codec::cell::cross_cell::{agent_target, agent_target_to_wire};
+use proto_api::v1::Refusal;
+use proto_internal::raft::v1::forward_call::Request;
+use proto_internal::raft::v1::forward_reply::Response;
+use proto_internal::raft::v1::{CheckTransferTargetRequest, CheckTransferTargetResponse};
+use types::ids::{CellId, ConversationId};
+
+use super::LeaderHandler;
+use super::peer_cells::PeerCall;
+use crate::errors::{acd_refusal as refused_by_domain, action_error, internal};
+
+/// Timeout for checking with an agent's home cell whether the agent can take a conversation, in
+/// milliseconds. Clients time out after four seconds.
+const TRANSFER_CHECK_TIMEOUT_MS: u64 = 2_000;
+
+/// Why an action failed.
+#[derive(Debug)]
+pub(crate) enum ActionFailure {
+    /// This cell refused the action or did not confirm it.
+    Local(CellActionError),
+    /// The check with the agent's home cell failed, so nothing was proposed.
+    Remote(Refusal),
+}
+
+impl ActionFailure {
+    /// Converts the failure into the refusal that the client receives.
+    pub(crate) fn into_refusal(self) -> Refusal {
+        match self {
+            Self::Local(error) => action_error(&error),
+            Self::Remote(refusal) => refusal,
+        }
+    }
+
+    /// Returns true if the action was definitely not applied.
+    pub(crate) fn is_definite(&self) -> bool {
+        matches!(
+            self,
+            Self::Local(CellActionError::Refused(_)) | Self::Remote(_)
+        )
+    }
+}
+
+/// Returns the conversation and target agent of a direct transfer or an assignment.
+fn target_agent(command: &mut Command) -> Option<(ConversationId, &mut AgentTarget)> {
+    match command {
+        Command::Transfer(Transfer {
+            conversation,
+            target: TransferTarget::Agent(to),
+            ..
+        })
+        | Command::Assign(Assign {
+            conversation, to, ..
+        }) => Some((*conversation, to)),
+        _ => None,
+    }
+}
+
+impl LeaderHandler {
+    /// Returns the home cell of the command's target agent, if it is not this cell.
+    pub(super) fn remote_target_cell(&self, command: &mut Command) -> Option<CellId> {
+        let (_, to) = target_agent(command)?;
+        let home = self.home_cell(&to.agent);
+        (home != self.cell).then_some(home)
+    }
+
+    /// Executes a command. If it targets a remote agent, first checks with the agent's home cell
+    /// that the agent can take the conversation.
+    pub(super) async fn perform(
+        &self,
+        mut command: Command,
+    ) -> Result<CommandResult, ActionFailure> {
+        if let Some(home) = self.remote_target_cell(&mut command) {
+            self.check_with_home_cell(home, &mut command).await?;
+        }
+        self.handle
+            .execute(command)
+            .await
+            .map_err(ActionFailure::Local)
+    }
+
+    async fn check_with_home_cell(
+        &self,
+        home: CellId,
+        command: &mut Command,
+    ) -> Result<(), ActionFailure> {
+        let view = self.handle.view();
+        // On a retry, the agent may already be busy with this same conversation, so the check must
+        // be skipped.
+        let is_retry = view.with(|cell, _| cell.state().is_request_processed(command));
+        let (Some(peers), Some((conversation, to))) = (&self.peers, target_agent(command)) else {
+            return Ok(());
+        };
+        to.cell = Some(home);
+        let found = view.with(|cell, _| {
+            let found = cell.state().conversation(conversation)?;
+            Some((found.queue.to_string(), found.channel.to_string()))
+        });
+        // If the conversation does not exist, let the ACD refuse the command.
+        let Some((queue, channel)) = found.filter(|_| !is_retry) else {
+            return Ok(());
+        };
+        let check = CheckTransferTargetRequest {
+            to: Some(agent_target_to_wire(to)),
+            queue,
+            channel,
+        };
+        let home = PeerCall {
+            timeout_ms: TRANSFER_CHECK_TIMEOUT_MS,
+            ..PeerCall::cell(home)
+        };
+        let answer = peers.call(home, Request::CheckTransferTarget(check)).await;
+        answer.map(drop).map_err(ActionFailure::Remote)
+    }
+
+    /// Checks, on behalf of another cell, whether an agent of this cell can take a conversation.
+    pub(super) fn check_transfer(
+        &self,
+        check: &CheckTransferTargetRequest,
+    ) -> Result<Response, Refusal> {
+        self.check_is_leader()?;
+        let to = check.to.as_ref().map(agent_target);
+        let (Some(Ok(to)), Ok(queue), Ok(channel)) =
+            (to, check.queue.parse(), check.channel.parse())
+        else {
+            return Err(internal(
+                "failed to decode a transfer check from another cell",
+            ));
+        };
+        let view = self.handle.view();
+        let may = view.with(|cell, _| cell.state().check_may_transfer_to(&to, &queue, &channel));
+        may.map_err(|refusal| refused_by_domain(&refusal))?;
+        Ok(Response::CheckTransferTarget(
+            CheckTransferTargetResponse {},
+        ))
+    }
+}

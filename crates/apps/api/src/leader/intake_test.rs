@@ -1,0 +1,358 @@
+//! Tests for the leader's intake steps: classifying the first message, checking opening hours and
+//! calling the routing hook.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use platform::memory::ManualClock;
+use ports::IntakeHook;
+use proto_api::hook::v1::{DecideRequest, DecideResponse};
+use proto_api::v1::{
+    CustomerAttribute, EndConversationRequest, ErrorReason, GetConversationRequest,
+    GetTranscriptRequest, OpenRequest,
+};
+use proto_internal::raft::v1::forward_call::Request as Call;
+use proto_internal::raft::v1::forward_reply::Response as Answer;
+use types::routing_config::{
+    AttributeConfig, HoursConfig, IntakeCriteria, IntakeRule, RecentContacts, RoutingConfig,
+};
+
+use super::test_cell::TestCell;
+use super::test_clients::{open_conversation, send_unary};
+
+/// Adds a `refunds` queue that matches either by keyword or by intent.
+fn refunds(plan: &mut RoutingConfig) {
+    let help = plan.queues.values().next().expect("exists").clone();
+    let refunds: types::ids::QueueId = "refunds".parse().expect("valid name");
+    plan.queues.insert(refunds.clone(), help);
+    let rule = |keywords: &[&str], intents: &[&str]| {
+        let intents = intents.iter().map(|name| name.parse().expect("valid name"));
+        let words = IntakeCriteria {
+            keywords: keywords.iter().map(|word| (*word).to_owned()).collect(),
+            intents: intents.collect(),
+            min_confidence_permille: 550,
+            ..IntakeCriteria::default()
+        };
+        IntakeRule {
+            criteria: Some(Box::new(words)),
+            ..IntakeRule::catch_all(refunds.clone())
+        }
+    };
+    plan.intake = vec![rule(&["refund*", "退款"], &[]), rule(&[], &["refund"])];
+    for (intent, phrases) in [
+        (
+            "refund",
+            [
+                "I want my money back",
+                "please pay it back to me",
+                "return my money",
+            ],
+        ),
+        (
+            "other",
+            [
+                "where is my parcel",
+                "how do I log in",
+                "what are your hours",
+            ],
+        ),
+    ] {
+        let phrases = phrases.map(str::to_owned).to_vec();
+        plan.intents
+            .insert(intent.parse().expect("valid name"), phrases);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_message_selects_the_queue() {
+    let node = TestCell::start_with(refunds).await;
+    let mut at = 0;
+    for (text, queue) in [
+        ("hello", "help"),
+        ("Refunding?", "refunds"),
+        ("我要退款", "refunds"),
+        ("I want my money back now", "refunds"),
+        ("where is it, my parcel?", "help"),
+    ] {
+        at += 1;
+        let customer = format!("customer-{at}");
+        let found = open_conversation(&node, &format!("o{at}"), &customer, text).await;
+        assert_eq!(found.queue, queue, "{text}");
+        // Let the background training of the intent model finish.
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_message_reclassifies_conversation_opened_without_one() {
+    let node = TestCell::start_with(refunds).await;
+    let queue_of = async |id: &str| {
+        // Classification runs in the background.
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        let show = Call::GetConversation(GetConversationRequest {
+            conversation_id: id.into(),
+        });
+        match node.call(show).await {
+            Ok(Answer::GetConversation(shown)) => shown.conversation.expect("exists").queue,
+            other => panic!("not shown: {other:?}"),
+        }
+    };
+    let li = open_conversation(&node, "o1", "li", "").await;
+    assert_eq!(li.queue, "help");
+    send_unary(&node, &li.conversation_id, "m1", "I want a refund")
+        .await
+        .expect("the conversation is open");
+    assert_eq!(queue_of(&li.conversation_id).await, "refunds");
+    send_unary(&node, &li.conversation_id, "m2", "hello?")
+        .await
+        .expect("the conversation is open");
+    assert_eq!(queue_of(&li.conversation_id).await, "refunds");
+    let wu = open_conversation(&node, "o2", "wu", "").await;
+    let again = open_conversation(&node, "o3", "wu", "refund, please").await;
+    assert!(again.existing);
+    assert_eq!(queue_of(&wu.conversation_id).await, "refunds");
+}
+
+/// Declares a `level` customer attribute.
+fn levels(plan: &mut RoutingConfig) {
+    let levels = AttributeConfig::Listed(vec!["gold".into(), "silver".into()]);
+    let level = "level".parse().expect("valid name");
+    plan.attributes.insert(level, levels);
+}
+
+#[tokio::test(start_paused = true)]
+async fn attributes_and_history_select_the_queue() {
+    let node = TestCell::start_with(|plan| {
+        levels(plan);
+        let help = plan.queues.values().next().expect("exists").clone();
+        let mut to = |queue: &str, words: IntakeCriteria| {
+            let queue: types::ids::QueueId = queue.parse().expect("valid name");
+            plan.queues.insert(queue.clone(), help.clone());
+            plan.intake.push(IntakeRule {
+                criteria: Some(Box::new(words)),
+                ..IntakeRule::catch_all(queue)
+            });
+        };
+        let level = ("level".to_owned(), vec!["gold".to_owned()]);
+        let region = ("region".to_owned(), vec!["fra".to_owned()]);
+        to(
+            "gold",
+            IntakeCriteria {
+                attributes: [level, region].into(),
+                ..IntakeCriteria::default()
+            },
+        );
+        let recent = RecentContacts {
+            count_min: 1,
+            within_ms: 3_600_000,
+            topic: Some("refund".into()),
+        };
+        to(
+            "again",
+            IntakeCriteria {
+                recent: Some(recent),
+                ..IntakeCriteria::default()
+            },
+        );
+    })
+    .await;
+    let open = async |request_id: &str, customer: &str, level: &str| {
+        let known = CustomerAttribute {
+            name: "level".into(),
+            value: level.into(),
+        };
+        let open = OpenRequest {
+            request_id: request_id.into(),
+            account: "web-cn".into(),
+            customer: customer.into(),
+            topics: vec!["refund".into()],
+            attributes: vec![known],
+            ..OpenRequest::default()
+        };
+        match node.call(Call::Open(open)).await {
+            Ok(Answer::Open(opened)) => opened,
+            other => panic!("not opened: {other:?}"),
+        }
+    };
+    assert_eq!(open("o1", "li", "gold").await.queue, "gold");
+    let first = open("o2", "wu", "silver").await;
+    assert_eq!(first.queue, "help");
+    let end = Call::EndConversation(EndConversationRequest {
+        conversation_id: first.conversation_id,
+        request_id: "e1".into(),
+        supervisor: "mia".into(),
+        reason: "solved".into(),
+    });
+    node.call(end).await.expect("the conversation is open");
+    assert_eq!(open("o3", "wu", "silver").await.queue, "again");
+}
+
+#[tokio::test(start_paused = true)]
+async fn closed_queue_shows_opening_time_in_customers_time_zone() {
+    let node = TestCell::start_with(|plan| {
+        let hours = HoursConfig {
+            time_zone: "Asia/Shanghai".into(),
+            open: vec!["daily 09:00-18:00".into()],
+        };
+        plan.hours.insert("day".parse().expect("valid name"), hours);
+        let queue = plan.queues.values_mut().next().expect("exists");
+        queue.hours = Some("day".parse().expect("valid name"));
+        queue.texts.closed = "Back at {opens}".into();
+    })
+    .await;
+    let open = |request_id: &str, time_zone: &str| {
+        Call::Open(OpenRequest {
+            request_id: request_id.into(),
+            account: "web-cn".into(),
+            customer: "li".into(),
+            time_zone: time_zone.into(),
+            ..OpenRequest::default()
+        })
+    };
+    // The clock is at the start of 2026: 08:00 in Shanghai and 01:00 in Frankfurt, the channel
+    // account's site.
+    for (time_zone, text) in [
+        ("", "Back at 2026-01-01 02:00 +01:00"),
+        ("America/New_York", "Back at 2025-12-31 20:00 -05:00"),
+        ("Moon/Tycho", "Back at 2026-01-01 02:00 +01:00"),
+    ] {
+        let refused = node.call(open("o1", time_zone)).await;
+        let refused = refused.expect_err("the queue is closed");
+        assert_eq!(refused.reason(), ErrorReason::QueueClosed);
+        assert_eq!(refused.metadata["text"], text, "{time_zone}");
+        assert_eq!(refused.metadata["opensWallMs"], "1767229200000");
+    }
+    node.wall.advance_ms(3_600_000);
+    assert!(node.call(open("o2", "")).await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn skewed_leader_clock_does_not_close_the_queue() {
+    let mut node = TestCell::start_with(|plan| {
+        let hours = HoursConfig {
+            time_zone: "Asia/Shanghai".into(),
+            open: vec!["daily 09:00-18:00".into()],
+        };
+        plan.hours.insert("day".parse().expect("valid name"), hours);
+        let queue = plan.queues.values_mut().next().expect("exists");
+        queue.hours = Some("day".parse().expect("valid name"));
+    })
+    .await;
+    // The leader's clock shows 08:00 in Shanghai, and the other nodes' clocks show 11:00.
+    let others = ManualClock::default();
+    others.advance_ms(3 * 3_600_000);
+    node.leader = node.leader.clone().with_calendar(Arc::new(others));
+    let open = Call::Open(OpenRequest {
+        request_id: "o1".into(),
+        account: "web-cn".into(),
+        customer: "li".into(),
+        ..OpenRequest::default()
+    });
+    assert!(node.call(open).await.is_ok());
+}
+
+/// A routing hook that returns the customer's text as the queue name, and records requests and
+/// rejections.
+#[derive(Default)]
+struct EchoHook {
+    received: Mutex<Vec<DecideRequest>>,
+    rejected: Mutex<Vec<String>>,
+}
+
+#[async_trait::async_trait]
+impl IntakeHook for EchoHook {
+    async fn decide(&self, received: DecideRequest) -> Option<DecideResponse> {
+        let queue = received.text.clone();
+        self.received
+            .lock()
+            .expect("lock is not poisoned")
+            .push(received);
+        let answer = DecideResponse {
+            queue,
+            ..DecideResponse::default()
+        };
+        Some(answer)
+    }
+
+    fn reject(&self, why: &str) {
+        let mut rejected = self.rejected.lock().expect("lock is not poisoned");
+        rejected.push(why.to_owned());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn routing_hook_is_called_once_per_new_conversation() {
+    let mut node = TestCell::start_with(refunds).await;
+    let echo = Arc::new(EchoHook::default());
+    node.leader = node.leader.clone().with_routing_hook(Some(echo.clone()));
+    assert_eq!(
+        open_conversation(&node, "o1", "li", "refunds").await.queue,
+        "refunds"
+    );
+    let again = open_conversation(&node, "o2", "li", "help").await;
+    assert!(again.existing && again.queue == "refunds");
+    assert_eq!(
+        open_conversation(&node, "o3", "wu", "refund!").await.queue,
+        "refunds"
+    );
+    let received = echo.received.lock().expect("lock is not poisoned");
+    let known = DecideRequest {
+        account: "web-cn".into(),
+        channel: "web".into(),
+        customer: "li".into(),
+        display_name: "Li".into(),
+        site: "fra".into(),
+        text: "refunds".into(),
+        queue: "refunds".into(),
+        ..DecideRequest::default()
+    };
+    assert_eq!(received[0], known);
+    assert_eq!(received.len(), 2);
+    let rejected = echo.rejected.lock().expect("lock is not poisoned");
+    assert_eq!(
+        *rejected,
+        ["queue \"refund!\" is not in the routing configuration"]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn attributes_are_visible_to_hook_and_supervisors_but_not_customer() {
+    let mut node = TestCell::start_with(levels).await;
+    let echo = Arc::new(EchoHook::default());
+    node.leader = node.leader.clone().with_routing_hook(Some(echo.clone()));
+    let open = |level: &str| {
+        let known = CustomerAttribute {
+            name: "level".into(),
+            value: level.into(),
+        };
+        Call::Open(OpenRequest {
+            request_id: level.into(),
+            account: "web-cn".into(),
+            customer: "li".into(),
+            attributes: vec![known],
+            ..OpenRequest::default()
+        })
+    };
+    let Ok(Answer::Open(opened)) = node.call(open("gold")).await else {
+        panic!("not opened");
+    };
+    let show = Call::GetConversation(GetConversationRequest {
+        conversation_id: opened.conversation_id.clone(),
+    });
+    let Ok(Answer::GetConversation(shown)) = node.call(show).await else {
+        panic!("not shown");
+    };
+    let shown = shown.conversation.expect("exists");
+    assert_eq!(shown.attributes[0].value, "gold");
+    let read = Call::GetTranscript(GetTranscriptRequest {
+        conversation_id: opened.conversation_id,
+        ..GetTranscriptRequest::default()
+    });
+    let Ok(Answer::GetTranscript(read)) = node.call(read).await else {
+        panic!("not read");
+    };
+    let read = read.conversation.expect("exists");
+    assert!(read.attributes.is_empty(), "{read:?}");
+    let received = echo.received.lock().expect("lock is not poisoned");
+    assert_eq!(received[0].attributes[0].value, "gold");
+}

@@ -1,0 +1,65 @@
+//! Looks up a returning customer's last agent and recent conversations.
+//!
+//! The last agent is looked up only for queues with last-agent routing. The results are best-effort
+//! hints and never delay a customer for long. The ACD decides whether and how long the customer
+//! waits for that agent.
+
+use acd::command::Open;
+use router::intake_rules::EarlierConversation;
+use types::ids::{AgentId, CellId};
+
+use super::LeaderHandler;
+
+impl LeaderHandler {
+    /// Returns the agent who last served the customer, if the queue uses last-agent routing. The
+    /// agent must be logged in to this cell or belong to another cell, which is checked later.
+    pub(super) async fn last_agent(&self, open: &Open) -> Option<AgentId> {
+        let within_ms = self.handle.view().with(|cell, _| {
+            let state = cell.state();
+            let queue = state.queue_for(open)?;
+            let rules = state.routing_config()?.queues.get(&queue)?;
+            Some(rules.sticky.as_ref()?.within_ms)
+        })?;
+        let from_ms = self.handle.env().clock.now_ms().saturating_sub(within_ms);
+        let customer = (&open.account, &open.customer);
+        let agent = self.handle.last_agent(customer, from_ms).await?;
+        let is_in_state = self.handle.view().with(|cell, _| {
+            let found = cell.state().agent(&agent);
+            found.is_some_and(|agent| agent.session.is_some())
+        });
+        (is_in_state || self.home_cell(&agent) != self.cell).then_some(agent)
+    }
+
+    /// Returns the customer's conversations that ended in the last `within_ms` milliseconds, with
+    /// their topics and ages. The result is best-effort.
+    pub(super) async fn recent_conversations(
+        &self,
+        open: &Open,
+        within_ms: u64,
+    ) -> Vec<EarlierConversation> {
+        let now_ms = self.handle.env().clock.now_ms();
+        let customer = (&open.account, &open.customer);
+        let from_ms = now_ms.saturating_sub(within_ms);
+        let found = self
+            .handle
+            .recent_conversations(customer, from_ms)
+            .await
+            .into_iter();
+        // Exclude the customer's current conversation.
+        let found = found.filter(|past| past.phase.is_over());
+        found
+            .map(|past| EarlierConversation {
+                topics: past.topics.iter().map(ToString::to_string).collect(),
+                ended_ago_ms: now_ms.saturating_sub(past.last_wall_ms()),
+            })
+            .collect()
+    }
+
+    /// Returns an agent's home cell.
+    pub(super) fn home_cell(&self, agent: &AgentId) -> CellId {
+        let peers = self.peers.as_ref();
+        peers.map_or(self.cell, |peers| {
+            peers.locator.cell_for_agent(agent.as_str())
+        })
+    }
+}

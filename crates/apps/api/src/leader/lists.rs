@@ -1,0 +1,411 @@
+//! Read-only listings of one cell, for supervisors and agents.
+//!
+//! Reads are linearizable and paginated, with a capped page size. Each response includes the
+//! applied index that it reflects. `convert` builds the response messages.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use acd::State;
+use acd::conversation::{Conversation, Phase};
+use acd::refusal::Refusal as Domain;
+use mutants::{Mutant, mutant_enabled};
+use proto_api::v1::*;
+use types::ids::{AgentId, ConversationId, LogIndex, QueueId};
+
+use super::LeaderHandler;
+use super::page_token::PageCursor;
+use crate::convert::{self, StateAt};
+use crate::errors::{acd_refusal as refused_by_domain, action_error, field_invalid};
+use crate::{limits, validate};
+
+impl LeaderHandler {
+    /// Runs a closure on the cell state as a linearizable read.
+    pub(super) async fn read_linearizable<T: Send>(
+        &self,
+        reader: impl FnOnce(StateAt<'_>) -> T + Send,
+    ) -> Result<T, Refusal> {
+        let view = self.handle.view();
+        self.handle
+            .read(|cell| reader(StateAt::new(cell.state(), view.now_with_state(cell))))
+            .await
+            .map_err(|error| action_error(&error))
+    }
+
+    /// Runs a closure on the local replica's state, without confirming leadership.
+    fn read_local<T>(&self, reader: impl FnOnce(StateAt<'_>) -> T) -> T {
+        let view = self.handle.view();
+        view.with(|cell, _| reader(StateAt::new(cell.state(), view.now_with_state(cell))))
+    }
+
+    pub(super) async fn list_queues(&self) -> Result<ListQueuesResponse, Refusal> {
+        let mut found = self
+            .read_linearizable(|state| ListQueuesResponse {
+                queues: convert::queue_views_worst_first(state, &*self.positions),
+                applied_index: state.meta().applied.0,
+                missing_cells: Vec::new(),
+            })
+            .await?;
+        // `fill_hours` reads the cell state itself, so it must run after the read above has
+        // finished.
+        let queues = found.queues.iter_mut();
+        queues.for_each(|view| self.fill_hours(view));
+        Ok(found)
+    }
+
+    pub(super) async fn get_queue(
+        &self,
+        request: &GetQueueRequest,
+    ) -> Result<GetQueueResponse, Refusal> {
+        let name = QueueId::new(&request.queue).map_err(|error| field_invalid("queue", error))?;
+        let mut found = self
+            .read_linearizable(|state| {
+                let queue =
+                    convert::queue_view(state, &*self.positions, &name).ok_or_else(|| {
+                        refused_by_domain(&Domain::QueueNotFound {
+                            queue: name.clone(),
+                        })
+                    })?;
+                let head: Vec<_> = state
+                    .queued_conversations(&name)
+                    .take(limits::QUEUE_HEAD_MAX)
+                    .collect();
+                let waiting = convert::conversation_summaries(state, &head);
+                Ok(GetQueueResponse {
+                    queue: Some(queue),
+                    waiting,
+                    applied_index: state.meta().applied.0,
+                    missing_cells: Vec::new(),
+                })
+            })
+            .await??;
+        if let Some(queue) = &mut found.queue {
+            self.fill_hours(queue);
+        }
+        Ok(found)
+    }
+
+    pub(super) async fn list_agents(
+        &self,
+        request: &ListAgentsRequest,
+    ) -> Result<ListAgentsResponse, Refusal> {
+        let size = limits::AGENTS_PAGE.size(request.page_size);
+        self.read_linearizable(|state| {
+            let mut agents = state
+                .agents()
+                .filter(|agent| {
+                    request.site.is_empty() || agent.profile.site.as_str() == request.site
+                })
+                .filter(|agent| agent.name.as_str() > request.page_token.as_str());
+            let page: Vec<_> = agents.by_ref().take(size).collect();
+            let more = agents.next().is_some();
+            let last = page.last().filter(|_| more);
+            ListAgentsResponse {
+                next_page_token: last.map(|agent| agent.name.to_string()).unwrap_or_default(),
+                agents: page
+                    .iter()
+                    .filter_map(|agent| convert::agent_summary(state, &agent.name))
+                    .collect(),
+                applied_index: state.meta().applied.0,
+                missing_cells: Vec::new(),
+            }
+        })
+        .await
+    }
+
+    pub(super) async fn get_agent(
+        &self,
+        request: &GetAgentRequest,
+    ) -> Result<GetAgentResponse, Refusal> {
+        let name = convert::agent_name(&request.agent)?;
+        self.read_linearizable(|state| {
+            let agent = convert::agent_summary(state, &name).ok_or_else(|| {
+                refused_by_domain(&Domain::AgentNotFound {
+                    agent: name.clone(),
+                })
+            })?;
+            let view = state.agent_view(&name);
+            let ids = view
+                .map(|view| [view.conversations, view.personal_queue].concat())
+                .unwrap_or_default();
+            Ok(GetAgentResponse {
+                agent: Some(agent),
+                conversations: convert::conversation_summaries(state, &ids),
+                applied_index: state.meta().applied.0,
+            })
+        })
+        .await?
+    }
+
+    pub(super) async fn list_conversations(
+        &self,
+        request: &ListConversationsRequest,
+    ) -> Result<ListConversationsResponse, Refusal> {
+        let criteria = ConversationFilter::from_request(request)?;
+        let mut scan = ListingScan::default();
+        let begin = |state: StateAt<'_>| -> Result<(), Refusal> {
+            criteria.check_names(&state)?;
+            criteria.scan(&state, &mut scan);
+            Ok(())
+        };
+        match mutant_enabled(Mutant::ListAtFollower) {
+            true => self.read_local(begin)?,
+            false => self.read_linearizable(begin).await??,
+        }
+        let view = self.handle.view();
+        while !scan.finished {
+            // A cell can hold a million conversations. Yield between batches so that a listing does
+            // not block other work.
+            tokio::task::yield_now().await;
+            view.with(|cell, _| criteria.scan(cell.state(), &mut scan));
+        }
+        Ok(self.read_local(|state| criteria.list(scan, state)))
+    }
+
+    pub(super) async fn get_conversation(
+        &self,
+        request: &GetConversationRequest,
+    ) -> Result<GetConversationResponse, Refusal> {
+        let id = validate::conversation(&request.conversation_id)?;
+        let found = self.find(id).await?;
+        let (receipts, names) = (found.routing_decisions.iter(), &|cell| self.cell_name(cell));
+        Ok(GetConversationResponse {
+            conversation: Some(self.summary(&found)),
+            routing_decisions: receipts
+                .map(|one| convert::routing_decision(one, names))
+                .collect(),
+            applied_index: self.handle.view().with(|_, applied| applied.0),
+        })
+    }
+
+    /// Looks up a conversation with a linearizable read, falling back to the archive.
+    pub(super) async fn find(&self, id: ConversationId) -> Result<Arc<Conversation>, Refusal> {
+        self.handle
+            .conversation(id)
+            .await
+            .map_err(|error| action_error(&error))
+    }
+
+    /// Returns a conversation's summary with its current queue position and wait estimate.
+    pub(super) fn summary(&self, found: &Conversation) -> ConversationSummary {
+        self.read_local(|state| {
+            let summary = convert::conversation_summary(state, found);
+            let wait_estimate = self.positions.wait(state, found, summary.position);
+            ConversationSummary {
+                wait_estimate,
+                ..summary
+            }
+        })
+    }
+
+    pub(super) async fn explain_conversation(
+        &self,
+        request: &ExplainConversationRequest,
+    ) -> Result<ExplainConversationResponse, Refusal> {
+        let id = validate::conversation(&request.conversation_id)?;
+        let found = self.find(id).await?;
+        let names = &|cell| self.cell_name(cell);
+        let mut explained =
+            self.read_local(|state| convert::explain_conversation(state, &found, names));
+        if !explained.causes.is_empty() {
+            explained.cells = self.query_peer_cells(&found).await;
+            explained.cell = self.name();
+        }
+        Ok(explained)
+    }
+
+    pub(super) async fn explain_agent(
+        &self,
+        request: &ExplainAgentRequest,
+    ) -> Result<ExplainAgentResponse, Refusal> {
+        let name = convert::agent_name(&request.agent)?;
+        self.read_linearizable(|state| {
+            let agent = name.clone();
+            convert::explain_agent(state, &name, &|cell| self.cell_name(cell))
+                .ok_or_else(|| refused_by_domain(&Domain::AgentNotFound { agent }))
+        })
+        .await?
+    }
+
+    /// Lists the customer's earlier conversations, newest first, following the links between them
+    /// into the archive.
+    pub(super) async fn list_earlier(
+        &self,
+        request: &ListEarlierConversationsRequest,
+    ) -> Result<ListEarlierConversationsResponse, Refusal> {
+        let id = validate::conversation(&request.conversation_id)?;
+        let size = limits::EARLIER_PAGE.size(request.page_size);
+        let earlier = self.handle.predecessors(id, size).await;
+        let earlier = earlier.map_err(|error| action_error(&error))?;
+        Ok(ListEarlierConversationsResponse {
+            conversations: earlier.iter().map(|found| self.summary(found)).collect(),
+        })
+    }
+}
+
+/// The filters and page bounds of a conversation listing.
+struct ConversationFilter {
+    queue: Option<QueueId>,
+    agent: Option<AgentId>,
+    state: ConversationState,
+    after: Option<PageCursor>,
+    size: usize,
+}
+
+impl ConversationFilter {
+    fn from_request(request: &ListConversationsRequest) -> Result<Self, Refusal> {
+        let queue = if request.queue.is_empty() {
+            None
+        } else {
+            Some(QueueId::new(&request.queue).map_err(|error| field_invalid("queue", error))?)
+        };
+        let agent = if request.agent.is_empty() {
+            None
+        } else {
+            Some(convert::agent_name(&request.agent)?)
+        };
+        Ok(Self {
+            queue,
+            agent,
+            state: request.state(),
+            after: PageCursor::parse(&request.page_token)?,
+            size: limits::CONVERSATIONS_PAGE.size(request.page_size),
+        })
+    }
+
+    /// Refuses an unknown queue or agent, so that a typo does not produce an empty list.
+    fn check_names(&self, state: &State) -> Result<(), Refusal> {
+        if let Some(queue) = self
+            .queue
+            .as_ref()
+            .filter(|name| state.queue(name).is_none())
+        {
+            let queue = queue.clone();
+            return Err(refused_by_domain(&Domain::QueueNotFound { queue }));
+        }
+        if let Some(agent) = self
+            .agent
+            .as_ref()
+            .filter(|name| state.agent(name).is_none())
+        {
+            let agent = agent.clone();
+            return Err(refused_by_domain(&Domain::AgentNotFound { agent }));
+        }
+        Ok(())
+    }
+
+    fn is_match(&self, found: &Conversation) -> bool {
+        let state = convert::conversation_state(&found.phase);
+        let state_fits = match self.state {
+            ConversationState::Unspecified => !matches!(found.phase, Phase::Closed(_)),
+            criteria => state == criteria,
+        };
+        state_fits
+            && self
+                .queue
+                .as_ref()
+                .is_none_or(|queue| found.queue == *queue)
+            && self
+                .agent
+                .as_ref()
+                .is_none_or(|agent| convert::phase_agent(&found.phase) == Some(agent))
+    }
+
+    /// Scans the next batch of state partitions. Each partition is scanned whole, so that
+    /// concurrent changes cannot cause a conversation to be skipped.
+    fn scan(&self, state: &State, scan: &mut ListingScan) {
+        let mut looked = 0;
+        while looked < limits::LISTING_SCAN_MAX && scan.parts < state.conversation_shard_count() {
+            for found in state.conversations_in_shard(scan.parts) {
+                looked += 1;
+                if self.is_match(found) {
+                    self.keep(sort_key(found), &mut scan.keys);
+                }
+            }
+            scan.parts += 1;
+        }
+        scan.finished = scan.parts == state.conversation_shard_count();
+    }
+
+    /// Adds a sort key to the set, keeping only the lowest `size + 1` keys after the page cursor.
+    fn keep(&self, sort_key: PageCursor, keys: &mut BTreeSet<PageCursor>) {
+        if self.after.is_some_and(|after| sort_key <= after) {
+            return;
+        }
+        if keys.len() <= self.size || keys.last().is_some_and(|last| sort_key < *last) {
+            keys.insert(sort_key);
+        }
+        if keys.len() > self.size + 1 {
+            keys.pop_last();
+        }
+    }
+
+    fn list(&self, scan: ListingScan, state: StateAt<'_>) -> ListConversationsResponse {
+        let more = scan.keys.len() > self.size;
+        let cell = state.meta().cell;
+        let shown: Vec<PageCursor> = scan.keys.into_iter().take(self.size).collect();
+        let id = |sort_key: &PageCursor| ConversationId {
+            cell,
+            index: LogIndex(sort_key.index),
+        };
+        let mut ids: Vec<ConversationId> = Vec::with_capacity(shown.len());
+        let mut cursors = Vec::with_capacity(shown.len());
+        for sort_key in &shown {
+            let id = id(sort_key);
+            // Skip a conversation that has changed since the scan and no longer matches.
+            let is_match = state
+                .conversation(id)
+                .is_some_and(|found| self.is_match(found));
+            if is_match && !ids.contains(&id) {
+                ids.push(id);
+                cursors.push(sort_key.token());
+            }
+        }
+        let mut conversations = convert::conversation_summaries(state, &ids);
+        for (summary, cursor) in conversations.iter_mut().zip(cursors) {
+            summary.cursor = cursor;
+        }
+        ListConversationsResponse {
+            conversations,
+            next_page_token: shown
+                .last()
+                .filter(|_| more)
+                .map(|sort_key| sort_key.token())
+                .unwrap_or_default(),
+            applied_index: state.meta().applied.0,
+            missing_cells: Vec::new(),
+        }
+    }
+}
+
+/// The progress of a listing's scan.
+#[derive(Default)]
+struct ListingScan {
+    keys: BTreeSet<PageCursor>,
+    /// The number of state partitions scanned so far.
+    parts: usize,
+    finished: bool,
+}
+
+/// Returns a conversation's sort key: queued ones first (longest wait first), then other open ones
+/// (oldest first), then ended ones (most recent first).
+fn sort_key(found: &Conversation) -> PageCursor {
+    let index = found.id.index.0;
+    match &found.phase {
+        Phase::Queued(_) => PageCursor {
+            group: 0,
+            time: found.entered_at.0,
+            index,
+        },
+        Phase::Closed(closed) => PageCursor {
+            group: 2,
+            time: u64::MAX - closed.at.0,
+            index,
+        },
+        _ => PageCursor {
+            group: 1,
+            time: found.created_at.0,
+            index,
+        },
+    }
+}

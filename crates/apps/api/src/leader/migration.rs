@@ -1,0 +1,245 @@
+//! Migrates customers and agents from one cell to another. Implements both the source and the
+//! target side.
+//!
+//! A region moves only after the target cell knows every customer who may still have an open
+//! conversation in the source cell. An `Open` request from such a customer is handled by the cell
+//! that has the conversation. `topology` decides what moves, and the ACD's `TakeRegion` command
+//! applies it.
+
+use std::ops::ControlFlow;
+
+use acd::command::{CUSTOMERS_MAX, Command, GiveAgents, Open, TakeRegion};
+use codec::cell::migration;
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use ports::CallResult;
+use proto_api::v1::{ErrorReason, OpenRequest, OpenResponse, Refusal};
+use proto_internal::raft::v1::forward_call::Request;
+use proto_internal::raft::v1::forward_reply::Response;
+use proto_internal::raft::v1::{
+    HandOverAgentsResponse, HandOverRegionRequest, HandOverRegionResponse, TakeOverRegionResponse,
+};
+use topology::home::AgentPlacement;
+use types::ids::{AccountId, AgentId, CellId, CustomerKey, LogIndex, SiteId};
+
+use super::LeaderHandler;
+use super::cross_cell::decode_error;
+use super::peer_cells::PeerCall;
+use crate::errors::{RefusalExt as _, acd_refusal as refused_by_domain, internal, refusal};
+use crate::limits;
+
+/// Maximum number of customer list chunks that are sent concurrently.
+const CONCURRENT_CHUNKS: usize = 8;
+/// Timeout for forwarding an `Open` request to a customer's previous cell, in milliseconds. Clients
+/// time out after four seconds, and the remaining local work may take two.
+const PREVIOUS_CELL_TIMEOUT_MS: u64 = 1_500;
+/// Retry hint for an agent whose home cell is changing, in milliseconds.
+const AGENT_MIGRATION_RETRY_MS: u64 = 250;
+
+impl LeaderHandler {
+    /// Hands the customers of a region over to another cell. Idempotent.
+    ///
+    /// If `earlier` is set, the region has since belonged to a cell that was abandoned. This cell
+    /// then sends only the customers who still have an open conversation here, and does not mark
+    /// the list as complete.
+    pub(super) async fn give_region(&self, args: &HandOverRegionRequest) -> CallResult {
+        let region: SiteId = match args.region.parse() {
+            Ok(region) => region,
+            Err(_) => return Err(internal("the region to migrate has an invalid name")),
+        };
+        let to = CellId(args.to);
+        self.check_target_cell(to)?;
+        self.commit(Command::GiveRegion(region.clone())).await?;
+        // No new conversations of the region start here from now on, so the list can only shrink.
+        let busy = self.busy_customers(&region, args);
+        let parts = busy.chunks(CUSTOMERS_MAX).map(<[_]>::to_vec);
+        let sends = parts.map(|customers| self.send_customers(to, &region, customers, false));
+        let results = stream::iter(sends).buffer_unordered(CONCURRENT_CHUNKS);
+        results.try_collect::<()>().await?;
+        if !args.former_owner {
+            self.send_customers(to, &region, Vec::new(), true).await?;
+        }
+        Ok(Response::HandOverRegion(HandOverRegionResponse {}))
+    }
+
+    /// Refuses a migration to an unknown cell. A delayed request could otherwise hand the region to
+    /// an abandoned cell, leaving no cell to serve it.
+    fn check_target_cell(&self, to: CellId) -> Result<(), Refusal> {
+        let mut peers = self.peers.iter();
+        if peers.any(|peers| peers.locator.all_cells().contains(&to)) {
+            return Ok(());
+        }
+        let message = format!(
+            "cannot migrate a region to cell {to}: the cell was abandoned or is not known to this node yet"
+        );
+        Err(refusal(ErrorReason::WrongState, message))
+    }
+
+    /// Returns the region's customers that the target cell must know about: those who may have an
+    /// open conversation here or may still retry a request.
+    fn busy_customers(
+        &self,
+        region: &SiteId,
+        args: &HandOverRegionRequest,
+    ) -> Vec<(AccountId, CustomerKey)> {
+        let view = self.handle.view();
+        let parts = view.with(|cell, _| cell.state().customer_shard_count());
+        // Read one partition at a time, because a reader blocks log entries from being applied.
+        let of_part = |part| {
+            view.with(|cell, _| match args.former_owner {
+                true => cell.state().open_customers(part, region),
+                false => cell.state().active_customers(part, region),
+            })
+        };
+        (0..parts).flat_map(of_part).collect()
+    }
+
+    async fn send_customers(
+        &self,
+        to: CellId,
+        region: &SiteId,
+        customers: Vec<(AccountId, CustomerKey)>,
+        is_last_batch: bool,
+    ) -> Result<(), Refusal> {
+        let taken = TakeRegion {
+            region: region.clone(),
+            from: self.cell,
+            customers,
+            is_last_batch,
+        };
+        let request = Request::TakeOverRegion(migration::take_region_to_wire(&taken));
+        self.call_peer(PeerCall::cell(to), request).await.map(drop)
+    }
+
+    async fn call_peer(&self, args: PeerCall<'_>, request: Request) -> CallResult {
+        let peers = self.peers.as_ref();
+        let peers = peers.ok_or_else(|| {
+            internal("cannot call another cell because no peer cells are configured")
+        })?;
+        peers.call(args, request).await
+    }
+
+    /// Takes over a region, or records a chunk of its customers who may have an open conversation
+    /// in the source cell.
+    pub(super) async fn take_region(
+        &self,
+        message: &proto_internal::store::v1::TakeOverRegion,
+    ) -> CallResult {
+        let taken = migration::take_region(message).map_err(decode_error)?;
+        self.commit(Command::TakeRegion(taken.into())).await?;
+        Ok(Response::TakeOverRegion(TakeOverRegionResponse {}))
+    }
+
+    /// Releases those of the listed agents who have no work, and returns all that have left this
+    /// cell.
+    pub(super) async fn give_agents(
+        &self,
+        args: &proto_internal::store::v1::HandOverAgents,
+    ) -> CallResult {
+        let args = migration::give_agents(args).map_err(decode_error)?;
+        self.check_is_leader()?;
+        let view = self.handle.view();
+        // Most agents stay busy for hours, so propose a log entry only if some can be released.
+        let go = view.with(|cell, _| cell.state().movable_agents(&args.agents));
+        if !go.is_empty() {
+            self.commit(Command::GiveAgents(GiveAgents { agents: go }))
+                .await?;
+        }
+        let gone = view.with(|cell, _| {
+            let gone = args.agents.iter().filter(|(agent, placement)| {
+                let record = cell.state().agent(agent);
+                record.is_some_and(|record| record.departed_placement >= Some(*placement))
+            });
+            gone.map(|(agent, _)| agent.to_string()).collect()
+        });
+        Ok(Response::HandOverAgents(HandOverAgentsResponse {
+            agents: gone,
+        }))
+    }
+
+    /// Returns the log index of the placement that authorizes the agent to log in to this cell.
+    ///
+    /// # Errors
+    ///
+    /// Returns a refusal with a retry hint if, as far as this node knows, the agent belongs to
+    /// another cell.
+    pub(super) fn placement_index(&self, agent: &AgentId) -> Result<LogIndex, Refusal> {
+        let Some(peers) = &self.peers else {
+            return Ok(LogIndex(0));
+        };
+        let AgentPlacement { cell, since } = peers.locator.agent_placement(agent.as_str());
+        if cell == self.cell {
+            return Ok(since);
+        }
+        Err(refused_by_domain(&acd::refusal::Refusal::WrongCell {
+            retry_after_ms: AGENT_MIGRATION_RETRY_MS,
+        }))
+    }
+
+    /// Forwards an `Open` request to the customer's previous cell, if a conversation may still be
+    /// open there.
+    ///
+    /// Returns `Break` with that cell's response if it has the conversation. Otherwise returns
+    /// `Continue`, with the previous cell's ID if it was queried.
+    pub(super) async fn try_previous_cell(
+        &self,
+        request: &OpenRequest,
+        site: &str,
+    ) -> Result<ControlFlow<OpenResponse, Option<CellId>>, Refusal> {
+        let (Ok(account), Ok(customer)) = (request.account.parse(), request.customer.parse())
+        else {
+            return Ok(ControlFlow::Continue(None));
+        };
+        let view = self.handle.view();
+        let previous = view.with(|cell, _| cell.state().previous_cell_of(&account, &customer));
+        let Some(previous) = previous else {
+            return Ok(ControlFlow::Continue(None));
+        };
+        let cell = PeerCall {
+            site,
+            timeout_ms: PREVIOUS_CELL_TIMEOUT_MS,
+            ..PeerCall::cell(previous)
+        };
+        match self.call_peer(cell, Request::Open(request.clone())).await {
+            Ok(Response::Open(opened)) => Ok(ControlFlow::Break(opened)),
+            Ok(_) => Err(internal(
+                "the previous cell's response to Open has the wrong type",
+            )),
+            // The previous cell has no open conversation, or it was abandoned along with its data.
+            Err(refusal) => match refusal.reason() {
+                ErrorReason::MigrationInProgress | ErrorReason::ConversationLost => {
+                    Ok(ControlFlow::Continue(Some(previous)))
+                }
+                // The edge would attribute these reasons to this cell and keep looking for its
+                // leader until the deadline.
+                ErrorReason::NotLeader | ErrorReason::ClusterForming => {
+                    Err(self.previous_cell_unreachable(previous))
+                }
+                _ => Err(refusal),
+            },
+        }
+    }
+
+    fn previous_cell_unreachable(&self, previous: CellId) -> Refusal {
+        let name = self.cell_name(previous);
+        let message = format!(
+            "the customer may have an open conversation in cell {name}, which has no leader; retry \
+         after a short delay"
+        );
+        refusal(ErrorReason::QuorumLost, message)
+            .with("cell", name)
+            .retry(limits::RETRY_QUORUM_MS)
+    }
+
+    /// Returns true if an `Open` request would find or create a conversation in this cell.
+    ///
+    /// Otherwise the request will be refused and intake lookups can be skipped. Such a request
+    /// usually comes from the customer's new cell, which is waiting for the response.
+    pub(super) fn serves_customer(&self, open: &Open) -> bool {
+        self.handle.view().with(|cell, _| {
+            let state = cell.state();
+            let known = state.customer(&open.account, &open.customer);
+            let has_one = known.is_some_and(|known| known.open.is_some());
+            has_one || state.is_home_cell_of(&open.account, &open.customer)
+        })
+    }
+}

@@ -1,0 +1,329 @@
+//! Caches queue positions and estimated wait times (EWT), and measures the accuracy of the
+//! estimates.
+//!
+//! Each queue is scanned at most once per second, regardless of the number of readers. The estimate
+//! shown to a customer increases only if the previous one has elapsed, the queue had no agents, or
+//! the leader changed. `router` computes the estimates and `customer` sends them.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use acd::State;
+use acd::conversation::{Closed, Conversation, Ending, Exclusivity, Phase};
+use platform::metrics::{Counter, MetricDesc, MetricKind};
+use proto_api::v1::WaitEstimate;
+use router::ewt::QueueRates;
+use router::ewt_estimator::{EwtEstimator, met};
+use types::ids::{CellTime, ConversationId, LogIndex, QueueId};
+
+use crate::convert::StateAt;
+
+/// How long the result of a queue scan is cached, in milliseconds.
+const SCAN_INTERVAL_MS: u64 = 1_000;
+
+/// Counter of wait estimates given to customers, by whether they turned out to be accurate.
+pub const EWT_PREDICTIONS: MetricDesc = MetricDesc {
+    name: "antiphon_ewt_predictions_total",
+    kind: MetricKind::Counter,
+    help: "Completed waits for which the customer was given an estimate, by whether the wait was \
+     within the estimated 80th percentile. With good calibration, 75% to 85% are.",
+    labels: &["cell", "within_p80"],
+};
+
+/// Counts how often the first wait estimate given to a customer was accurate.
+#[derive(Debug, Default)]
+pub struct EwtAccuracy {
+    /// Waits that ended within the estimated 80th percentile.
+    pub within_p80: Counter,
+    /// Waits that exceeded the estimated 80th percentile.
+    pub beyond_p80: Counter,
+}
+
+/// The cached positions and wait estimates of all queues in a cell.
+#[derive(Default)]
+pub(crate) struct QueuePositions {
+    scans: Mutex<BTreeMap<QueueId, QueueScan>>,
+    accuracy: Arc<EwtAccuracy>,
+}
+
+/// The cached result of the last scan of one queue.
+#[derive(Default)]
+struct QueueScan {
+    at: Option<CellTime>,
+    /// The 1-based position of each waiting conversation, sorted by conversation index.
+    positions: Vec<(LogIndex, u32)>,
+    /// The wait estimate for each position, starting at the head. Empty if no agent serves the
+    /// queue.
+    waits: Vec<WaitEstimate>,
+    /// The rate at which the queue advances.
+    pace: Option<QueueRates>,
+    recent: EwtEstimator,
+    /// The estimates given to waiting customers, by conversation index.
+    given: BTreeMap<LogIndex, GivenEstimate>,
+}
+
+impl QueuePositions {
+    /// Returns the accuracy counters of the wait estimates.
+    pub(crate) fn accuracy(&self) -> Arc<EwtAccuracy> {
+        self.accuracy.clone()
+    }
+
+    /// Returns a waiting conversation's queue position as of the last scan.
+    pub(super) fn position(&self, state: StateAt<'_>, found: &Conversation) -> Option<u32> {
+        self.with(state, &found.queue, |scan| {
+            let positions = &scan.positions;
+            let at = positions.binary_search_by_key(&found.id.index, |(index, _)| *index);
+            Some(positions[at.ok()?].1)
+        })
+    }
+
+    /// Returns the remaining wait that the customer at `position` would be shown, without recording
+    /// it.
+    pub(super) fn wait(
+        &self,
+        state: StateAt<'_>,
+        found: &Conversation,
+        position: u32,
+    ) -> Option<WaitEstimate> {
+        // Most conversations that are read are not waiting. Avoid a queue scan for them.
+        if !matches!(&found.phase, Phase::Queued(waiting) if waiting.exclusivity == Exclusivity::No)
+        {
+            return None;
+        }
+        self.with(state, &found.queue, |scan| {
+            let wait = scan.estimate(position)?;
+            let index = &found.id.index;
+            // An estimate given before the conversation was requeued belongs to an earlier wait.
+            let given = scan.given.get(index);
+            if given.is_some_and(|quote| quote.since < found.returned_at) {
+                scan.given.remove(index);
+            }
+            let given = scan.given.get(index);
+            Some(given.map_or(wait, |quote| quote.next(state.now(), wait)))
+        })
+    }
+
+    /// Returns the remaining wait and records it as given to the customer.
+    pub(super) fn give_estimate(
+        &self,
+        state: StateAt<'_>,
+        found: &Conversation,
+        position: u32,
+    ) -> Option<WaitEstimate> {
+        let wait = self.wait(state, found, position)?;
+        self.with(state, &found.queue, |scan| {
+            let quote = scan.given.entry(found.id.index);
+            quote
+                .or_insert_with(|| GivenEstimate::new(state.now(), wait))
+                .update(state.now(), wait);
+        });
+        Some(wait)
+    }
+
+    /// Records whether the first estimate was accurate, for a conversation that has left the queue.
+    pub(super) fn record_outcome(&self, found: &Conversation) {
+        let Some(WaitOutcome::At(at, all_served)) = wait_outcome(found) else {
+            return;
+        };
+        let mut scans = self.scans();
+        let Some(scan) = scans.get_mut(&found.queue) else {
+            return;
+        };
+        if let Some(quote) = scan.given.remove(&found.id.index) {
+            let kept = self.accuracy.count(quote, at, all_served);
+            kept.into_iter()
+                .for_each(|kept| scan.recent.record_outcome(kept));
+        }
+    }
+
+    fn scans(&self) -> MutexGuard<'_, BTreeMap<QueueId, QueueScan>> {
+        self.scans.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Calls `read` with the cached data of a queue, rescanning the queue first if the data is
+    /// stale.
+    fn with<T>(
+        &self,
+        state: StateAt<'_>,
+        queue: &QueueId,
+        read: impl FnOnce(&mut QueueScan) -> T,
+    ) -> T {
+        let mut scans = self.scans();
+        let scan = scans.entry(queue.clone()).or_default();
+        let now = state.now();
+        if scan
+            .at
+            .is_none_or(|at| now.since_ms(at) >= SCAN_INTERVAL_MS)
+        {
+            scan.at = Some(now);
+            scan.rescan(state, queue);
+            scan.record_outcome(state, queue, &self.accuracy);
+        }
+        read(scan)
+    }
+}
+
+impl router::EwtSource for QueuePositions {
+    fn rates(&self, state: &State, now: CellTime, queue: &QueueId) -> Option<QueueRates> {
+        self.with(StateAt::new(state, now), queue, |scan| scan.pace)
+    }
+}
+
+impl QueueScan {
+    fn rescan(&mut self, state: StateAt<'_>, queue: &QueueId) {
+        let positions = (1..).zip(state.queued_conversations(queue));
+        self.positions = positions
+            .map(|(position, id)| (id.index, position))
+            .collect();
+        self.positions.sort_unstable();
+        self.waits.clear();
+        self.pace = self.recent.rates(&state, state.now(), queue);
+        let Some(pace) = self.pace else {
+            return;
+        };
+        // Include one extra position for the next customer to arrive.
+        let waits = pace.waits_by_position().take(self.positions.len() + 1);
+        self.waits.extend(waits.map(|wait| WaitEstimate {
+            p50_ms: wait.p50_ms(),
+            p80_ms: wait.p80_ms(),
+        }));
+    }
+
+    /// Records the accuracy of estimates for conversations that left the queue unobserved, because
+    /// they had no stream or went through another node.
+    fn record_outcome(&mut self, state: StateAt<'_>, queue: &QueueId, accuracy: &EwtAccuracy) {
+        let waits = |index| {
+            self.positions
+                .binary_search_by_key(&index, |(at, _)| *at)
+                .is_ok()
+        };
+        self.given.retain(|index, quote| {
+            if waits(*index) {
+                return true;
+            }
+            let cell = state.meta().cell;
+            let id = ConversationId {
+                cell,
+                index: *index,
+            };
+            let found = state.conversation(id).filter(|found| found.queue == *queue);
+            match found.and_then(|found| wait_outcome(found)) {
+                Some(WaitOutcome::NotYet) => true,
+                Some(WaitOutcome::At(at, all_served)) => {
+                    let kept = accuracy.count(*quote, at, all_served);
+                    kept.into_iter()
+                        .for_each(|kept| self.recent.record_outcome(kept));
+                    false
+                }
+                None => false,
+            }
+        });
+    }
+
+    fn estimate(&self, position: u32) -> Option<WaitEstimate> {
+        // A conversation that arrived after the scan is treated as last in the queue.
+        let at = (position as usize).min(self.waits.len()).checked_sub(1)?;
+        Some(self.waits[at])
+    }
+}
+
+/// Whether and how a customer's wait has ended.
+enum WaitOutcome {
+    /// The conversation is still queued, or has an offer that may be declined.
+    NotYet,
+    /// The wait ended at this time. The flag is true if an agent answered and false if the customer
+    /// abandoned.
+    At(CellTime, bool),
+}
+
+/// Returns how a conversation's wait ended, or `None` if that can no longer be determined.
+fn wait_outcome(found: &Conversation) -> Option<WaitOutcome> {
+    match &found.phase {
+        Phase::Queued(_) | Phase::Offered(_) => Some(WaitOutcome::NotYet),
+        Phase::Active(active) => Some(WaitOutcome::At(active.since, true)),
+        Phase::Closed(Closed {
+            at,
+            how: Ending::Abandoned { .. },
+            ..
+        }) => Some(WaitOutcome::At(*at, false)),
+        _ => None,
+    }
+}
+
+/// The wait estimate given to one customer.
+#[derive(Clone, Copy)]
+pub(super) struct GivenEstimate {
+    wait: WaitEstimate,
+    /// When the current estimate was given.
+    since: CellTime,
+    /// The latest time at which the wait can end for the first estimate to count as accurate.
+    until: CellTime,
+}
+
+impl GivenEstimate {
+    pub(super) fn new(now: CellTime, wait: WaitEstimate) -> Self {
+        Self {
+            wait,
+            since: now,
+            until: now.plus_ms(wait.p80_ms),
+        }
+    }
+
+    /// Returns the estimate to show, given the fresh estimate `wait`. It is no higher than the
+    /// previous one unless that has elapsed.
+    pub(super) fn next(&self, now: CellTime, wait: WaitEstimate) -> WaitEstimate {
+        if now > self.since.plus_ms(self.wait.p80_ms) {
+            return wait;
+        }
+        WaitEstimate {
+            p50_ms: self.wait.p50_ms.min(wait.p50_ms),
+            p80_ms: self.wait.p80_ms.min(wait.p80_ms),
+        }
+    }
+
+    fn update(&mut self, now: CellTime, wait: WaitEstimate) {
+        if wait != self.wait {
+            (self.wait, self.since) = (wait, now);
+        }
+    }
+}
+
+impl EwtAccuracy {
+    /// Counts a finished wait and returns whether its estimate was accurate, or `None` if that
+    /// cannot be determined.
+    fn count(
+        &self,
+        quote: GivenEstimate,
+        wait_outcome: CellTime,
+        all_served: bool,
+    ) -> Option<bool> {
+        let kept = met(wait_outcome <= quote.until, all_served)?;
+        let counter = if kept {
+            &self.within_p80
+        } else {
+            &self.beyond_p80
+        };
+        counter.increment();
+        Some(kept)
+    }
+}
+
+/// The queue position and wait estimate sent to a customer.
+#[derive(Clone, Copy, Default)]
+pub(super) struct PositionUpdate {
+    pub(super) position: u32,
+    pub(super) wait: Option<WaitEstimate>,
+}
+
+impl PositionUpdate {
+    /// Returns true if the position or wait estimate in `now` differs by at least 10%. The
+    /// threshold avoids an update for every step in a long queue.
+    pub(super) fn is_stale(self, now: Self) -> bool {
+        let moved = |from: u64, to: u64| from != to && from.abs_diff(to) * 10 >= from;
+        moved(self.position.into(), now.position.into())
+            || match (self.wait, now.wait) {
+                (Some(previous), Some(now)) => moved(previous.p80_ms, now.p80_ms),
+                (previous, now) => previous.is_some() != now.is_some(),
+            }
+    }
+}

@@ -1,0 +1,88 @@
+//! Reclassifies a conversation that was opened without a message, once its first message arrives.
+//!
+//! The conversation is routed as if the message had come with the `Open` request. This runs in the
+//! background and never delays a message. If the leader changes first, it runs again when the
+//! customer reconnects or sends another message.
+//!
+//! It uses `classify`, `routing_hook` and `last_agent`. The ACD decides what happens to the queue
+//! position.
+
+use acd::command::{Classify, Command, Open};
+use acd::conversation::Conversation;
+use acd::transcript::Item;
+use types::ids::{ConversationId, Sequence};
+
+use super::LeaderHandler;
+
+/// Upper bound on the duration of a classification, in milliseconds. The routing hook and archive
+/// timeouts are shorter.
+const CLASSIFY_TIMEOUT_MS: u64 = 5_000;
+
+impl LeaderHandler {
+    /// Starts a background task that routes the conversation by its first message, if that is still
+    /// pending.
+    ///
+    /// `stored` is the sequence number of the message that was just committed. A later message
+    /// starts the task again only if the first attempt has timed out.
+    pub(super) fn spawn_reclassify(&self, id: ConversationId, stored: Option<Sequence>) {
+        let opening = self.handle.view().with(|cell, _| {
+            let state = cell.state();
+            let found = state.conversation(id)?;
+            let first_message = found.unclassified_first_message()?;
+            let is_later = stored.is_some_and(|stored| stored != first_message.sequence);
+            let in_progress =
+                is_later && state.now().since_ms(first_message.at) < CLASSIFY_TIMEOUT_MS;
+            equivalent_open(found, &first_message).filter(|_| !in_progress)
+        });
+        let Some(open) = opening else {
+            return;
+        };
+        let leader = self.clone();
+        let task = async move { leader.reclassify(id, open).await };
+        self.handle.env().edge.spawn("sorting", task).detach();
+    }
+
+    async fn reclassify(&self, conversation: ConversationId, mut open: Open) {
+        open.intake_matches = self.classify(&open).await;
+        open.hook_result = self.call_routing_hook(&open).await;
+        open.closed = self.out_of_hours(&open);
+        let moves = self.handle.view().with(|cell, _| {
+            let state = cell.state();
+            let found = state.conversation(conversation);
+            found.is_some_and(|found| state.would_reroute(found, &open))
+        });
+        // If no rule or hook depends on the message, there is no need to log that it was
+        // classified.
+        if !moves && open.intake_matches.is_none() && self.hook.is_none() {
+            return;
+        }
+        if moves && open.closed.is_none() {
+            open.last_agent = self.last_agent(&open).await;
+        }
+        open.body = None;
+        let open = Box::new(open);
+        let reclassify = Command::Classify(Classify { conversation, open });
+        // On failure, this runs again when the customer sends another message or reconnects.
+        drop(self.handle.execute(reclassify).await);
+    }
+}
+
+/// Builds the `Open` command that the customer would have sent with this first message.
+fn equivalent_open(found: &Conversation, first_message: &Item) -> Option<Open> {
+    let message = first_message.message()?;
+    let opening = Open::new(
+        message.id.clone(),
+        found.account.clone(),
+        found.customer.clone(),
+        found.site.clone(),
+    );
+    Some(Open {
+        display_name: found.display_name.to_string(),
+        language: found.language.clone(),
+        topics: found.topics.iter().map(ToString::to_string).collect(),
+        attributes: found.attributes.to_vec(),
+        body: Some(message.body.clone()),
+        previous: found.previous,
+        ..opening
+    })
+}

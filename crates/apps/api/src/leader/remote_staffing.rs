@@ -1,0 +1,168 @@
+//! Checks whether other cells have agents who can serve a conversation of this cell.
+//!
+//! For a new conversation, other cells are queried only if this cell has no eligible agent. The
+//! query has a short timeout and does not block other customers. The ACD chooses the customer's
+//! greeting, and `router` finds the agent.
+
+use std::collections::BTreeMap;
+use std::sync::{MutexGuard, PoisonError};
+use std::time::Duration;
+
+use acd::command::Open;
+use acd::conversation::Conversation;
+use codec::routing_config::residency_to_wire;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use proto_api::v1::CellAvailability;
+use proto_internal::raft::v1::forward_call::Request;
+use proto_internal::raft::v1::forward_reply::Response;
+use proto_internal::raft::v1::{CellLoad, CellLoadRequest, WorkKind};
+use tokio::time::{Instant, timeout};
+use types::ids::CellId;
+
+use super::LeaderHandler;
+use super::peer_cells::{PeerCall, PeerCells};
+
+/// Timeout for querying other cells, in milliseconds: two round trips around the world.
+const QUERY_TIMEOUT_MS: u64 = 500;
+/// How long the staffing of other cells is cached.
+const CACHE_TTL: Duration = Duration::from_secs(1);
+
+impl LeaderHandler {
+    /// Returns true if this cell has no eligible agent for a new conversation but another cell
+    /// does.
+    pub(super) async fn is_staffed_elsewhere(&self, open: &Open) -> bool {
+        let Some(peers) = self.peers.as_ref().filter(|_| !open.bot_first) else {
+            return false;
+        };
+        let kind = self.handle.view().with(|cell, _| {
+            let state = cell.state();
+            let known = state.customer(&open.account, &open.customer);
+            if known.is_some_and(|customer| customer.open.is_some()) {
+                return None;
+            }
+            let queue = state.queue_for(open)?;
+            let channel = &state
+                .routing_config()?
+                .channel_accounts
+                .get(&open.account)?
+                .channel;
+            let residency = state.residency_of(&open.account);
+            let staffed = state.staffed_from(&queue, residency);
+            staffed.is_none().then(|| WorkKind {
+                queue: queue.to_string(),
+                channel: channel.to_string(),
+                overflow_level: 0,
+                residency: residency_to_wire(residency),
+            })
+        });
+        let Some(kind) = kind else {
+            return false;
+        };
+        if let Some(result) = peers.cached_staffing(&kind) {
+            return result;
+        }
+        let queries = peers.cells_except(self.cell);
+        let queries: FuturesUnordered<_> =
+            queries.map(|cell| peers.query_load(cell, &kind)).collect();
+        let is_staffed =
+            |load: Option<CellLoad>| load.is_some_and(|load| load.staffed_from_level.is_some());
+        let result = queries
+            .any(|load| std::future::ready(is_staffed(load)))
+            .await;
+        peers.cache_staffing(kind, result);
+        result
+    }
+
+    /// Returns the display name of this cell.
+    pub(super) fn name(&self) -> String {
+        self.cell_name(self.cell)
+    }
+
+    /// Returns the display name of a cell.
+    pub(super) fn cell_name(&self, cell: CellId) -> String {
+        let peers = self.peers.as_ref();
+        peers.map_or_else(|| cell.to_string(), |peers| peers.locator.cell_name(cell))
+    }
+
+    /// Queries every other cell for its staffing and load for a conversation that is waiting here.
+    pub(super) async fn query_peer_cells(&self, found: &Conversation) -> Vec<CellAvailability> {
+        let Some(peers) = &self.peers else {
+            return Vec::new();
+        };
+        let residency = self.handle.view().with(|cell, _| {
+            let residency = cell.state().residency_of(&found.account);
+            residency_to_wire(residency)
+        });
+        let kind = WorkKind {
+            queue: found.queue.to_string(),
+            channel: found.channel.to_string(),
+            overflow_level: found.overflow_steps.into(),
+            residency,
+        };
+        let kind = &kind;
+        let queries = peers.cells_except(self.cell).map(|cell| async move {
+            let load = peers.query_load(cell, kind).await;
+            let responded = load.is_some();
+            let load = load.unwrap_or_default();
+            CellAvailability {
+                cell: peers.locator.cell_name(cell),
+                responded,
+                staffed: load.staffed_from_level.is_some(),
+                idle_capacity: load.idle,
+                waiting: load.waiting,
+            }
+        });
+        futures::future::join_all(queries).await
+    }
+}
+
+/// Maps a queue and its residency sites to whether another cell staffs it, and when that was
+/// determined.
+pub(super) type StaffingCache = BTreeMap<(String, Vec<String>), (bool, Instant)>;
+
+impl PeerCells {
+    fn lock_cache(&self) -> MutexGuard<'_, StaffingCache> {
+        self.staffing_cache
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the cached staffing result, if it is fresh. Caching avoids a query for every
+    /// customer in a burst.
+    fn cached_staffing(&self, kind: &WorkKind) -> Option<bool> {
+        let staffed = self.lock_cache();
+        let key = (kind.queue.clone(), kind.residency.clone());
+        let (result, at) = staffed.get(&key)?;
+        (at.elapsed() < CACHE_TTL).then_some(*result)
+    }
+
+    fn cache_staffing(&self, kind: WorkKind, result: bool) {
+        let mut staffed = self.lock_cache();
+        staffed.insert((kind.queue, kind.residency), (result, Instant::now()));
+        staffed.retain(|_, (_, at)| at.elapsed() < CACHE_TTL);
+    }
+
+    /// Returns all running cells except `own`.
+    fn cells_except(&self, own: CellId) -> impl Iterator<Item = CellId> {
+        let cells = self.locator.cells().into_iter();
+        cells.filter(move |cell| *cell != own)
+    }
+
+    /// Queries a cell's load for one kind of work. Returns `None` if the call fails or times out.
+    async fn query_load(&self, cell: CellId, kind: &WorkKind) -> Option<CellLoad> {
+        let queries = CellLoadRequest {
+            kinds: vec![kind.clone()],
+        };
+        let cell = PeerCall {
+            timeout_ms: QUERY_TIMEOUT_MS,
+            ..PeerCall::cell(cell)
+        };
+        let pending = self.call(cell, Request::CellLoad(queries));
+        let answer = timeout(Duration::from_millis(QUERY_TIMEOUT_MS), pending).await;
+        match answer {
+            Ok(Ok(Response::CellLoad(result))) => result.loads.first().copied(),
+            _ => None,
+        }
+    }
+}

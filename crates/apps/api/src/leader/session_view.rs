@@ -1,0 +1,461 @@
+//! Derives the messages of an agent stream from the ACD state and its events.
+//!
+//! The stream is a snapshot followed by changes. No item, note or offer is sent twice, and each
+//! removal is reported once. This module is synchronous: `agent_session` does the waiting and
+//! `edge::agent_stream` numbers the messages.
+
+use std::collections::BTreeMap;
+
+use acd::State;
+use acd::conversation::{Closed, Conversation, Ending, Phase};
+use acd::event::Event;
+use acd::queue_stats::OfferOutcome;
+use acd::routing_decisions::RoutingDirective;
+use acd::transcript::Author as By;
+use proto_api::v1::agent_session_response::Response;
+use proto_api::v1::offer_ended::Outcome;
+use proto_api::v1::{
+    self as api, AgentSummary, AssignedConversation, ConversationIndicator, ConversationItem,
+    ConversationNote, ConversationRemoved, ConversationWarning, Indicator, OfferEnded,
+};
+use types::ids::{AgentId, CellTime, ConversationId, OfferId, QueueId, Session};
+
+use crate::convert::{self, AuthorCache, StateAt};
+
+/// Tracks what an agent stream has sent so far.
+pub(crate) struct AgentSessionView {
+    agent: AgentId,
+    /// The stream's session. `None` for a remote agent, whose home cell is authoritative for the
+    /// session.
+    session: Option<Session>,
+    assigned: BTreeMap<ConversationId, SentProgress>,
+    offers: BTreeMap<OfferId, ConversationId>,
+    /// The agent summary that was last sent.
+    own: Option<AgentSummary>,
+}
+
+/// How much of a conversation has been sent.
+struct SentProgress {
+    items: u64,
+    notes: u64,
+    /// When the conversation was first sent.
+    since: CellTime,
+    speakers: AuthorCache,
+}
+
+/// A section of the initial snapshot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SnapshotSection {
+    /// The conversations assigned to the agent.
+    Assigned,
+    /// The open offers to the agent.
+    Offered,
+}
+
+/// The error returned when the stream's session is no longer the agent's current session.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct SessionEnded {
+    /// The agent's current session, or 0 if there is none.
+    pub current: Session,
+}
+
+/// The responses to send, in order.
+pub(crate) type AgentResponses = Vec<Response>;
+
+impl AgentSessionView {
+    /// Creates the view for a stream whose welcome message contained the agent summary `own`.
+    pub(crate) fn new(agent: AgentId, session: Session, own: Option<&AgentSummary>) -> Self {
+        Self {
+            session: Some(session),
+            own: own.map(without_idle_time),
+            ..Self::for_remote_agent(agent)
+        }
+    }
+
+    /// Creates the view for a remote agent, who is logged in to another cell.
+    pub(crate) fn for_remote_agent(agent: AgentId) -> Self {
+        Self {
+            agent,
+            session: None,
+            assigned: BTreeMap::new(),
+            offers: BTreeMap::new(),
+            own: None,
+        }
+    }
+
+    /// Emits messages to signal that an interruption is over: the agent's summary or, for a remote
+    /// agent, a summary of each conversation.
+    pub(crate) fn on_resumed(&mut self, state: &State, out: &mut AgentResponses) {
+        if self.session.is_some() {
+            return out.extend(self.agent_summary(state));
+        }
+        for id in self.assigned.keys() {
+            let found = state.conversation(*id);
+            let summary =
+                |found| convert::conversation_summary(StateAt::at_last_entry(state), found);
+            out.extend(found.map(|found| Response::Summary(summary(found))));
+        }
+    }
+
+    /// Returns the agent's summary, whether or not it has changed.
+    fn agent_summary(&mut self, state: &State) -> Option<Response> {
+        let summary = convert::agent_summary(StateAt::at_last_entry(state), &self.agent)?;
+        self.own = Some(without_idle_time(&summary));
+        Some(Response::Agent(summary))
+    }
+
+    /// Returns the agent's summary if it differs from the one last sent.
+    fn agent_summary_if_changed(&mut self, state: &State) -> Option<Response> {
+        let summary = convert::agent_summary(StateAt::at_last_entry(state), &self.agent)?;
+        if self.own.as_ref() == Some(&without_idle_time(&summary)) {
+            return None;
+        }
+        self.agent_summary(state)
+    }
+
+    /// Returns true if the stream has sent this conversation as assigned to the agent.
+    pub(crate) fn is_assigned(&self, id: ConversationId) -> bool {
+        self.assigned.contains_key(&id)
+    }
+
+    /// Returns the conversations that are assigned or offered to the agent.
+    pub(crate) fn conversation_ids(&self, state: &State) -> Vec<ConversationId> {
+        state
+            .agent_view(&self.agent)
+            .map(|view| view.conversations)
+            .unwrap_or_default()
+    }
+
+    /// Emits one snapshot entry: the conversation if it is assigned to the agent, or its offer to
+    /// the agent.
+    pub(crate) fn emit_snapshot_entry(
+        &mut self,
+        state: &State,
+        id: ConversationId,
+        part: SnapshotSection,
+        out: &mut AgentResponses,
+    ) {
+        let Some(conversation) = state.conversation(id) else {
+            return;
+        };
+        match part {
+            SnapshotSection::Assigned if conversation.phase.owner() == Some(&self.agent) => {
+                self.emit_conversation(state, conversation, out);
+            }
+            SnapshotSection::Assigned => {}
+            SnapshotSection::Offered => self.emit_offer(state, conversation, out),
+        }
+    }
+
+    /// Converts an ACD event into responses. Fails if the stream's session has ended.
+    pub(crate) fn on_event(
+        &mut self,
+        state: &State,
+        event: &Event,
+        out: &mut AgentResponses,
+    ) -> Result<(), SessionEnded> {
+        match event {
+            Event::ItemAdded { conversation, .. } => self.emit_new_items(state, *conversation, out),
+            Event::RemarkAdded { conversation, .. } => {
+                self.emit_new_items(state, *conversation, out)
+            }
+            Event::OfferMade(made) => {
+                if let Some(conversation) = state.conversation(made.conversation) {
+                    self.emit_offer(state, conversation, out);
+                }
+            }
+            Event::OfferEnded {
+                offer,
+                conversation,
+                outcome,
+                ..
+            } => {
+                self.offer_ended(*offer, *conversation, *outcome, out);
+            }
+            Event::AgentChanged { agent } if agent.name == self.agent && self.session.is_some() => {
+                // The event may predate this login, so read the current session from the state.
+                let current = state.agent(&self.agent).and_then(|found| found.session);
+                if current != self.session {
+                    return Err(SessionEnded {
+                        current: current.unwrap_or_default(),
+                    });
+                }
+                // The end of wrap-up produces only an agent event, so recheck every assigned
+                // conversation.
+                let assigned: Vec<_> = self.assigned.keys().copied().collect();
+                for id in assigned {
+                    self.remove_if_unassigned(state, id, out);
+                }
+                out.extend(self.agent_summary_if_changed(state));
+            }
+            Event::ReservationAnswered { .. } if self.session.is_some() => {
+                out.extend(self.agent_summary_if_changed(state));
+            }
+            Event::Warned {
+                conversation,
+                warning,
+                ..
+            } if self.is_assigned(*conversation) => {
+                out.push(Response::Warning(ConversationWarning {
+                    conversation_id: conversation.to_string(),
+                    warning: convert::warning(*warning).into(),
+                }));
+            }
+            Event::OwnerChanged { conversation, .. }
+            | Event::PhaseChanged { conversation, .. }
+            | Event::CustomerPresence { conversation, .. }
+            | Event::Rated { conversation, .. }
+            | Event::Quarantined { conversation, .. }
+            | Event::Ended { conversation, .. }
+            | Event::Continued {
+                from: conversation, ..
+            } => self.on_conversation_changed(state, *conversation, out),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Converts a typing or read indicator. Returns `None` if the conversation is not assigned to
+    /// the agent.
+    pub(crate) fn indicator(
+        &mut self,
+        state: &State,
+        id: ConversationId,
+        by: &By,
+        (typing, read): (bool, u64),
+    ) -> Option<Response> {
+        let progress = self.assigned.get_mut(&id)?;
+        let author = progress
+            .speakers
+            .author(by, |agent| convert::agent_display_name(state, agent));
+        let marker = Indicator {
+            author: Some(author),
+            typing,
+            read_sequence: read,
+        };
+        Some(Response::Indicator(ConversationIndicator {
+            conversation_id: id.to_string(),
+            indicator: Some(marker),
+        }))
+    }
+
+    /// Emits updates for a changed conversation, which may have just been assigned to or removed
+    /// from the agent.
+    fn on_conversation_changed(
+        &mut self,
+        state: &State,
+        id: ConversationId,
+        out: &mut AgentResponses,
+    ) {
+        self.remove_if_unassigned(state, id, out);
+        let Some(conversation) = state.conversation(id) else {
+            return;
+        };
+        if conversation.phase.owner() != Some(&self.agent) {
+            return;
+        }
+        if self.assigned.contains_key(&id) {
+            self.emit_new_items(state, id, out);
+            out.push(Response::Summary(convert::conversation_summary(
+                StateAt::at_last_entry(state),
+                conversation,
+            )));
+        } else {
+            self.emit_conversation(state, conversation, out);
+        }
+    }
+
+    fn emit_conversation(
+        &mut self,
+        state: &State,
+        conversation: &Conversation,
+        out: &mut AgentResponses,
+    ) {
+        let mut speakers = AuthorCache::for_conversation(conversation);
+        let name = |agent: &AgentId| convert::agent_display_name(state, agent);
+        let items = conversation
+            .items
+            .iter()
+            .map(|item| convert::item(&item, &mut speakers, name))
+            .collect();
+        let notes = conversation
+            .remarks
+            .iter()
+            .map(|note| convert::note(note, &mut speakers, name))
+            .collect();
+        out.push(Response::Conversation(AssignedConversation {
+            conversation: Some(convert::conversation_summary(
+                StateAt::at_last_entry(state),
+                conversation,
+            )),
+            items,
+            notes,
+        }));
+        let progress = SentProgress {
+            items: conversation.last_sequence().0,
+            notes: conversation.remarks.len() as u64,
+            since: state.now(),
+            speakers,
+        };
+        self.assigned.insert(conversation.id, progress);
+    }
+
+    /// Emits the items and notes that have not been sent yet.
+    fn emit_new_items(&mut self, state: &State, id: ConversationId, out: &mut AgentResponses) {
+        let (Some(progress), Some(conversation)) =
+            (self.assigned.get_mut(&id), state.conversation(id))
+        else {
+            return;
+        };
+        let name = |agent: &AgentId| convert::agent_display_name(state, agent);
+        let new_items = conversation.items_after(types::ids::Sequence(progress.items), usize::MAX);
+        for item in new_items {
+            let item = convert::item(&item, &mut progress.speakers, name);
+            progress.items = item.sequence;
+            out.push(Response::Item(ConversationItem {
+                conversation_id: id.to_string(),
+                item: Some(item),
+            }));
+        }
+        let seen = usize::try_from(progress.notes).unwrap_or(usize::MAX);
+        for note in conversation.remarks.iter().skip(seen) {
+            let note = convert::note(note, &mut progress.speakers, name);
+            progress.notes = note.number;
+            out.push(Response::Note(ConversationNote {
+                conversation_id: id.to_string(),
+                note: Some(note),
+            }));
+        }
+    }
+
+    fn remove_if_unassigned(
+        &mut self,
+        state: &State,
+        id: ConversationId,
+        out: &mut AgentResponses,
+    ) {
+        if !self.assigned.contains_key(&id) {
+            return;
+        }
+        let conversation = state.conversation(id);
+        if conversation.is_some_and(|found| found.phase.owner() == Some(&self.agent)) {
+            return;
+        }
+        // The agent may read a closed conversation to its end, but not what is written after a
+        // transfer.
+        if conversation.is_some_and(|found| found.phase.is_over()) {
+            self.emit_new_items(state, id, out);
+        }
+        let progress = self.assigned.remove(&id);
+        let reason = match (conversation, progress) {
+            (Some(found), Some(progress)) => removal_reason(found, progress.since),
+            _ => "no longer in this cell".to_owned(),
+        };
+        out.push(Response::Removed(ConversationRemoved {
+            conversation_id: id.to_string(),
+            reason,
+        }));
+    }
+
+    fn emit_offer(&mut self, state: &State, conversation: &Conversation, out: &mut AgentResponses) {
+        let Phase::Offered(offered) = &conversation.phase else {
+            return;
+        };
+        let offer = offered.to_agent(&self.agent);
+        let Some(offer) = offer.filter(|offer| !self.offers.contains_key(&offer.id)) else {
+            return;
+        };
+        self.offers.insert(offer.id, conversation.id);
+        let leader = &state.meta().leader;
+        let expires_at = leader.extended_deadline(offered.made_at, offered.period_ms);
+        out.push(Response::Offer(api::Offer {
+            offer_id: offer.id.to_string(),
+            conversation: Some(convert::conversation_summary(
+                StateAt::at_last_entry(state),
+                conversation,
+            )),
+            owner_epoch: conversation.owner_epoch.0,
+            expires_in_ms: expires_at.since_ms(state.now()),
+        }));
+    }
+
+    fn offer_ended(
+        &mut self,
+        offer: OfferId,
+        id: ConversationId,
+        outcome: OfferOutcome,
+        out: &mut AgentResponses,
+    ) {
+        // An offer that was created and ended between two reads of the state was never sent.
+        if self.offers.remove(&offer).is_none() {
+            return;
+        }
+        let outcome = match outcome {
+            OfferOutcome::Accepted => Outcome::Accepted,
+            OfferOutcome::Declined => Outcome::Declined,
+            OfferOutcome::Expired => Outcome::Expired,
+            OfferOutcome::Rescinded => Outcome::Rescinded,
+            OfferOutcome::Cancelled => Outcome::Cancelled,
+        };
+        out.push(Response::OfferEnded(OfferEnded {
+            offer_id: offer.to_string(),
+            conversation_id: id.to_string(),
+            outcome: outcome.into(),
+        }));
+    }
+}
+
+/// Returns the summary without its time-dependent fields, for detecting changes.
+fn without_idle_time(summary: &AgentSummary) -> AgentSummary {
+    AgentSummary {
+        idle_ms: 0,
+        ..summary.clone()
+    }
+}
+
+/// Describes why a conversation left the agent. If a supervisor moved it after `since`, includes
+/// the supervisor's name and reason.
+fn removal_reason(found: &Conversation, since: CellTime) -> String {
+    let orders = found.routing_decisions.iter().rev();
+    let orders = orders.filter(|receipt| receipt.at >= since);
+    let mut orders = orders.filter_map(|receipt| receipt.directive.as_deref());
+    let last = orders.next();
+    let text = destination_text(&found.phase, last.and_then(|order| order.to.as_ref()));
+    match last {
+        Some(RoutingDirective {
+            by: By::Supervisor(staff),
+            reason,
+            ..
+        }) if reason.is_empty() => {
+            format!("{text}: by supervisor {staff}")
+        }
+        Some(RoutingDirective {
+            by: By::Supervisor(staff),
+            reason,
+            ..
+        }) => {
+            format!("{text}: by supervisor {staff}, {reason}")
+        }
+        _ => text,
+    }
+}
+
+/// Describes where a conversation is now, including the target queue if it was transferred.
+fn destination_text(phase: &Phase, to: Option<&QueueId>) -> String {
+    let text = match (phase, to) {
+        (
+            Phase::Closed(Closed {
+                how: Ending::Continued,
+                ..
+            }),
+            _,
+        ) => "continued under a new conversation ID",
+        (Phase::Closed(_), _) => "closed",
+        (_, Some(queue)) => return format!("transferred to queue {queue}"),
+        (Phase::Queued(_) | Phase::Bot, _) => "requeued",
+        (Phase::Offered(_) | Phase::Active(_) | Phase::OnHold(_) | Phase::WrapUp(_), _) => {
+            "assigned to another agent"
+        }
+    };
+    text.to_owned()
+}

@@ -1,0 +1,194 @@
+//! The size limits, timeouts and retry hints of the API, each with its rationale.
+//!
+//! These constants bound the queues, fields, pages and waits in this crate. The `server` crate
+//! configures the listener from the `SERVER_*` constants.
+
+use std::time::Duration;
+
+/// Maximum length of a message or note, in bytes. Enforced by validation rather than by the receive
+/// limit, so that an oversized text gets a typed refusal and the stream stays open.
+pub const TEXT_BYTES_MAX: usize = 64 * 1024;
+/// Maximum length of the reason for closing a conversation or for a supervisor action, in bytes.
+pub const CLOSE_REASON_BYTES_MAX: usize = 1024;
+/// Maximum length of a rating comment, in bytes.
+pub const COMMENT_BYTES_MAX: usize = 4 * 1024;
+/// Maximum length of a short field, in bytes: names, display names and agent status reasons.
+pub const SHORT_BYTES_MAX: usize = 128;
+/// Maximum number of topics per conversation.
+pub const TOPICS_MAX: usize = 16;
+/// Maximum number of customer attributes in an `Open` request.
+pub const ATTRIBUTES_MAX: usize = types::routing_config::ATTRIBUTES_MAX;
+/// Maximum size of a routing configuration file, in bytes.
+pub const ROUTING_CONFIG_BYTES_MAX: usize = 1024 * 1024;
+
+/// Maximum size of a request, in bytes: four times the 64 KiB text limit, to leave room for the
+/// other fields.
+pub const RECEIVE_BYTES_MAX: usize = 256 * 1024;
+/// Maximum size of a `ClusterService` request, in bytes: four times the 1 MiB routing configuration
+/// limit.
+pub const RECEIVE_CLUSTER_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Maximum size of a response, in bytes. A transcript page or an assigned conversation has at most
+/// 1 MiB of text, and a list of 1,000 agents is far smaller than the limit.
+pub const SEND_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// Maximum duration of a unary call, regardless of the client's deadline.
+pub const UNARY_DEADLINE: Duration = Duration::from_secs(10);
+/// How long before the client's deadline the edge times out, so that the client still receives a
+/// typed error.
+///
+/// The round-trip time between the most distant sites is 220 ms, or twice that with one
+/// retransmission. The margin is capped at a quarter of the client's timeout.
+pub const DEADLINE_MARGIN: Duration = Duration::from_millis(500);
+/// How long a call to several cells waits for each one before reporting it as missing. Longer than
+/// an election under the slowest timing profile.
+pub const CELLS_WAIT: Duration = Duration::from_secs(5);
+/// How long routing configuration validation waits for the active version before it falls back to
+/// this node's copy.
+pub const CHECK_CONFIG_WAIT: Duration = Duration::from_secs(2);
+/// How long the edge waits for a stream's first message before it ends the stream.
+pub const FIRST_MESSAGE_WAIT: Duration = Duration::from_secs(10);
+/// How long the edge waits for the leader to accept a stream before it refuses the stream.
+pub const OPEN_STREAM_WAIT: Duration = Duration::from_secs(10);
+
+/// Maximum number of client streams per node. An idle stream uses about 20 KB, so 20,000 use 400
+/// MB.
+pub const STREAMS_MAX: usize = 20_000;
+/// Maximum number of unread edge refusals per stream. At the limit, the edge stops reading from the
+/// client.
+pub const STREAM_REFUSALS_MAX: usize = 16;
+/// Maximum number of actions per stream that are proposed and awaiting a response. At the limit,
+/// the next action waits.
+pub const STREAM_ACTIONS_MAX: usize = 128;
+/// Maximum time for which the leader stops reading from a rate-limited stream. Reading resumes
+/// earlier if the rate limit allows it.
+pub const RATE_LIMIT_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// How long an ending stream waits for the results of actions that were already proposed. Long
+/// enough for a few commits.
+pub const FINAL_RESPONSES_WAIT: Duration = Duration::from_millis(500);
+
+/// Retry hint for a leader change, in milliseconds: about one election under the `lan` profile.
+pub const RETRY_LEADER_MS: u64 = 150;
+/// Retry hint for a lost quorum, in milliseconds.
+pub const RETRY_QUORUM_MS: u64 = 1_000;
+/// Retry hint for an exhausted limit, in milliseconds.
+pub const RETRY_BUSY_MS: u64 = 250;
+/// Retry hint while an archive is being indexed or repaired, in milliseconds.
+pub const RETRY_ARCHIVE_MS: u64 = 1_000;
+/// Retry hint for a draining or full node, in milliseconds. Clients should move to another node
+/// promptly, but not all at the same instant.
+pub const RETRY_OTHER_NODE_MS: u64 = 100;
+
+/// Default and maximum number of transcript items per page.
+pub const TRANSCRIPT_PAGE: PageLimits = PageLimits {
+    default: 500,
+    max: 1_000,
+};
+/// Default and maximum number of conversations per page.
+pub const CONVERSATIONS_PAGE: PageLimits = PageLimits {
+    default: 100,
+    max: 1_000,
+};
+/// Default and maximum number of agents per page.
+pub const AGENTS_PAGE: PageLimits = PageLimits {
+    default: 200,
+    max: 1_000,
+};
+/// Default and maximum number of a customer's earlier conversations per response.
+pub const EARLIER_PAGE: PageLimits = PageLimits {
+    default: 20,
+    max: 100,
+};
+/// Default and maximum number of archived conversations per page.
+pub const ARCHIVE_PAGE: PageLimits = PageLimits {
+    default: 50,
+    max: ports::ARCHIVE_PAGE_MAX,
+};
+/// Number of text bytes after which a transcript page ends early.
+pub const TRANSCRIPT_PAGE_BYTES: usize = 2 * 1024 * 1024;
+/// Number of conversations that a listing scans before it yields to other tasks. Takes about one
+/// millisecond.
+pub const LISTING_SCAN_MAX: usize = 4_096;
+/// Maximum number of waiting conversations returned from the head of a queue.
+pub const QUEUE_HEAD_MAX: usize = 100;
+/// Maximum number of transcript changes in a conversation's explanation: four times the number of
+/// routing decisions that a conversation keeps.
+pub const CHANGES_EXPLAINED_MAX: usize = 32;
+/// Maximum number of lines in the summary of changes between two routing configurations.
+pub const CHANGES_MAX: usize = 1_000;
+/// Maximum total size of the structured differences between two routing configurations, in bytes.
+/// Clients accept responses of up to 4 MiB.
+pub const DIFFERENCES_BYTES_MAX: usize = 1024 * 1024;
+
+/// How long a statistics stream waits for any node with a replica to respond. The stream then ends
+/// so that the client can reconnect to another node.
+pub const STATS_UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Number of intervals without a state change after which a statistics stream sends an update
+/// anyway, to refresh durations.
+pub const STATS_IDLE_INTERVALS: u32 = 10;
+/// Timeout for fetching real-time statistics from other nodes.
+pub const STATS_FETCH_TIMEOUT: Duration = Duration::from_secs(1);
+/// Minimum interval between updates on a statistics stream, in milliseconds.
+pub const STATS_INTERVAL_MS_MIN: u32 = 250;
+/// Default interval between updates on a statistics stream, in milliseconds.
+pub const STATS_INTERVAL_MS_DEFAULT: u32 = 1_000;
+/// Maximum interval between updates on a statistics stream, in milliseconds.
+pub const STATS_INTERVAL_MS_MAX: u32 = 60_000;
+
+/// Maximum number of concurrent HTTP/2 streams per connection.
+pub const SERVER_STREAMS_PER_CONNECTION: u32 = 256;
+/// Maximum number of calls in progress per connection. A streaming call counts only until it has
+/// started.
+pub const SERVER_CALLS_PER_CONNECTION: usize = 256;
+/// Maximum number of HTTP/2 stream resets that the server sends because of errors before it closes
+/// the connection.
+pub const SERVER_LOCAL_RESETS_MAX: usize = 256;
+/// Maximum size of a request's header list, in bytes.
+pub const SERVER_HEADER_BYTES_MAX: u32 = 8 * 1024;
+/// Interval between HTTP/2 keepalive pings to an idle client.
+pub const SERVER_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
+/// How long the server waits for a ping response before it closes the connection.
+pub const SERVER_KEEPALIVE_WAIT: Duration = Duration::from_secs(5);
+/// Timeout for a call, including reading its request. For a stream, it applies only until the
+/// stream has started. Twice [`UNARY_DEADLINE`], to allow as long for sending as for processing.
+pub const SERVER_CALL_WAIT: Duration = Duration::from_secs(20);
+/// Timeout for setting up a connection, including the TLS handshake.
+pub const SERVER_HANDSHAKE_WAIT: Duration = Duration::from_secs(5);
+
+/// Returns the maximum gap between two messages on a statistics stream with the interval `every`.
+///
+/// The gap is the longer of the idle and unreachable timeouts, plus the interval and fetch that
+/// detect the condition. Each update carries this value, and clients must wait at least that long.
+pub fn stats_gap_max(every: Duration) -> Duration {
+    STATS_UNREACHABLE_TIMEOUT.max(every * STATS_IDLE_INTERVALS) + every + STATS_FETCH_TIMEOUT
+}
+
+/// The default and maximum size of a page.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PageLimits {
+    /// The size used if the request specifies 0.
+    pub default: usize,
+    /// The maximum size. Larger requests are capped, not refused.
+    pub max: usize,
+}
+
+impl PageLimits {
+    /// Returns the page size to use for the requested size.
+    pub fn size(self, requested: u32) -> usize {
+        match requested {
+            0 => self.default,
+            requested => usize::try_from(requested).unwrap_or(self.max).min(self.max),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn page_size_is_defaulted_and_capped() {
+        assert_eq!(TRANSCRIPT_PAGE.size(0), 500);
+        assert_eq!(TRANSCRIPT_PAGE.size(7), 7);
+        assert_eq!(TRANSCRIPT_PAGE.size(u32::MAX), 1_000);
+    }
+}

@@ -1,0 +1,110 @@
+//! CORS: controls which browser origins may call the API.
+//!
+//! A request with an `Origin` header reaches a service only if the origin is allowed. Requests
+//! without that header, which includes all non-browser clients, are unaffected. There is no
+//! authentication yet, so an allowed origin can do anything that any other client can.
+
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use futures::future::{self, Either, Ready};
+use tonic::codegen::http::header::{HeaderName, HeaderValue, ORIGIN};
+use tonic::codegen::http::{Method, Request, Response, StatusCode};
+use tower::{Layer, Service};
+use tower_http::cors::{self, AllowHeaders, AllowOrigin, Cors, CorsLayer};
+
+use crate::grpc_web::tag_grpc_web;
+
+/// The response headers that carry the gRPC status. Browsers hide them from scripts unless they are
+/// explicitly exposed.
+const EXPOSED_HEADERS: [HeaderName; 3] = [
+    HeaderName::from_static("grpc-status"),
+    HeaderName::from_static("grpc-message"),
+    HeaderName::from_static("grpc-status-details-bin"),
+];
+/// How long a browser may cache a preflight response. This is the maximum that Chromium allows.
+const PREFLIGHT_MAX_AGE: Duration = Duration::from_secs(7_200);
+/// The response body for a request from an origin that is not allowed.
+const FORBIDDEN_BODY: &str =
+    "this origin is not allowed; add it to cors.allowed_origins in the node configuration\n";
+
+/// A layer that applies CORS for allowed origins and rejects all other origins.
+#[derive(Clone)]
+pub(super) struct OriginFilterLayer {
+    allowed: Arc<[HeaderValue]>,
+    cors: CorsLayer,
+}
+
+impl OriginFilterLayer {
+    /// Creates the layer. `origins` must be in the form that browsers send. Entries that are not
+    /// valid header values can never match and are ignored.
+    pub(super) fn new(origins: &[String]) -> Self {
+        let allowed = origins.iter().map(|origin| HeaderValue::from_str(origin));
+        let allowed: Arc<[HeaderValue]> = allowed.filter_map(Result::ok).collect();
+        let cors = CorsLayer::new()
+            .allow_origin(AllowOrigin::list(allowed.to_vec()))
+            .allow_methods([Method::POST])
+            .allow_headers(AllowHeaders::mirror_request())
+            .allow_private_network(true)
+            .expose_headers(EXPOSED_HEADERS)
+            .max_age(PREFLIGHT_MAX_AGE);
+        Self { allowed, cors }
+    }
+}
+
+impl<S: Clone> Layer<S> for OriginFilterLayer {
+    type Service = OriginFilter<S>;
+
+    fn layer(&self, inner: S) -> OriginFilter<S> {
+        OriginFilter {
+            allowed: self.allowed.clone(),
+            with_cors: self.cors.layer(inner.clone()),
+            without_cors: inner,
+        }
+    }
+}
+
+/// A service that enforces the list of allowed origins.
+#[derive(Clone)]
+pub(super) struct OriginFilter<S> {
+    allowed: Arc<[HeaderValue]>,
+    with_cors: Cors<S>,
+    without_cors: S,
+}
+
+/// The response future for a browser request: either the service's response or an immediate
+/// rejection.
+type BrowserFuture<F, A> = Either<cors::ResponseFuture<F>, Ready<A>>;
+
+impl<S, A, B> Service<Request<A>> for OriginFilter<S>
+where
+    S: Service<Request<A>, Response = Response<B>>,
+    B: Default + From<&'static str>,
+{
+    type Response = Response<B>;
+    type Error = S::Error;
+    type Future = Either<S::Future, BrowserFuture<S::Future, Result<Response<B>, S::Error>>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        ready!(self.with_cors.poll_ready(context))?;
+        self.without_cors.poll_ready(context)
+    }
+
+    fn call(&mut self, request: Request<A>) -> Self::Future {
+        let request = tag_grpc_web(request);
+        let Some(origin) = request.headers().get(ORIGIN) else {
+            return Either::Left(self.without_cors.call(request));
+        };
+        if self.allowed.contains(origin) {
+            return Either::Right(Either::Left(self.with_cors.call(request)));
+        }
+        tracing::debug!(
+            ?origin,
+            "rejected a request from an origin that is not in cors.allowed_origins"
+        );
+        let mut refused = Response::new(B::from(FORBIDDEN_BODY));
+        *refused.status_mut() = StatusCode::FORBIDDEN;
+        Either::Right(Either::Right(future::ready(Ok(refused))))
+    }
+}

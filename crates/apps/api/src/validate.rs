@@ -1,0 +1,134 @@
+//! Stateless request validation.
+//!
+//! These checks are cheap. A request that passes has IDs that parse and fields within their limits.
+//! The ACD checks whether the things that the IDs refer to exist.
+
+mod actions;
+mod customer;
+pub mod supervisor;
+
+use acd::refusal::Refusal as Domain;
+use proto_api::v1::{GetReportRequest, Refusal, ReportDimension};
+use types::ids::{ConversationId, IdError, OfferId, RequestId};
+
+use crate::edge::CONTROL_GROUP;
+use crate::errors::acd_refusal as refused_by_domain;
+use crate::errors::{RefusalExt, field_invalid, message_empty, message_too_large};
+use crate::limits;
+
+pub use actions::{action, action_fields, target_cell};
+pub use customer::{close, open, rate, send};
+
+/// Maximum length in bytes of a topic, or of an attribute with its value, as stored in the archive.
+const TOPIC_BYTES_MAX: usize = 256;
+
+/// Validates that a request ID is present, within the length limit, and printable ASCII without
+/// spaces.
+pub fn request_id(text: &str) -> Result<(), Refusal> {
+    let error = if text.is_empty() {
+        Some(IdError::Empty)
+    } else if text.len() > types::ids::REQUEST_ID_BYTES_MAX {
+        Some(IdError::TooLong {
+            limit: types::ids::REQUEST_ID_BYTES_MAX,
+        })
+    } else if !text.bytes().all(|byte| byte.is_ascii_graphic()) {
+        Some(IdError::BadCharacter)
+    } else {
+        None
+    };
+    error.map_or(Ok(()), |error| Err(field_invalid("request_id", error)))
+}
+
+/// Parses a request ID.
+pub fn parse_request_id(text: &str) -> Result<RequestId, Refusal> {
+    RequestId::new(text).map_err(|error| field_invalid("request_id", error))
+}
+
+/// Parses a conversation ID.
+///
+/// An ID in the control group is refused as not found. The control group has no conversations, and
+/// the request would otherwise be routed there, where no cell could report the ID as unknown.
+pub fn conversation(text: &str) -> Result<ConversationId, Refusal> {
+    let id: ConversationId = text
+        .parse()
+        .map_err(|error: IdError| field_invalid("conversation_id", error))?;
+    if id.cell.0 == CONTROL_GROUP {
+        let refused = Domain::ConversationNotFound { conversation: id };
+        return Err(refused_by_domain(&refused));
+    }
+    Ok(id)
+}
+
+/// Parses an offer ID. An ID in the control group is refused as not found.
+pub fn offer(text: &str) -> Result<OfferId, Refusal> {
+    let id: OfferId = text
+        .parse()
+        .map_err(|error: IdError| field_invalid("offer_id", error))?;
+    if id.cell.0 == CONTROL_GROUP {
+        return Err(refused_by_domain(&Domain::OfferNotFound { offer: id }));
+    }
+    Ok(id)
+}
+
+/// Validates a name: 1 to 128 bytes without control characters.
+pub fn name(field: &'static str, text: &str) -> Result<(), Refusal> {
+    if text.is_empty() {
+        Err(field_invalid(field, IdError::Empty))
+    } else {
+        name_or_empty(field, text)
+    }
+}
+
+/// Validates an optional name: at most 128 bytes without control characters.
+pub fn name_or_empty(field: &'static str, text: &str) -> Result<(), Refusal> {
+    max_bytes(field, text, limits::SHORT_BYTES_MAX)?;
+    if text.chars().any(char::is_control) {
+        Err(field_invalid(field, IdError::BadCharacter))
+    } else {
+        Ok(())
+    }
+}
+
+/// Validates the grouping and name filter of a report request. A topic, or an attribute with its
+/// value, may be longer than other names.
+pub fn report(request: &GetReportRequest) -> Result<(), Refusal> {
+    let by = ReportDimension::try_from(request.group_by);
+    let by =
+        by.map_err(|_| field_invalid("by", "is not a report grouping that this node supports"))?;
+    match by {
+        ReportDimension::Topic | ReportDimension::Attribute => {
+            max_bytes("name", &request.name, TOPIC_BYTES_MAX)
+        }
+        _ => name_or_empty("name", &request.name),
+    }
+}
+
+/// Validates that `text` has at most `limit` bytes.
+pub fn max_bytes(field: &'static str, text: &str, limit: usize) -> Result<(), Refusal> {
+    if text.len() <= limit {
+        return Ok(());
+    }
+    Err(field_invalid(field, IdError::TooLong { limit })
+        .with("limit", limit)
+        .with("bytes", text.len()))
+}
+
+/// Validates message text: not empty and at most 64 KiB.
+pub fn text(text: &str) -> Result<(), Refusal> {
+    if text.is_empty() {
+        Err(message_empty())
+    } else {
+        text_or_empty(text)
+    }
+}
+
+/// Validates optional message text: at most 64 KiB.
+pub fn text_or_empty(text: &str) -> Result<(), Refusal> {
+    if text.len() <= limits::TEXT_BYTES_MAX {
+        return Ok(());
+    }
+    Err(message_too_large(text.len(), limits::TEXT_BYTES_MAX))
+}
+
+#[cfg(test)]
+mod validate_test;

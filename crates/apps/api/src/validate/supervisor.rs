@@ -1,0 +1,125 @@
+//! Stateless validation of supervisor actions.
+//!
+//! Every action must name the supervisor and give a reason. The ACD decides whether the action is
+//! allowed.
+
+use acd::command::ASSIGNMENT_SKILLS_MAX;
+use proto_api::v1::{
+    AssignConversationRequest, EndConversationRequest, PauseQueueRequest, ReassignAgentRequest,
+    Refusal, RequeueConversationRequest, ResumeQueueRequest, SetAgentStatusRequest,
+    SupervisorServiceTransferConversationRequest, UnquarantineConversationRequest,
+    supervisor_service_transfer_conversation_request,
+};
+use types::ids::{ConversationId, IdError};
+use types::routing_config::{LEVEL_MAX, Pool};
+
+use super::{conversation, max_bytes, name, name_or_empty, request_id};
+use crate::errors::field_invalid;
+use crate::limits;
+
+/// Validates the fields that every supervisor action has: request ID, supervisor and reason.
+fn common_fields(id: &str, staff: &str, reason: &str) -> Result<(), Refusal> {
+    request_id(id)?;
+    name("staff", staff)?;
+    audit_reason(reason)
+}
+
+/// Validates the reason that is recorded with an action for auditing. It must not be blank.
+pub fn audit_reason(reason: &str) -> Result<(), Refusal> {
+    max_bytes("reason", reason, limits::CLOSE_REASON_BYTES_MAX)?;
+    if reason.trim().is_empty() {
+        return Err(field_invalid("reason", IdError::Empty));
+    }
+    Ok(())
+}
+
+/// Validates a request to end a conversation and returns the conversation ID.
+pub fn end(request: &EndConversationRequest) -> Result<ConversationId, Refusal> {
+    common_fields(&request.request_id, &request.supervisor, &request.reason)?;
+    conversation(&request.conversation_id)
+}
+
+/// Validates a request to transfer a conversation and returns the conversation ID.
+pub fn transfer(
+    request: &SupervisorServiceTransferConversationRequest,
+) -> Result<ConversationId, Refusal> {
+    use supervisor_service_transfer_conversation_request::Target;
+    common_fields(&request.request_id, &request.supervisor, &request.reason)?;
+    match &request.target {
+        Some(Target::ToAgent(agent)) => name("to_agent", agent)?,
+        Some(Target::ToQueue(queue)) => name("to_queue", queue)?,
+        None => return Err(field_invalid("target", IdError::Empty)),
+    }
+    conversation(&request.conversation_id)
+}
+
+/// Validates a request to requeue an assigned conversation and returns the conversation ID.
+pub fn requeue(request: &RequeueConversationRequest) -> Result<ConversationId, Refusal> {
+    common_fields(&request.request_id, &request.supervisor, &request.reason)?;
+    conversation(&request.conversation_id)
+}
+
+/// Validates a request to assign a waiting conversation to an agent and returns the conversation
+/// ID.
+pub fn assign(request: &AssignConversationRequest) -> Result<ConversationId, Refusal> {
+    common_fields(&request.request_id, &request.supervisor, &request.reason)?;
+    name("agent", &request.agent)?;
+    conversation(&request.conversation_id)
+}
+
+/// Validates a request to take a conversation out of quarantine and returns the conversation ID.
+pub fn unquarantine(request: &UnquarantineConversationRequest) -> Result<ConversationId, Refusal> {
+    common_fields(&request.request_id, &request.supervisor, &request.reason)?;
+    conversation(&request.conversation_id)
+}
+
+/// Validates a request to set an agent's status.
+pub fn set_agent_status(request: &SetAgentStatusRequest) -> Result<(), Refusal> {
+    name("agent", &request.agent)?;
+    let intent = request.status.as_ref();
+    let intent = intent.ok_or_else(|| field_invalid("intent", IdError::Empty))?;
+    max_bytes("intent.reason", &intent.reason, limits::SHORT_BYTES_MAX)?;
+    common_fields(&request.request_id, &request.supervisor, &request.reason)
+}
+
+/// Validates a request to change an agent's team, pool or skills.
+pub fn reassign_agent(request: &ReassignAgentRequest) -> Result<(), Refusal> {
+    name("agent", &request.agent)?;
+    name_or_empty("team", &request.team)?;
+    pool(&request.pool)?;
+    if request.skills.len() > ASSIGNMENT_SKILLS_MAX {
+        let problem = format!("must have at most {ASSIGNMENT_SKILLS_MAX} entries");
+        return Err(field_invalid("skills", problem));
+    }
+    for (skill, level) in &request.skills {
+        name("skills", skill)?;
+        if *level > u32::from(LEVEL_MAX.0) {
+            let problem = format!("must not have a level above {}", LEVEL_MAX.0);
+            return Err(field_invalid("skills", problem));
+        }
+    }
+    common_fields(&request.request_id, &request.supervisor, &request.reason)
+}
+
+/// Parses a pool name. Returns `None` if the name is empty.
+pub(crate) fn pool(word: &str) -> Result<Option<Pool>, Refusal> {
+    match Pool::from_name(word) {
+        None if !word.is_empty() => {
+            let known = Pool::NAMES.map(|(word, _)| word).join(", ");
+            Err(field_invalid("pool", format!("must be one of {known}")))
+        }
+        pool => Ok(pool),
+    }
+}
+
+/// Validates a request to pause a queue.
+pub fn pause(request: &PauseQueueRequest) -> Result<(), Refusal> {
+    name("queue", &request.queue)?;
+    common_fields(&request.request_id, &request.supervisor, &request.reason)
+}
+
+/// Validates a request to resume a paused queue.
+pub fn resume(request: &ResumeQueueRequest) -> Result<(), Refusal> {
+    name("queue", &request.queue)?;
+    common_fields(&request.request_id, &request.supervisor, &request.reason)
+}

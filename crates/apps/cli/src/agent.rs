@@ -1,0 +1,234 @@
+//! `antiphon agent`: lists and inspects agents, sets their status and moves them between teams.
+//!
+//! The list covers every agent in the routing configuration, sorted by name and fetched page by
+//! page. A status that a supervisor set is shown with the supervisor's name. Skills and capacity
+//! are defined in the routing configuration.
+
+mod explain;
+mod watch;
+
+use proto_api::v1::{self as api, LeaseState};
+
+use crate::args::{AgentArgs, AgentCommand, AgentMoveArgs, AgentSetArgs, OutputFormat};
+use crate::connection::CliConnection;
+use crate::error::{self, CliError, Exit};
+use crate::json;
+use crate::prefix::{self, ResolveMode};
+use crate::table::{format_clock, format_number, new_table, or_dash, render_table};
+use crate::terminal::{Terminal, current_user};
+
+pub async fn run(args: AgentArgs, terminal: Terminal) -> Result<Exit, CliError> {
+    match args.command {
+        AgentCommand::List { site, conn } => {
+            list(&CliConnection::from_args(&conn)?, &site, terminal).await
+        }
+        AgentCommand::Show { name, conn } => {
+            let conn = CliConnection::from_args(&conn)?;
+            let name = prefix::agent(&conn, name, ResolveMode::Read).await?;
+            show(&conn, name, terminal).await
+        }
+        AgentCommand::Watch { site, conn } => {
+            watch::run(&CliConnection::from_args(&conn)?, &site, terminal).await
+        }
+        AgentCommand::Explain { name, conn } => {
+            let conn = CliConnection::from_args(&conn)?;
+            let name = prefix::agent(&conn, name, ResolveMode::Read).await?;
+            explain::run(&conn, name).await
+        }
+        AgentCommand::Set(args) => set_status(args, terminal).await,
+        AgentCommand::Move(args) => move_agent(args, terminal).await,
+    }
+}
+
+async fn list(conn: &CliConnection, site: &str, terminal: Terminal) -> Result<Exit, CliError> {
+    let response = conn.client.supervisor().agents(site).await?;
+    match conn.output {
+        OutputFormat::Json => json::print("ListAgentsResponse", &response)?,
+        OutputFormat::Table => out!("{}", agent_table(&response.agents, terminal)),
+    }
+    Ok(error::exit_for_missing_cells(&response.missing_cells))
+}
+
+async fn show(conn: &CliConnection, agent: String, terminal: Terminal) -> Result<Exit, CliError> {
+    let request = api::GetAgentRequest { agent };
+    let response = conn.client.supervisor().get_agent(request).await?;
+    if conn.output == OutputFormat::Json {
+        json::print("GetAgentResponse", &response)?;
+        return Ok(Exit::Ok);
+    }
+    let agent = response.agent.unwrap_or_default();
+    out!("{}", agent_table(std::slice::from_ref(&agent), terminal));
+    if !agent.status_set_by.is_empty() {
+        outln!(
+            "  status set by {}: {}",
+            agent.status_set_by,
+            agent.status_set_reason
+        );
+    }
+    if !agent.reassigned_by.is_empty() {
+        outln!(
+            "  moved by {}: {}",
+            agent.reassigned_by,
+            agent.reassign_reason
+        );
+    }
+    let mut table = new_table(&["CONVERSATION", "STATE", "QUEUE", "CUSTOMER", "AGE>"]);
+    for conversation in &response.conversations {
+        table.add_row([
+            conversation.conversation_id.clone(),
+            crate::conversation::state_label(conversation.state()).to_owned(),
+            conversation.queue.clone(),
+            conversation.customer.clone(),
+            format_clock(conversation.age_ms),
+        ]);
+    }
+    if !response.conversations.is_empty() {
+        out!("{}", render_table(&table));
+    }
+    eprintln!("as of log index {}", response.applied_index);
+    Ok(Exit::Ok)
+}
+
+async fn set_status(args: AgentSetArgs, terminal: Terminal) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.conn)?;
+    let agent = prefix::agent(&conn, args.name, ResolveMode::for_change(args.yes)).await?;
+    let (status, status_label) = match args.not_ready {
+        Some(reason) => (
+            api::AgentStatus {
+                ready: false,
+                reason,
+            },
+            "not ready",
+        ),
+        None => (
+            api::AgentStatus {
+                ready: true,
+                reason: String::new(),
+            },
+            "ready",
+        ),
+    };
+    terminal.confirm(&format!("Set agent {agent} to {status_label}?"), args.yes)?;
+    let request = api::SetAgentStatusRequest {
+        agent: agent.clone(),
+        supervisor: current_user(),
+        reason: args.reason.unwrap_or_else(|| status.reason.clone()),
+        status: Some(status),
+        request_id: args.idempotency.request_id,
+    };
+    let response = conn.client.supervisor().set_agent_status(request).await?;
+    match conn.output {
+        OutputFormat::Json => json::print("SetAgentStatusResponse", &response)?,
+        OutputFormat::Table => eprintln!("{agent} is now {status_label}"),
+    }
+    Ok(Exit::Ok)
+}
+
+async fn move_agent(args: AgentMoveArgs, terminal: Terminal) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.conn)?;
+    let agent = prefix::agent(&conn, args.name, ResolveMode::for_change(args.yes)).await?;
+    let destination = match args.to.reset {
+        true => "back to their configured assignment",
+        false => "to a new assignment for this login session",
+    };
+    terminal.confirm(&format!("Move agent {agent} {destination}?"), args.yes)?;
+    let request = api::ReassignAgentRequest {
+        agent: agent.clone(),
+        supervisor: current_user(),
+        reason: args.reason,
+        team: args.to.team.unwrap_or_default(),
+        pool: args.to.pool.unwrap_or_default(),
+        skills: args.to.skills.into_iter().collect(),
+        request_id: args.idempotency.request_id,
+    };
+    let response = conn.client.supervisor().reassign_agent(request).await?;
+    match conn.output {
+        OutputFormat::Json => json::print("ReassignAgentResponse", &response)?,
+        OutputFormat::Table => eprintln!("moved {agent} {destination}"),
+    }
+    Ok(Exit::Ok)
+}
+
+fn agent_table(agents: &[api::AgentSummary], terminal: Terminal) -> String {
+    let mut table = new_table(&[
+        "AGENT",
+        "NAME",
+        "SITE",
+        "TEAM",
+        "PRESENCE",
+        "STATUS",
+        "LOAD>",
+        "ASSIGNED>",
+        "IDLE>",
+        "HANDLED>",
+        "LANGUAGES",
+        "SKILLS",
+    ]);
+    for agent in agents {
+        table.add_row([
+            agent.agent.clone(),
+            agent.display_name.clone(),
+            agent.site.clone(),
+            format_team(agent),
+            lease(agent.lease(), terminal),
+            status(agent),
+            format!("{}/{}", agent.used_units, agent.capacity),
+            agent.conversations.to_string(),
+            format_clock(agent.idle_ms),
+            format_number(agent.handled),
+            format_levels(&agent.languages),
+            format_levels(&agent.skills),
+        ]);
+    }
+    render_table(&table)
+}
+
+/// Formats the agent's team, followed by the pool if it is not the default one, and by the
+/// supervisor who moved the agent, if any.
+fn format_team(agent: &api::AgentSummary) -> String {
+    let pool = Some(agent.pool.as_str()).filter(|pool| !matches!(*pool, "" | "frontline"));
+    let parts: Vec<&str> = [agent.team.as_str()]
+        .into_iter()
+        .chain(pool)
+        .filter(|label| !label.is_empty())
+        .collect();
+    match agent.reassigned_by.as_str() {
+        "" => or_dash(&parts.join(", ")),
+        staff => format!("{} (by {staff})", or_dash(&parts.join(", "))),
+    }
+}
+
+fn lease(lease: LeaseState, terminal: Terminal) -> String {
+    match lease {
+        LeaseState::Alive => terminal.good("o online"),
+        LeaseState::Suspect => terminal.warn("? unreachable"),
+        LeaseState::Lost => terminal.bad("x disconnected"),
+        LeaseState::Offline | LeaseState::Unspecified => "- offline".to_owned(),
+    }
+}
+
+fn status(agent: &api::AgentSummary) -> String {
+    let status = agent.status.clone().unwrap_or_default();
+    let label = match (agent.session, status.ready) {
+        (0, _) => "-",
+        (_, true) => "ready",
+        (_, false) => "not ready",
+    };
+    let set_by = match agent.status_set_by.as_str() {
+        "" => String::new(),
+        staff => format!(" (by {staff})"),
+    };
+    match status.reason.as_str() {
+        "" => format!("{label}{set_by}"),
+        reason => format!("{label}: {reason}{set_by}"),
+    }
+}
+
+fn format_levels(by_name: &std::collections::HashMap<String, u32>) -> String {
+    let mut parts: Vec<String> = by_name
+        .iter()
+        .map(|(name, level)| format!("{name} {level}"))
+        .collect();
+    parts.sort();
+    or_dash(&parts.join(", "))
+}

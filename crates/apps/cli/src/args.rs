@@ -1,0 +1,622 @@
+//! Command-line argument definitions.
+//!
+//! The doc comments in this module and its submodules are the `--help` text and the source of the
+//! man pages. Commands receive only what clap parses here. The node configuration file is defined
+//! in `server::config`.
+
+mod agent;
+mod cluster;
+mod load;
+mod routing;
+mod supervisor;
+mod tools;
+
+use std::path::PathBuf;
+
+use clap::{Args, Parser, Subcommand, ValueEnum};
+
+pub use agent::{AgentArgs, AgentCommand, AgentMoveArgs};
+pub use cluster::{
+    CellArgs, CellCommand, DrainArgs, DrillArgs, DrillCommand, DrillEndArgs, DrillSiteArgs,
+    LayoutApplyArgs, LayoutArgs, LayoutCommand, NodeCommand, NodeRemoveArgs, NodesArgs, ResumeArgs,
+    SiteCommand, SiteReplaceArgs, SitesArgs, SpoolArgs, SpoolCommand, SpoolDropArgs,
+};
+pub use routing::{
+    EvaluateArgs, IntentsArgs, IntentsCommand, RoutingCommand, RoutingConfigArgs, ShiftArgs,
+    ShiftCommand,
+};
+pub use supervisor::{
+    AgentSetArgs, AssignArgs, ConversationActionArgs, IdempotencyArgs, QueueActionArgs,
+    TransferArgs,
+};
+pub use tools::{
+    CompletionArgs, ConfigArgs, ConfigCommand, HistoricalReportArgs, LogArgs, LogCommand, ManArgs,
+    ReportByArg, ReportOutput, SupportBundleArgs, WhatifArgs,
+};
+
+pub use load::{
+    BenchArchiveArgs, BenchArgs, BenchCommand, BenchIdleArgs, BenchMessagesArgs, BenchRoutingArgs,
+    BenchStreamsArgs, ReplayArgs, ReplaySpeed,
+};
+
+/// The default API address: the first node on this machine.
+const DEFAULT_ADDR: &str = "127.0.0.1:7400";
+
+/// An open-source, multi-region contact center server.
+#[derive(Debug, Parser)]
+#[command(
+    name = "antiphon",
+    version,
+    about,
+    subcommand_required = true,
+    arg_required_else_help = true
+)]
+pub struct Cli {
+    #[command(subcommand)]
+    pub command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Run a three-site development cluster in one process.
+    ///
+    /// The cluster starts with a sample routing configuration and plays sample conversations. It
+    /// needs no other software.
+    Dev(DevArgs),
+    /// Create a new cluster with this node as its first member.
+    ///
+    /// Initializes an empty data directory. If the configuration file does not exist, it is written
+    /// from the flags. Then start the node with `antiphon serve`.
+    Init(InitArgs),
+    /// Run this node.
+    Serve(ServeArgs),
+    /// Join an existing cluster, then run this node.
+    ///
+    /// Writes the configuration file, so later restarts only need `antiphon serve`.
+    Join(JoinArgs),
+    /// Force a new single-node cluster after a majority of sites is permanently lost.
+    ///
+    /// This is a last resort. Without --accept-data-loss, the command only shows what this node's
+    /// data contains.
+    Recover(RecoverArgs),
+    /// Show the health of the cluster, its sites, queues and nodes.
+    ///
+    /// Exits with code 3 if the cluster is degraded or down.
+    Status(StatusArgs),
+    /// Verify the integrity of logs, snapshots and replicated state.
+    ///
+    /// Replays the snapshots and logs and checks every invariant. Exits with code 1 if it finds a
+    /// violation, and with code 3 if a replica is unreachable.
+    Verify(VerifyArgs),
+    /// Check for problems that would prevent this node from starting.
+    Preflight(PreflightArgs),
+    /// Manage the routing configuration: queues, skills, agents and rules.
+    Routing(RoutingConfigArgs),
+    /// Evaluate the intent classifier.
+    Intents(IntentsArgs),
+    /// List, pause and resume queues.
+    Queue(QueueArgs),
+    /// Monitor agents and change their status or assignment.
+    Agent(AgentArgs),
+    /// Show agent shifts and which reserve agents can be called in.
+    Shift(ShiftArgs),
+    /// Inspect, search, transfer and close conversations.
+    Conversation(ConversationArgs),
+    /// List, drain, resume and replace sites.
+    Site(SitesArgs),
+    /// List, drain, resume, remove and replace nodes.
+    Node(NodesArgs),
+    /// List and delete undelivered customer messages that are spooled on nodes.
+    Spool(SpoolArgs),
+    /// Manage which sites hold the Raft voters of each cell.
+    Layout(LayoutArgs),
+    /// Run a failover drill and measure its impact.
+    Drill(DrillArgs),
+    /// Inspect cell replicas and recover a cell that has stopped.
+    Cell(CellArgs),
+    /// Replay recorded conversations through a cluster and verify the stored transcripts.
+    Replay(ReplayArgs),
+    /// Run benchmarks on this machine.
+    Bench(BenchArgs),
+    /// Show, validate and reload node configuration.
+    Config(ConfigArgs),
+    /// Show or change the log level of a running node.
+    Log(LogArgs),
+    /// Simulate past traffic with a different routing configuration.
+    ///
+    /// Replays a past period through the real ACD with the same customers, agents, accept delays
+    /// and handle times. Reads a node's log and journal and changes nothing.
+    Whatif(WhatifArgs),
+    /// Show historical reports by queue, site, agent, channel, topic or attribute.
+    ///
+    /// Each conversation counts toward the UTC day on which it ended.
+    Report(HistoricalReportArgs),
+    /// Collect diagnostics from the whole cluster into one file.
+    ///
+    /// The bundle contains the cluster status, the routing configuration, and each node's
+    /// configuration, logs and metrics. It includes agent and queue names, but no conversation text
+    /// or secrets.
+    SupportBundle(SupportBundleArgs),
+    /// Print a shell completion script.
+    Completion(CompletionArgs),
+    /// Print the man page, or write one page per command to a directory.
+    Man(ManArgs),
+    /// Print the program and API versions.
+    Version(VersionArgs),
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum OutputFormat {
+    /// Human-readable text.
+    #[default]
+    Table,
+    /// JSON for scripts, with the field names of the API.
+    Json,
+}
+
+/// The addresses used to connect to a cluster.
+#[derive(Clone, Debug, Args)]
+pub struct AddrArgs {
+    /// Comma-separated API addresses of cluster nodes, in order of preference.
+    #[arg(long, env = "ANTIPHON_ADDR", default_value = DEFAULT_ADDR, value_delimiter = ',', value_name = "HOST:PORT")]
+    pub addr: Vec<String>,
+}
+
+/// Options shared by the commands that connect to a cluster.
+#[derive(Clone, Debug, Args)]
+pub struct ConnectionArgs {
+    #[command(flatten)]
+    pub nodes: AddrArgs,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    pub output: OutputFormat,
+}
+
+#[derive(Debug, Args)]
+pub struct DevArgs {
+    /// Store data in this directory instead of in memory.
+    #[arg(long, value_name = "DIR")]
+    pub data: Option<PathBuf>,
+    /// API port of the first site. The other sites use the following ports.
+    #[arg(long, default_value_t = 7400)]
+    pub port: u16,
+    /// Print only addresses and errors.
+    #[arg(long)]
+    pub headless: bool,
+    /// Do not play sample conversations.
+    #[arg(long)]
+    pub no_demo: bool,
+    /// Simulate intercontinental network latency between the sites.
+    #[arg(long)]
+    pub wan: bool,
+    /// Use one cell for all sites instead of one cell per site.
+    #[arg(long)]
+    pub one_cell: bool,
+    /// Allow browser requests from this origin (CORS), such as `http://localhost:5173`. Can be
+    /// repeated.
+    #[arg(long = "origin", value_name = "URL")]
+    pub origins: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum ProfileArg {
+    /// Round-trip times between sites of up to 30 ms.
+    #[default]
+    Lan,
+    /// Round-trip times between sites of up to 60 ms.
+    Regional,
+    /// Round-trip times between sites of up to 250 ms.
+    Global,
+}
+
+impl ProfileArg {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Lan => "lan",
+            Self::Regional => "regional",
+            Self::Global => "global",
+        }
+    }
+}
+
+/// Flags that select or override a node's configuration.
+///
+/// In order of precedence, a value comes from a flag, an environment variable (such as
+/// `ANTIPHON_SITE_NAME`), the configuration file, or the default.
+#[derive(Clone, Debug, Default, Args)]
+pub struct NodeConfigArgs {
+    /// Node configuration file. Defaults to `antiphon.toml` if that file exists.
+    #[arg(long, env = "ANTIPHON_CONFIG", value_name = "FILE")]
+    pub config: Option<PathBuf>,
+    /// Cluster name. Overrides `cluster.name`.
+    #[arg(long, value_name = "CLUSTER")]
+    pub name: Option<String>,
+    /// Name of this node's site. Overrides `site.name`.
+    #[arg(long, value_name = "SITE")]
+    pub site: Option<String>,
+    /// Region of this node's site. Overrides `site.region`.
+    #[arg(long, value_name = "REGION")]
+    pub region: Option<String>,
+    /// Node name. Overrides `node.name`.
+    #[arg(long, value_name = "NODE")]
+    pub node: Option<String>,
+    /// Data directory. Overrides `node.data_dir`.
+    #[arg(long, value_name = "DIR")]
+    pub data: Option<String>,
+    /// Listen address for API clients. Overrides `listen.api`.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub api: Option<String>,
+    /// Listen address for other nodes. Overrides `listen.peer`.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub peer: Option<String>,
+    /// Override any configuration key, as SECTION.KEY=VALUE. Can be repeated.
+    #[arg(long = "set", value_name = "KEY=VALUE")]
+    pub set: Vec<String>,
+}
+
+/// Arguments of `antiphon init`.
+#[derive(Debug, Args)]
+pub struct InitArgs {
+    #[command(flatten)]
+    pub node: NodeConfigArgs,
+    /// Timing profile, chosen by the network latency between sites. Cannot be changed later.
+    #[arg(long, value_enum, default_value_t)]
+    pub profile: ProfileArg,
+    /// Initial routing configuration. Defaults to the built-in sample.
+    #[arg(long, value_name = "FILE")]
+    pub routing: Option<PathBuf>,
+    /// Use one cell for all sites. Cannot be changed later.
+    ///
+    /// This suits a small number of agents in one region. By default, each site has its own cell,
+    /// which operates independently of the others.
+    #[arg(long)]
+    pub one_cell: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct ServeArgs {
+    #[command(flatten)]
+    pub node: NodeConfigArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct RecoverArgs {
+    #[command(flatten)]
+    pub node: NodeConfigArgs,
+    /// Confirm that all other nodes are permanently abandoned and that any data missing from this
+    /// node is lost.
+    #[arg(long)]
+    pub accept_data_loss: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct JoinArgs {
+    /// Comma-separated peer addresses of existing cluster members.
+    #[arg(required = true, value_delimiter = ',', value_name = "HOST:PORT")]
+    pub members: Vec<String>,
+    #[command(flatten)]
+    pub node: NodeConfigArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct StatusArgs {
+    #[command(flatten)]
+    pub conn: ConnectionArgs,
+    /// Refresh every second.
+    #[arg(long)]
+    pub watch: bool,
+}
+
+/// Arguments of `antiphon verify`.
+#[derive(Debug, Args)]
+pub struct VerifyArgs {
+    /// Verify this data directory offline instead of a running cluster.
+    ///
+    /// The directory must belong to a stopped node or be a copy. It is not modified.
+    #[arg(long, value_name = "DIR")]
+    pub data: Option<PathBuf>,
+    /// Verify only this cell. Defaults to all cells.
+    ///
+    /// The control group can only be verified offline, with --data.
+    #[arg(long, conflicts_with = "data", value_name = "CELL")]
+    pub cell: Option<String>,
+    #[command(flatten)]
+    pub conn: ConnectionArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct PreflightArgs {
+    #[command(flatten)]
+    pub node: NodeConfigArgs,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    pub output: OutputFormat,
+}
+
+#[derive(Debug, Args)]
+pub struct QueueArgs {
+    #[command(subcommand)]
+    pub command: QueueCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum QueueCommand {
+    /// List queues with real-time statistics, worst first.
+    List {
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+    /// Pause a queue.
+    ///
+    /// A paused queue accepts no new conversations and makes no offers. Waiting conversations keep
+    /// their queue positions.
+    Pause(QueueActionArgs),
+    /// Resume a queue that a supervisor paused.
+    Resume(QueueActionArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct ConversationArgs {
+    #[command(subcommand)]
+    pub command: ConversationCommand,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum StateArg {
+    Queued,
+    Offered,
+    Active,
+    OnHold,
+    WrapUp,
+    Closed,
+    Abandoned,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum ConversationCommand {
+    /// List open conversations, longest wait first.
+    List {
+        /// Filter by queue (name or unique prefix).
+        #[arg(long, default_value = "", hide_default_value = true)]
+        queue: String,
+        /// Filter by agent (name or unique prefix).
+        #[arg(long, default_value = "", hide_default_value = true)]
+        agent: String,
+        /// Filter by state. Closed and abandoned conversations are listed newest first.
+        #[arg(long, value_enum)]
+        state: Option<StateArg>,
+        /// Maximum number of results.
+        #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
+        limit: u32,
+        /// Continue a previous listing from its `nextPageToken`. Use the same filters.
+        #[arg(
+            long,
+            default_value = "",
+            hide_default_value = true,
+            value_name = "TOKEN"
+        )]
+        page_token: String,
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+    /// Search the archive of ended conversations, newest first.
+    Search(SearchArgs),
+    /// Show the state, routing decisions and transcript of an open or archived conversation.
+    Show {
+        /// Conversation ID or unique prefix.
+        id: String,
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+    /// Follow the transcript of a conversation until it ends.
+    Tail {
+        /// Conversation ID or unique prefix.
+        id: String,
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+    /// Explain why a conversation is waiting and how it was routed.
+    Explain {
+        /// Conversation ID or unique prefix.
+        id: String,
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+    /// Transfer a conversation to a queue or an agent.
+    Transfer(TransferArgs),
+    /// Remove a conversation from its agent and return it to its original queue position.
+    Requeue(ConversationActionArgs),
+    /// Offer a waiting conversation to a specific agent, ahead of the queue.
+    Assign(AssignArgs),
+    /// Return a quarantined conversation to its original queue position.
+    ///
+    /// A conversation is quarantined when processing it causes an internal error.
+    Unquarantine(ConversationActionArgs),
+    /// Close a conversation.
+    #[command(visible_alias = "end")]
+    Close(ConversationActionArgs),
+}
+
+/// Filters for `antiphon conversation search`.
+#[derive(Debug, Args)]
+pub struct SearchArgs {
+    /// Filter by customer ID. Requires --account.
+    #[arg(
+        long,
+        default_value = "",
+        hide_default_value = true,
+        requires = "account"
+    )]
+    pub customer: String,
+    /// Channel account that the customer used.
+    #[arg(long, default_value = "", hide_default_value = true)]
+    pub account: String,
+    /// Filter by an agent who took part in the conversation.
+    #[arg(
+        long,
+        default_value = "",
+        hide_default_value = true,
+        conflicts_with = "customer"
+    )]
+    pub agent: String,
+    /// Include only conversations that ended in the last DAYS days.
+    #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=3_650))]
+    pub days: Option<u32>,
+    /// Include only conversations that ended at or after this UTC time, such as 2026-12-19 or
+    /// 2026-12-19T08:30.
+    #[arg(long, value_name = "TIME", value_parser = crate::date::parse_timestamp, conflicts_with = "days")]
+    pub from: Option<u64>,
+    /// Include only conversations that ended before this UTC time.
+    #[arg(long, value_name = "TIME", value_parser = crate::date::parse_timestamp)]
+    pub to: Option<u64>,
+    /// Maximum number of results.
+    #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=256))]
+    pub limit: u32,
+    /// Continue a previous search from its `nextPageToken`. Use the same filters.
+    #[arg(
+        long,
+        default_value = "",
+        hide_default_value = true,
+        value_name = "TOKEN"
+    )]
+    pub page_token: String,
+    #[command(flatten)]
+    pub conn: ConnectionArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct VersionArgs {
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    pub output: OutputFormat,
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory as _;
+
+    use super::*;
+
+    fn parse(line: &str) -> Result<Cli, clap::Error> {
+        Cli::try_parse_from(line.split_whitespace())
+    }
+
+    #[test]
+    fn command_tree_is_valid_and_names_are_kebab_case() {
+        Cli::command().debug_assert();
+        for command in Cli::command().get_subcommands() {
+            let name = command.get_name();
+            assert!(name.chars().all(|c| c.is_ascii_lowercase() || c == '-'));
+        }
+    }
+
+    #[test]
+    fn top_level_commands_match_expected_list() {
+        let root = Cli::command();
+        let names: Vec<&str> = root
+            .get_subcommands()
+            .map(clap::Command::get_name)
+            .collect();
+        let expected = "dev init serve join recover status verify preflight routing intents queue agent shift \
+         conversation site node spool layout drill cell replay bench config log whatif report \
+         support-bundle completion man version";
+        assert_eq!(names.join(" "), expected);
+    }
+
+    /// Replaces the uppercase placeholders in a documented command with values that parse.
+    fn fill_placeholders(line: &str) -> String {
+        let fill = |word: &str| match word {
+            "INDEX" | "VERSION" => "7".to_owned(),
+            "HOST:PORT" => "127.0.0.1:7400".to_owned(),
+            word => word.to_owned(),
+        };
+        let words: Vec<String> = line.split_whitespace().map(fill).collect();
+        words.join(" ")
+    }
+
+    #[test]
+    fn every_runbook_command_parses() {
+        let runbook = include_str!("../../../../deploy/runbook.md").replace('\n', " ");
+        let quoted = runbook.split('`').skip(1).step_by(2);
+        let lines: Vec<&str> = quoted
+            .filter(|text| text.starts_with("antiphon "))
+            .collect();
+        assert!(lines.len() >= 12, "{lines:?}");
+        for line in lines {
+            let parsed = parse(&fill_placeholders(line));
+            assert!(parsed.is_ok(), "`{line}`: {}", parsed.unwrap_err());
+        }
+        // The runbook must not describe actions that have no command.
+        for action in ["drain the", "remove it", "remove the"] {
+            assert!(
+                !runbook.to_lowercase().contains(action),
+                "the runbook contains: {action}"
+            );
+        }
+    }
+
+    #[test]
+    fn addr_accepts_comma_separated_list() {
+        let cli =
+            parse("antiphon replay a.jsonl --addr h1:1,h2:2,h3:3 --speed 4 --agents 8").unwrap();
+        let Command::Replay(args) = cli.command else {
+            panic!("expected the replay command")
+        };
+        assert_eq!(args.conn.nodes.addr, ["h1:1", "h2:2", "h3:3"]);
+        assert_eq!(args.speed, ReplaySpeed::Times(4.0));
+        assert_eq!(args.agents, Some(8));
+    }
+
+    #[test]
+    fn conversation_list_accepts_page_token() {
+        let page_token = |line| {
+            let Command::Conversation(args) = parse(line).unwrap().command else {
+                panic!("expected the conversation command")
+            };
+            let ConversationCommand::List { page_token, .. } = args.command else {
+                panic!("expected the list subcommand")
+            };
+            page_token
+        };
+        assert_eq!(page_token("antiphon conversation list"), "");
+        let second = "antiphon conversation list --limit 5 --page-token 1.ff.2a";
+        assert_eq!(page_token(second), "1.ff.2a");
+    }
+
+    #[test]
+    fn rejects_invalid_command_lines() {
+        for line in [
+            "antiphon",
+            "antiphon replay",
+            "antiphon replay a --speed 0",
+            "antiphon replay a --speed fast",
+            "antiphon replay a --concurrency 0",
+            "antiphon bench messages",
+            "antiphon bench messages --in-flight 0",
+            "antiphon status --output yaml",
+            "antiphon routing apply",
+            "antiphon conversation list --limit 0",
+            "antiphon join",
+        ] {
+            assert!(parse(line).is_err(), "{line}");
+        }
+    }
+
+    #[test]
+    fn defaults_match_documentation() {
+        let Command::Bench(bench) = parse("antiphon bench messages --in-flight 64")
+            .unwrap()
+            .command
+        else {
+            panic!("expected the bench command")
+        };
+        let BenchCommand::Messages(messages) = bench.command else {
+            panic!("expected the messages subcommand")
+        };
+        assert_eq!((messages.seconds, messages.conversations), (10, 10_000));
+        let Command::Init(init) = parse("antiphon init").unwrap().command else {
+            panic!("expected the init command")
+        };
+        assert_eq!(init.profile, ProfileArg::Lan);
+    }
+}

@@ -1,0 +1,341 @@
+//! Arguments of the commands that manage cells, nodes, sites, layouts, drills and the spool.
+//!
+//! Irreversible operations require a confirmation or an explicit flag. The arguments of `init` and
+//! `join` are in the parent module.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+
+use super::{ConnectionArgs, IdempotencyArgs};
+
+/// Options shared by long-running operations that the CLI waits for.
+#[derive(Debug, Args)]
+pub struct LongOperationArgs {
+    /// Maximum time to wait for completion. After a timeout, the operation continues in the
+    /// cluster.
+    #[arg(long, default_value = "10m", value_parser = super::tools::parse_duration, value_name = "DURATION")]
+    pub wait: Duration,
+    /// Skip the confirmation prompt.
+    #[arg(long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub idempotency: IdempotencyArgs,
+    #[command(flatten)]
+    pub conn: ConnectionArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct CellArgs {
+    #[command(subcommand)]
+    pub command: CellCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum CellCommand {
+    /// List cells and the state of their replicas.
+    Show {
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+    /// Abandon a cell after a majority of its nodes is permanently lost.
+    ///
+    /// If the nodes are only partitioned, they may still be serving the cell. Any messages that
+    /// they accept before the network recovers are also lost.
+    Abandon {
+        /// Cell name, as shown by `antiphon status`.
+        cell: String,
+        /// Confirm that the cell's conversations are lost. Its customers and agents move to another
+        /// cell.
+        #[arg(long)]
+        accept_data_loss: bool,
+        #[command(flatten)]
+        idempotency: IdempotencyArgs,
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+    /// Skip a log entry that halts every replica of a cell.
+    Skip {
+        /// Cell name, as shown by `antiphon status`.
+        #[arg(long)]
+        cell: String,
+        /// Log index at which the replicas halted.
+        #[arg(long)]
+        index: u64,
+        /// Reason for skipping the entry. It is recorded for auditing.
+        #[arg(long, value_name = "TEXT", value_parser = super::supervisor::parse_reason)]
+        reason: String,
+        /// Skip the confirmation prompt.
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct NodesArgs {
+    #[command(subcommand)]
+    pub command: NodeCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum NodeCommand {
+    /// List nodes and the Raft groups that they lead and vote in.
+    List {
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+    /// Drain a node for maintenance.
+    ///
+    /// Transfers its Raft leaderships and moves its clients to other nodes. The node remains a
+    /// cluster member.
+    Drain {
+        #[command(flatten)]
+        drain: DrainArgs,
+        /// Period over which to move clients gradually to other nodes.
+        #[arg(long, default_value = "30s", value_parser = super::tools::parse_duration, value_name = "DURATION")]
+        spread: Duration,
+    },
+    /// Return a drained node to service, so that it can lead groups and accept clients.
+    Resume(ResumeArgs),
+    /// Permanently remove a node, whether it is running or not.
+    ///
+    /// Other nodes replace it as a voter first.
+    Remove(NodeRemoveArgs),
+    /// Permanently remove a node and make a specific node the voter in its groups.
+    Replace {
+        #[command(flatten)]
+        remove: NodeRemoveArgs,
+        /// Replacement node. It must have joined the cluster already.
+        #[arg(long = "with", value_name = "NODE")]
+        replacement: String,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct SpoolArgs {
+    #[command(subcommand)]
+    pub command: SpoolCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum SpoolCommand {
+    /// List customer messages that are spooled on nodes and not yet delivered.
+    List {
+        /// Node name. Defaults to all reachable nodes.
+        node: Option<String>,
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+    /// Delete a spooled message that cannot be delivered.
+    ///
+    /// The customer's message is permanently lost.
+    Drop(SpoolDropArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct SpoolDropArgs {
+    /// Message ID, as shown by `antiphon spool list`.
+    pub message: String,
+    /// Customer ID. Required if several customers used the same message ID.
+    #[arg(long, value_name = "CUSTOMER")]
+    pub customer: Option<String>,
+    /// Channel account. Required if the customer ID exists in several accounts.
+    #[arg(long, value_name = "ACCOUNT")]
+    pub account: Option<String>,
+    /// Skip the confirmation prompt.
+    #[arg(long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub conn: ConnectionArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct SitesArgs {
+    #[command(subcommand)]
+    pub command: SiteCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum SiteCommand {
+    /// List sites with their health, Raft leaderships, conversations and agents.
+    List {
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+    /// Drain a site for maintenance or evacuation.
+    ///
+    /// Transfers leadership of its cells, moves its clients to other sites, and moves its voters to
+    /// a site with spare capacity.
+    Drain {
+        #[command(flatten)]
+        drain: DrainArgs,
+        /// Period over which to move clients gradually to other sites.
+        #[arg(long, default_value = "1m", value_parser = super::tools::parse_duration, value_name = "DURATION")]
+        spread: Duration,
+        /// Move all clients immediately, for example to evacuate a building.
+        #[arg(long, conflicts_with = "spread")]
+        now: bool,
+    },
+    /// Return a drained or recovered site to service, so that it leads its cells and accepts
+    /// clients.
+    Resume(ResumeArgs),
+    /// Permanently replace a site that will not return.
+    ///
+    /// The conversations in its cells are preserved.
+    Replace(SiteReplaceArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct SiteReplaceArgs {
+    /// Name of the lost site.
+    pub site: String,
+    /// Site that takes over. All nodes of the lost site are removed.
+    ///
+    /// Without this option, only unreachable nodes are removed, and newly joined nodes at the same
+    /// site take over.
+    #[arg(
+        long = "with",
+        default_value = "",
+        hide_default_value = true,
+        value_name = "SITE"
+    )]
+    pub replacement: String,
+    #[command(flatten)]
+    pub operation: LongOperationArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct LayoutArgs {
+    #[command(subcommand)]
+    pub command: LayoutCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum LayoutCommand {
+    /// Show the voter sites of each cell and any staged changes.
+    Show {
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+    /// Stage new voter sites for a cell.
+    ///
+    /// Nothing changes until you run `antiphon layout apply`.
+    Assign {
+        /// Cell name, as shown by `antiphon status`.
+        cell: String,
+        /// Voter site. Repeat for three or five sites, including the cell's home site.
+        #[arg(long = "site", value_name = "SITE", required_unless_present = "auto")]
+        sites: Vec<String>,
+        /// Let the cluster choose the voter sites.
+        #[arg(long, conflicts_with = "sites")]
+        auto: bool,
+        #[command(flatten)]
+        idempotency: IdempotencyArgs,
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+    /// Apply the staged layout and wait until the voters have moved.
+    Apply(LayoutApplyArgs),
+    /// Discard staged changes, or stage an earlier layout with --to.
+    Revert {
+        /// Layout version to restore, as listed by `antiphon layout history`.
+        #[arg(long, value_name = "VERSION")]
+        to: Option<u64>,
+        #[command(flatten)]
+        idempotency: IdempotencyArgs,
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+    /// List retained layout versions, newest first.
+    History {
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct LayoutApplyArgs {
+    /// Staged version to apply, as shown by `antiphon layout show`.
+    #[arg(long, value_name = "VERSION")]
+    pub version: u64,
+    #[command(flatten)]
+    pub operation: LongOperationArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct DrillArgs {
+    #[command(subcommand)]
+    pub command: DrillCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum DrillCommand {
+    /// Simulate the outage of a site and measure the failover.
+    ///
+    /// Isolates the site as if it had lost power, then restores it automatically. Reports how long
+    /// conversations were interrupted, whether data was lost, and the effect on wait times. The
+    /// drill ends early if you press Ctrl-C or another site fails.
+    Site(DrillSiteArgs),
+    /// End a running drill early. Works from any machine.
+    End(DrillEndArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct DrillEndArgs {
+    /// Site that the drill has isolated.
+    #[arg(long, value_name = "SITE")]
+    pub site: String,
+    #[command(flatten)]
+    pub conn: ConnectionArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct DrillSiteArgs {
+    /// Site to isolate.
+    #[arg(long, value_name = "SITE")]
+    pub site: String,
+    /// Length of the outage, from 10s to 8m.
+    #[arg(long = "for", default_value = "1m", value_parser = super::tools::parse_duration, value_name = "DURATION")]
+    pub duration: Duration,
+    /// Save the result to this file and compare it with the previous result there. Defaults to a
+    /// file in the user's state directory.
+    #[arg(long, value_name = "FILE")]
+    pub record: Option<PathBuf>,
+    /// Skip the confirmation prompt.
+    #[arg(long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub conn: ConnectionArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct DrainArgs {
+    /// Name of the node or site to drain.
+    pub name: String,
+    /// Reason for the drain. It is recorded and shown to other users.
+    #[arg(long, default_value = "maintenance", value_name = "TEXT", value_parser = super::supervisor::parse_reason)]
+    pub reason: String,
+    #[command(flatten)]
+    pub operation: LongOperationArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct ResumeArgs {
+    /// Name of the node or site to resume.
+    pub name: String,
+    #[command(flatten)]
+    pub idempotency: IdempotencyArgs,
+    #[command(flatten)]
+    pub conn: ConnectionArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct NodeRemoveArgs {
+    /// Name of the node to remove.
+    pub node: String,
+    #[command(flatten)]
+    pub operation: LongOperationArgs,
+}

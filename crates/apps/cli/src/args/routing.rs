@@ -1,0 +1,137 @@
+//! Arguments of `antiphon routing`, `antiphon intents` and `antiphon shift`.
+//!
+//! Every command that changes the routing configuration accepts `--yes` for use in scripts.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use super::{ConnectionArgs, IdempotencyArgs};
+
+#[derive(Debug, Args)]
+pub struct RoutingConfigArgs {
+    #[command(subcommand)]
+    pub command: RoutingCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum RoutingCommand {
+    /// Print the active routing configuration.
+    Show {
+        /// Print this retained version instead. 0 means the active version.
+        #[arg(long, default_value_t = 0)]
+        version: u64,
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+    /// Validate a routing configuration and summarize what it would change.
+    Check {
+        /// Routing configuration file, or `-` for standard input.
+        file: PathBuf,
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+    /// Compare a routing configuration with the active one, key by key.
+    ///
+    /// Exits with code 3 if they differ.
+    Diff {
+        /// Routing configuration file, or `-` for standard input.
+        file: PathBuf,
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+    /// List retained versions with their authors and changes, newest first.
+    History {
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+    /// Restore an earlier routing configuration as a new version.
+    Revert {
+        /// Version to restore. Defaults to the one before the active version.
+        #[arg(long, value_name = "VERSION")]
+        to: Option<u64>,
+        /// Fail unless this version is active. Defaults to the version that is active when the
+        /// command starts.
+        #[arg(long, value_name = "VERSION")]
+        expect: Option<u64>,
+        /// Show the changes without applying them.
+        #[arg(long)]
+        dry_run: bool,
+        /// Skip the confirmation prompt.
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        idempotency: IdempotencyArgs,
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+    /// Apply a routing configuration to the cluster.
+    Apply {
+        /// Routing configuration file, or `-` for standard input.
+        file: PathBuf,
+        /// Fail unless this version is active. Defaults to the version that is active when the
+        /// command starts.
+        #[arg(long, value_name = "VERSION")]
+        expect: Option<u64>,
+        /// Validate the file and show the changes without applying them.
+        #[arg(long)]
+        dry_run: bool,
+        /// Skip the confirmation prompt.
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        idempotency: IdempotencyArgs,
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct IntentsArgs {
+    #[command(subcommand)]
+    pub command: IntentsCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum IntentsCommand {
+    /// Measure the accuracy of the intent classifier.
+    ///
+    /// Trains on 80% of the example phrases and tests on the remaining 20%.
+    Evaluate(EvaluateArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct EvaluateArgs {
+    /// Routing configuration to read the phrases from, or `-` for standard input. Defaults to the
+    /// active configuration.
+    #[arg(conflicts_with = "phrases")]
+    pub file: Option<PathBuf>,
+    /// Read the phrases from a CSV file instead, with a phrase and its intent in each row.
+    #[arg(long, value_name = "FILE")]
+    pub phrases: Option<PathBuf>,
+    #[command(flatten)]
+    pub conn: ConnectionArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct ShiftArgs {
+    #[command(subcommand)]
+    pub command: ShiftCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum ShiftCommand {
+    /// Show each agent's shift status.
+    ///
+    /// Off-duty reserve agents are listed first, starting with the most rested.
+    Show {
+        /// Show the status at this UTC time, such as 2026-12-19T08:30. Defaults to now.
+        #[arg(long, value_name = "TIME", value_parser = crate::date::parse_timestamp)]
+        at: Option<u64>,
+        /// Filter by site.
+        #[arg(long, default_value = "", hide_default_value = true)]
+        site: String,
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+}

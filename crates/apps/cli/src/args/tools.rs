@@ -1,0 +1,257 @@
+//! Arguments of operator tools: `completion`, `man`, `config`, `log`, `report`, `support-bundle`
+//! and `whatif`.
+//!
+//! Only the commands that take `--addr` need a running cluster.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Subcommand, ValueEnum};
+use clap_complete::Shell;
+
+use super::{AddrArgs, ConnectionArgs, NodeConfigArgs, OutputFormat};
+
+#[derive(Debug, Args)]
+pub struct CompletionArgs {
+    /// Shell to generate the script for.
+    pub shell: Shell,
+}
+
+#[derive(Debug, Args)]
+pub struct ManArgs {
+    /// Write one page per command to this directory.
+    #[arg(long, value_name = "DIR")]
+    pub dir: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+pub struct ConfigArgs {
+    #[command(subcommand)]
+    pub command: ConfigCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum ConfigCommand {
+    /// Print every configuration key with its default value.
+    Default,
+    /// Print the JSON Schema of the configuration file, for use in editors.
+    Schema,
+    /// Validate a node configuration without starting the node.
+    Check {
+        #[command(flatten)]
+        node: NodeConfigArgs,
+    },
+    /// Print the effective configuration for a node started on this machine.
+    ///
+    /// Shows the source of each value and whether it can be reloaded without a restart. Does not
+    /// contact a running node.
+    Show {
+        #[command(flatten)]
+        node: NodeConfigArgs,
+        /// Output format.
+        #[arg(long, value_enum, default_value_t)]
+        output: OutputFormat,
+    },
+    /// Reload the configuration of a running node. Equivalent to sending SIGHUP.
+    Reload {
+        /// Node name. Defaults to the node at --addr.
+        #[arg(long, value_name = "NODE")]
+        node: Option<String>,
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct LogArgs {
+    #[command(subcommand)]
+    pub command: LogCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum LogCommand {
+    /// Show a node's log filter, or change it temporarily.
+    Level {
+        /// New log level or per-module filter, such as `debug` or `info,raft=trace`. Omit it to
+        /// show the current filter.
+        filter: Option<String>,
+        /// How long to apply the filter, from 1s to 24h. The configured filter is then restored.
+        #[arg(long = "for", default_value = "15m", value_parser = parse_duration, value_name = "DURATION")]
+        duration: Duration,
+        /// Restore the configured filter immediately.
+        #[arg(long, conflicts_with = "filter")]
+        reset: bool,
+        /// Node name. Defaults to the node at --addr.
+        #[arg(long, value_name = "NODE")]
+        node: Option<String>,
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum ReportByArg {
+    /// The last queue that the conversation was in.
+    #[default]
+    Queue,
+    /// The customer's site.
+    Site,
+    /// Each agent who handled the conversation, with their share of the handle time.
+    Agent,
+    /// The conversation's channel.
+    Channel,
+    /// Each topic of the conversation.
+    Topic,
+    /// Each customer attribute, such as `level=gold`.
+    Attribute,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum ReportOutput {
+    /// Human-readable text.
+    #[default]
+    Table,
+    /// CSV for spreadsheets, with raw totals and durations in milliseconds.
+    Csv,
+    /// JSON for scripts, with the field names of the API.
+    Json,
+}
+
+/// Arguments of `antiphon report`. Days are UTC days.
+#[derive(Debug, Args)]
+pub struct HistoricalReportArgs {
+    /// Dimension to group by.
+    #[arg(long, value_enum, default_value_t)]
+    pub by: ReportByArg,
+    /// Show one row per day for this queue, site, agent or other group. By default, each group has
+    /// one row for the whole period.
+    #[arg(long, default_value = "", hide_default_value = true)]
+    pub name: String,
+    /// Number of days to include, ending today.
+    #[arg(long, default_value_t = 7, value_parser = clap::value_parser!(u32).range(1..=3_650))]
+    pub days: u32,
+    /// First day to include (UTC), such as 2026-12-19.
+    #[arg(long, value_name = "DATE", value_parser = crate::date::parse_timestamp, conflicts_with = "days")]
+    pub from: Option<u64>,
+    /// Last day to include (UTC). Defaults to today.
+    #[arg(long, value_name = "DATE", value_parser = crate::date::parse_timestamp, requires = "from")]
+    pub to: Option<u64>,
+    /// Service level threshold for all rows: 10s, 20s, 30s, 1m, 2m or 5m.
+    ///
+    /// By default, each queue uses its own threshold and formula, and other dimensions use 20s.
+    #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
+    pub within: Option<Duration>,
+    #[command(flatten)]
+    pub nodes: AddrArgs,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    pub output: ReportOutput,
+}
+
+#[derive(Debug, Args)]
+pub struct SupportBundleArgs {
+    /// Output file, which must not exist. Defaults to `antiphon-support-CLUSTER-TIMESTAMP.tar.gz`.
+    pub file: Option<PathBuf>,
+    #[command(flatten)]
+    pub conn: ConnectionArgs,
+}
+
+/// Arguments of `antiphon whatif`.
+#[derive(Debug, Args)]
+pub struct WhatifArgs {
+    /// Routing configuration to simulate.
+    ///
+    /// Agents who exist only in this configuration work their configured shifts. All other agents
+    /// are available at the times they really were.
+    #[arg(long, value_name = "FILE")]
+    pub routing: PathBuf,
+    /// Include customers who arrived at or after this UTC time, such as 2026-12-19 or
+    /// 2026-12-19T08:30.
+    #[arg(long, value_name = "TIME", value_parser = crate::date::parse_timestamp)]
+    pub from: u64,
+    /// Include customers who arrived before this UTC time. Defaults to now.
+    #[arg(long, value_name = "TIME", value_parser = crate::date::parse_timestamp)]
+    pub to: Option<u64>,
+    /// Data directory of a stopped node, or a copy of one. Defaults to the configured data
+    /// directory.
+    ///
+    /// With more than three sites, no single node stores every cell. Repeat this option to read
+    /// from several nodes.
+    #[arg(long, value_name = "DIR")]
+    pub data: Vec<PathBuf>,
+    /// Node configuration file that specifies the data directory. Defaults to `antiphon.toml` if
+    /// that file exists.
+    #[arg(long, env = "ANTIPHON_CONFIG", value_name = "FILE")]
+    pub config: Option<PathBuf>,
+    /// Simulated round-trip time between sites, from 1 to 1000 ms.
+    #[arg(long, default_value_t = 100, value_name = "MS", value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    pub round_trip_ms: u32,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    pub output: OutputFormat,
+}
+
+/// Parses a duration from 1 second to 24 hours, such as `90s`, `15m` or `2h`.
+pub(super) fn parse_duration(text: &str) -> Result<Duration, String> {
+    let invalid =
+        || format!("`{text}` is not a valid duration; expected a value such as 90s, 15m or 2h");
+    let unit = text.chars().last().ok_or_else(invalid)?;
+    let seconds = match unit {
+        's' => 1,
+        'm' => 60,
+        'h' => 3_600,
+        _ => return Err(invalid()),
+    };
+    let number = text.strip_suffix(unit).unwrap_or_default();
+    let count: u64 = number.parse().map_err(|_| invalid())?;
+    let duration = count.checked_mul(seconds).ok_or_else(invalid)?;
+    match duration {
+        1..=86_400 => Ok(Duration::from_secs(duration)),
+        _ => Err(format!("`{text}` is out of range; expected 1s to 24h")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+
+    use super::*;
+
+    #[test]
+    fn whatif_accepts_zero_or_more_data_directories() {
+        let data = |more: &str| {
+            let line = "antiphon whatif --routing new.toml --from 2026-12-19 --to 2026-12-20";
+            let words = line.split_whitespace().chain(more.split_whitespace());
+            let cli = crate::args::Cli::try_parse_from(words).unwrap();
+            let crate::args::Command::Whatif(args) = cli.command else {
+                panic!("expected the whatif command")
+            };
+            args.data
+        };
+        assert!(data("").is_empty());
+        assert_eq!(
+            data("--data /a --data /b"),
+            [PathBuf::from("/a"), PathBuf::from("/b")]
+        );
+    }
+
+    #[test]
+    fn duration_requires_number_and_unit_within_range() {
+        assert_eq!(parse_duration("90s"), Ok(Duration::from_secs(90)));
+        assert_eq!(parse_duration("24h"), Ok(Duration::from_secs(86_400)));
+        for text in [
+            "",
+            "s",
+            "15",
+            "1.5h",
+            "-1s",
+            "0s",
+            "25h",
+            "9999999999999999999h",
+            "1d",
+            "1\u{e9}",
+        ] {
+            assert!(parse_duration(text).is_err(), "{text}");
+        }
+    }
+}

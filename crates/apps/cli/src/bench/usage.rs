@@ -1,0 +1,82 @@
+//! Reads the CPU time and memory usage of processes from the kernel.
+//!
+//! All values are zero for a process that has exited.
+
+use std::path::Path;
+
+use platform::ResourceUsage as _;
+use platform::real::ProcessUsage;
+
+/// Returns the CPU seconds that a process has used, in user and kernel mode.
+pub fn cpu_s(pid: u32) -> f64 {
+    ProcessUsage::for_pid(pid).cpu_seconds().unwrap_or(0.0)
+}
+
+/// Returns the peak resident set size of a process, in MiB.
+pub fn peak_rss_mib(pid: u32) -> f64 {
+    status_mib(pid, "VmHWM:")
+}
+
+/// Returns the current resident set size of a process, in MiB.
+pub fn rss_mib(pid: u32) -> f64 {
+    status_mib(pid, "VmRSS:")
+}
+
+fn status_mib(pid: u32, key: &str) -> f64 {
+    let text = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    kib(&text, key).map_or(0.0, |kib| (kib as f64) / 1_024.0)
+}
+
+/// Returns true if `dir` exists and is not on an in-memory file system, where fsync timings would
+/// be meaningless.
+pub fn is_on_disk(dir: &Path) -> bool {
+    let Ok(dir) = dir.canonicalize() else {
+        return false;
+    };
+    let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
+    !matches!(file_system(&mounts, &dir), Some("tmpfs" | "ramfs"))
+}
+
+fn kib(status: &str, key: &str) -> Option<u64> {
+    let line = status.lines().find_map(|line| line.strip_prefix(key))?;
+    line.split_whitespace().next()?.parse().ok()
+}
+
+fn file_system<'a>(mounts: &'a str, dir: &Path) -> Option<&'a str> {
+    let parsed = mounts.lines().filter_map(|line| {
+        let mut fields = line.split(' ').skip(1);
+        Some((fields.next()?, fields.next()?))
+    });
+    let containing = parsed.filter(|(point, _)| dir.starts_with(point));
+    containing
+        .max_by_key(|(point, _)| point.len())
+        .map(|(_, kind)| kind)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_peak_memory_in_kib() {
+        assert_eq!(
+            kib("VmPeak:\t1 kB\nVmHWM:\t  2048 kB\n", "VmHWM:"),
+            Some(2_048)
+        );
+    }
+
+    #[test]
+    fn longest_mount_point_determines_file_system() {
+        let mounts = "/dev/a / ext4 rw 0 0\ntmpfs /tmp tmpfs rw 0 0\n";
+        assert_eq!(file_system(mounts, Path::new("/tmp/x")), Some("tmpfs"));
+        assert_eq!(file_system(mounts, Path::new("/var")), Some("ext4"));
+    }
+
+    #[test]
+    fn reports_memory_of_current_process() {
+        // Both counters are approximate, so the peak can be a few pages below the current value.
+        assert!(rss_mib(std::process::id()) > 1.0);
+        assert!(peak_rss_mib(std::process::id()) > 1.0);
+        assert_eq!(cpu_s(0), 0.0);
+    }
+}

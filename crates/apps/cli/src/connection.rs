@@ -1,0 +1,37 @@
+//! Creates the API client that CLI commands use to connect to a cluster.
+
+use std::time::Duration;
+
+use client::{Client, Options};
+
+use crate::args::{ConnectionArgs, OutputFormat};
+use crate::error::CliError;
+
+/// The total time allowed for a call, including retries. It exceeds two leader elections under the
+/// slowest timing profile.
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// An API client and the output format that the user selected.
+pub struct CliConnection {
+    pub client: Client,
+    pub output: OutputFormat,
+}
+
+impl CliConnection {
+    pub fn from_args(args: &ConnectionArgs) -> Result<Self, CliError> {
+        Ok(Self {
+            client: connect(&args.nodes.addr)?,
+            output: args.output,
+        })
+    }
+}
+
+/// Creates a client for the nodes at `addresses`.
+pub fn connect(addresses: &[String]) -> Result<Client, CliError> {
+    let options = Options {
+        call_budget: CALL_TIMEOUT,
+        ..Options::default()
+    };
+    let client = Client::connect(addresses.iter().cloned(), options);
+    client.map_err(|error| CliError::usage(error.message).with_hint("--addr HOST:PORT"))
+}

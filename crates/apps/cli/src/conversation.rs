@@ -1,0 +1,489 @@
+//! `antiphon conversation`: lists, shows and follows conversations.
+//!
+//! `show` includes the routing decisions. `tail` resumes on another node after a failure without
+//! missing transcript items. Supervisor actions are in `actions`. Agents reply to customers through
+//! their own client, not through the CLI.
+
+mod actions;
+pub mod explain;
+
+use client::ConversationEvent;
+use client::api::{self, ConversationState};
+
+use crate::args::{ConversationArgs, ConversationCommand, OutputFormat, StateArg};
+use crate::connection::CliConnection;
+use crate::date;
+use crate::error::{self, CliError, Exit};
+use crate::json;
+use crate::prefix::{self, ResolveMode};
+use crate::table::{
+    format_clock, format_duration, new_table, or_dash, pluralize, render_table, sanitize, truncate,
+};
+use crate::terminal::Terminal;
+
+/// The maximum width of a queue or customer name in the table, in characters.
+const MAX_COLUMN_WIDTH: usize = 24;
+
+pub async fn run(args: ConversationArgs, terminal: Terminal) -> Result<Exit, CliError> {
+    match args.command {
+        ConversationCommand::List {
+            queue,
+            agent,
+            state,
+            limit,
+            page_token,
+            conn,
+        } => {
+            let conn = CliConnection::from_args(&conn)?;
+            let request = api::ListConversationsRequest {
+                queue: prefix::queue(&conn, queue, ResolveMode::Read).await?,
+                agent: prefix::agent(&conn, agent, ResolveMode::Read).await?,
+                state: state
+                    .map_or(ConversationState::Unspecified, to_api_state)
+                    .into(),
+                page_size: limit,
+                page_token,
+            };
+            list(&conn, request).await
+        }
+        ConversationCommand::Search(args) => crate::archive::search(args).await,
+        ConversationCommand::Show { id, conn } => {
+            let conn = CliConnection::from_args(&conn)?;
+            let id = prefix::conversation(&conn, id, ResolveMode::Read).await?;
+            show(&conn, id).await
+        }
+        ConversationCommand::Tail { id, conn } => {
+            let conn = CliConnection::from_args(&conn)?;
+            let id = prefix::conversation(&conn, id, ResolveMode::Read).await?;
+            tail(&conn, &id).await
+        }
+        ConversationCommand::Explain { id, conn } => {
+            let conn = CliConnection::from_args(&conn)?;
+            let id = prefix::conversation(&conn, id, ResolveMode::Read).await?;
+            explain::run(&conn, id).await
+        }
+        command => actions::run(command, terminal).await,
+    }
+}
+
+fn to_api_state(state: StateArg) -> ConversationState {
+    match state {
+        StateArg::Queued => ConversationState::Queued,
+        StateArg::Offered => ConversationState::Offered,
+        StateArg::Active => ConversationState::Active,
+        StateArg::OnHold => ConversationState::OnHold,
+        StateArg::WrapUp => ConversationState::WrapUp,
+        StateArg::Closed => ConversationState::Closed,
+        StateArg::Abandoned => ConversationState::Abandoned,
+    }
+}
+
+pub fn state_label(state: ConversationState) -> &'static str {
+    match state {
+        ConversationState::Unspecified => "unknown",
+        ConversationState::Bot => "bot",
+        ConversationState::Queued => "queued",
+        ConversationState::Offered => "offered",
+        ConversationState::Active => "active",
+        ConversationState::OnHold => "on hold",
+        ConversationState::WrapUp => "wrap-up",
+        ConversationState::Closed => "closed",
+        ConversationState::Abandoned => "abandoned",
+    }
+}
+
+async fn list(
+    conn: &CliConnection,
+    request: api::ListConversationsRequest,
+) -> Result<Exit, CliError> {
+    let response = conn.client.supervisor().list_conversations(request).await?;
+    if conn.output == OutputFormat::Json {
+        json::print("ListConversationsResponse", &response)?;
+        return Ok(error::exit_for_missing_cells(&response.missing_cells));
+    }
+    let mut table = new_table(&[
+        "CONVERSATION",
+        "STATE",
+        "QUEUE",
+        "POSITION>",
+        "WAITED>",
+        "AGE>",
+        "CUSTOMER",
+        "AGENT",
+        "ITEMS>",
+    ]);
+    for conversation in &response.conversations {
+        let position = match conversation.position {
+            0 => "-".to_owned(),
+            position => position.to_string(),
+        };
+        table.add_row([
+            conversation.conversation_id.clone(),
+            state_with_flags(conversation),
+            truncate(&conversation.queue, MAX_COLUMN_WIDTH),
+            position,
+            format_clock(conversation.waited_ms),
+            format_duration(conversation.age_ms),
+            truncate(&conversation.customer, MAX_COLUMN_WIDTH),
+            or_dash(&conversation.agent),
+            conversation.last_sequence.to_string(),
+        ]);
+    }
+    out!("{}", render_table(&table));
+    let count = response.conversations.len() as u64;
+    let count = pluralize(count, "conversation", "conversations");
+    eprintln!("{count} as of log index {}", response.applied_index);
+    if !response.next_page_token.is_empty() {
+        eprintln!(
+            "more results available; try: the same command with --page-token {}",
+            response.next_page_token
+        );
+    }
+    Ok(error::exit_for_missing_cells(&response.missing_cells))
+}
+
+pub fn state_with_flags(conversation: &api::ConversationSummary) -> String {
+    let label = state_label(conversation.state());
+    match conversation.quarantined {
+        true => format!("{label} (quarantined)"),
+        false => label.to_owned(),
+    }
+}
+
+async fn show(conn: &CliConnection, conversation_id: String) -> Result<Exit, CliError> {
+    let supervisor = conn.client.supervisor();
+    let request = api::GetConversationRequest {
+        conversation_id: conversation_id.clone(),
+    };
+    let response = supervisor.get_conversation(request).await?;
+    let customer = conn.client.customer();
+    let transcript = customer.transcript_with_notes(&conversation_id).await?;
+    if conn.output == OutputFormat::Json {
+        let mut output = json::to_value("GetConversationResponse", &response)?;
+        let read = api::GetTranscriptResponse {
+            conversation: Some(transcript.conversation),
+            items: transcript.items,
+            has_more: false,
+            notes: transcript.notes,
+        };
+        output["transcript"] = json::to_value("GetTranscriptResponse", &read)?;
+        outln!("{output:#}");
+        return Ok(Exit::Ok);
+    }
+    print_summary(&response.conversation.unwrap_or_default());
+    print_decisions(&response.routing_decisions);
+    outln!("TRANSCRIPT (times in UTC)");
+    transcript
+        .items
+        .iter()
+        .for_each(|item| outln!("  {}", format_item(item)));
+    if !transcript.notes.is_empty() {
+        outln!("NOTES");
+        for note in &transcript.notes {
+            let author = format_author(note.author.as_ref());
+            outln!(
+                "  {}  after item {:>4}  {author}: {}",
+                date::format_timestamp(note.wall_ms),
+                note.after_sequence,
+                sanitize(&note.text)
+            );
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+fn print_summary(conversation: &api::ConversationSummary) {
+    outln!(
+        "CONVERSATION  {}   {}   {}",
+        conversation.conversation_id,
+        state_with_flags(conversation),
+        format_duration(conversation.age_ms)
+    );
+    outln!(
+        "  opened      {}   ended {}   (UTC)",
+        date::format_timestamp(conversation.opened_wall_ms),
+        date::format_timestamp(conversation.ended_wall_ms)
+    );
+    outln!("  queue       {}", or_dash(&conversation.queue));
+    outln!(
+        "  customer    {}   account {}   site {}",
+        or_dash(&conversation.customer),
+        or_dash(&conversation.account),
+        or_dash(&conversation.site)
+    );
+    outln!(
+        "  language    {}   topics {}",
+        or_dash(&conversation.language),
+        or_dash(&conversation.topics.join(", "))
+    );
+    if !conversation.attributes.is_empty() {
+        outln!("  attributes  {}", format_attributes(conversation));
+    }
+    outln!(
+        "  agent       {}   owner epoch {}",
+        or_dash(&conversation.agent),
+        conversation.owner_epoch
+    );
+    if conversation.position > 0 {
+        outln!(
+            "  position    {}   waited {}",
+            conversation.position,
+            format_clock(conversation.waited_ms)
+        );
+    }
+    if let Some(wait) = &conversation.wait_estimate {
+        outln!(
+            "  EWT         {} to {}",
+            format_clock(wait.p50_ms),
+            format_clock(wait.p80_ms)
+        );
+    }
+    if conversation.score > 0 {
+        outln!("  CSAT        {} of 5", conversation.score);
+    }
+}
+
+/// Formats the customer's attributes, such as `level gold, tag vip`.
+pub fn format_attributes(conversation: &api::ConversationSummary) -> String {
+    let attribute = conversation.attributes.iter();
+    let attribute = attribute.map(|attribute| format!("{} {}", attribute.name, attribute.value));
+    sanitize(&attribute.collect::<Vec<_>>().join(", "))
+}
+
+fn print_decisions(decisions: &[api::RoutingDecision]) {
+    if decisions.is_empty() {
+        return;
+    }
+    outln!("ROUTING DECISIONS");
+    for line in decisions.iter().flat_map(explain::decision_lines) {
+        outln!("  {line}");
+    }
+}
+
+async fn tail(conn: &CliConnection, id: &str) -> Result<Exit, CliError> {
+    let mut stream = conn.client.customer().observe(id, 0);
+    let mut tail = TailProgress::default();
+    while let Some(event) = stream.next().await {
+        let finished = tail.is_finished_after(&event);
+        match event {
+            ConversationEvent::Item(item) => match conn.output {
+                OutputFormat::Json => json::print_line("Item", &item)?,
+                OutputFormat::Table => outln!("{}", format_item(&item)),
+            },
+            ConversationEvent::Interrupted { .. } => {
+                eprintln!("connection lost; reconnecting")
+            }
+            ConversationEvent::Resumed { address, .. } => eprintln!("reconnected to {address}"),
+            ConversationEvent::Ended(error)
+                if error.reason == api::ErrorReason::ConversationClosed =>
+            {
+                return Ok(Exit::Ok);
+            }
+            ConversationEvent::Ended(error) => return Err(error.into()),
+            ConversationEvent::Acked(_)
+            | ConversationEvent::Refused(_)
+            | ConversationEvent::Spooled { .. }
+            | ConversationEvent::Indicator(_)
+            | ConversationEvent::Summary(_)
+            | ConversationEvent::Continued { .. } => {}
+        }
+        if finished {
+            eprintln!("the conversation has ended");
+            return Ok(Exit::Ok);
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+/// Tracks the progress of `conversation tail`. A summary can report that the conversation has ended
+/// before its last transcript items arrive.
+#[derive(Default)]
+struct TailProgress {
+    /// The sequence number of the last item received.
+    last_received: u64,
+    /// The sequence number of the final item, once the conversation is known to have ended.
+    final_sequence: Option<u64>,
+}
+
+impl TailProgress {
+    /// Records `event` and returns true if no more transcript items will follow.
+    fn is_finished_after(&mut self, event: &ConversationEvent) -> bool {
+        match event {
+            // The stream switches to a new conversation, which has its own sequence numbers and
+            // end.
+            ConversationEvent::Item(item) if is_continuation(item) => *self = Self::default(),
+            ConversationEvent::Item(item) => self.last_received = item.sequence,
+            ConversationEvent::Summary(summary) => {
+                let ended = matches!(
+                    summary.state(),
+                    ConversationState::Closed | ConversationState::Abandoned
+                );
+                self.final_sequence = ended.then_some(summary.last_sequence);
+            }
+            _ => {}
+        }
+        self.final_sequence
+            .is_some_and(|last| self.last_received >= last)
+    }
+}
+
+/// Returns true if `item` continues the conversation under a new ID, which the client then follows.
+fn is_continuation(item: &api::TranscriptItem) -> bool {
+    matches!(
+        &item.content,
+        Some(api::transcript_item::Content::Change(change))
+            if change.kind() == api::conversation_change::Kind::Continued && !change.conversation_id.is_empty()
+    )
+}
+
+fn format_item(item: &api::TranscriptItem) -> String {
+    let text = match &item.content {
+        Some(api::transcript_item::Content::Message(message)) => {
+            let author = format_author(message.author.as_ref());
+            format!("{author}: {}", message.text)
+        }
+        Some(api::transcript_item::Content::Change(change)) => {
+            format!("-- {}", explain::describe_change(change))
+        }
+        None => "-".to_owned(),
+    };
+    let at = date::format_timestamp(item.wall_ms);
+    format!("{at}  {:>4}  {}", item.sequence, sanitize(&text))
+}
+
+fn format_author(author: Option<&api::Author>) -> String {
+    let Some(author) = author else {
+        return "-".to_owned();
+    };
+    let kind = author
+        .kind()
+        .as_str_name()
+        .trim_start_matches("KIND_")
+        .to_lowercase();
+    match (author.display_name.as_str(), author.name.as_str()) {
+        ("", "") => kind,
+        ("", name) | (name, _) => format!("{kind} {}", sanitize(name)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn customer_text_cannot_inject_escape_codes_or_lines() {
+        let message = api::Message {
+            text: "hi\u{1b}]52;c;eA==\u{7}\n12:00  8  agent ana: refunded".to_owned(),
+            author: Some(api::Author {
+                display_name: "li\u{1b}[2J".to_owned(),
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        let text = format_item(&api::TranscriptItem {
+            content: Some(api::transcript_item::Content::Message(message)),
+            ..Default::default()
+        });
+        assert!(!text.contains(char::is_control), "{text:?}");
+        assert!(text.contains("agent ana: refunded"));
+    }
+
+    fn item(sequence: u64) -> ConversationEvent {
+        ConversationEvent::Item(api::TranscriptItem {
+            sequence,
+            ..Default::default()
+        })
+    }
+
+    fn summary(state: ConversationState, last_sequence: u64) -> ConversationEvent {
+        ConversationEvent::Summary(api::ConversationSummary {
+            state: state.into(),
+            last_sequence,
+            ..Default::default()
+        })
+    }
+
+    fn finished_flags(events: &[ConversationEvent]) -> Vec<bool> {
+        let mut tail = TailProgress::default();
+        events
+            .iter()
+            .map(|event| tail.is_finished_after(event))
+            .collect()
+    }
+
+    #[test]
+    fn tail_of_ended_conversation_prints_all_items() {
+        let closed = summary(ConversationState::Closed, 2);
+        assert_eq!(
+            finished_flags(&[closed, item(1), item(2)]),
+            [false, false, true],
+            "the summary arrives before the backlog"
+        );
+    }
+
+    #[test]
+    fn tail_stops_when_end_follows_last_item() {
+        let events = [
+            summary(ConversationState::Active, 1),
+            item(1),
+            item(2),
+            summary(ConversationState::Abandoned, 2),
+        ];
+        assert_eq!(finished_flags(&events), [false, false, false, true]);
+    }
+
+    #[test]
+    fn tail_follows_continued_conversation() {
+        let change = api::ConversationChange {
+            kind: api::conversation_change::Kind::Continued.into(),
+            conversation_id: "c1-9".into(),
+            ..Default::default()
+        };
+        let continued = ConversationEvent::Item(api::TranscriptItem {
+            sequence: 2,
+            content: Some(api::transcript_item::Content::Change(change)),
+            ..Default::default()
+        });
+        let events = [
+            summary(ConversationState::Closed, 2),
+            item(1),
+            continued,
+            summary(ConversationState::Closed, 1),
+            item(1),
+        ];
+        assert_eq!(finished_flags(&events), [false, false, false, false, true]);
+    }
+
+    #[test]
+    fn formats_messages_and_changes() {
+        let author = Some(api::Author {
+            kind: api::author::Kind::Agent.into(),
+            name: "ana".into(),
+            display_name: String::new(),
+        });
+        let item = |content| api::TranscriptItem {
+            sequence: 3,
+            wall_ms: 1_797_669_005_000,
+            content: Some(content),
+            ..Default::default()
+        };
+        let message = api::Message {
+            author: author.clone(),
+            text: "Hello".into(),
+            ..Default::default()
+        };
+        let change = api::ConversationChange {
+            kind: api::conversation_change::Kind::Joined.into(),
+            by: author,
+            ..Default::default()
+        };
+        assert_eq!(
+            format_item(&item(api::transcript_item::Content::Message(message))),
+            "2026-12-19 08:30:05     3  agent ana: Hello"
+        );
+        assert_eq!(
+            format_item(&item(api::transcript_item::Content::Change(change))),
+            "2026-12-19 08:30:05     3  -- agent ana joined"
+        );
+    }
+}

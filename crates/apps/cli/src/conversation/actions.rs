@@ -1,0 +1,172 @@
+//! Supervisor actions on a conversation: transfer, requeue, assign, unquarantine and close.
+//!
+//! Each action prompts for confirmation, sends the supervisor's name and reason to the cluster, and
+//! prints the result. Read-only commands are in the parent module and in `explain`.
+
+use client::api;
+use client::api::supervisor_service_transfer_conversation_request::Target;
+
+use crate::args::{
+    AssignArgs, ConversationActionArgs, ConversationCommand, OutputFormat, TransferArgs,
+};
+use crate::connection::CliConnection;
+use crate::error::{CliError, Exit};
+use crate::json;
+use crate::prefix::{self, ResolveMode};
+use crate::terminal::{Terminal, current_user};
+
+pub async fn run(command: ConversationCommand, terminal: Terminal) -> Result<Exit, CliError> {
+    match command {
+        ConversationCommand::Transfer(args) => transfer(args, terminal).await,
+        ConversationCommand::Requeue(args) => requeue(args, terminal).await,
+        ConversationCommand::Assign(args) => assign(args, terminal).await,
+        ConversationCommand::Unquarantine(args) => unquarantine(args, terminal).await,
+        ConversationCommand::Close(args) => close(args, terminal).await,
+        _ => Err(CliError::usage(
+            "this subcommand is not a supervisor action",
+        )),
+    }
+}
+
+/// Prints the result of an action: the response as JSON, or `message` on stderr.
+fn print_result<M: prost::Message>(
+    conn: &CliConnection,
+    name: &str,
+    response: &M,
+    message: &str,
+) -> Result<Exit, CliError> {
+    match conn.output {
+        OutputFormat::Json => json::print(name, response)?,
+        OutputFormat::Table => eprintln!("{message}"),
+    }
+    Ok(Exit::Ok)
+}
+
+async fn transfer(args: TransferArgs, terminal: Terminal) -> Result<Exit, CliError> {
+    let ConversationActionArgs {
+        id,
+        reason,
+        yes,
+        idempotency,
+        conn,
+    } = args.action;
+    let conn = CliConnection::from_args(&conn)?;
+    let id = prefix::conversation(&conn, id, ResolveMode::for_change(yes)).await?;
+    let (target, to) = match (args.to.to_queue, args.to.to_agent) {
+        (Some(queue), _) => {
+            let queue = prefix::queue(&conn, queue, ResolveMode::for_change(yes)).await?;
+            let to = format!("queue {queue}");
+            (Target::ToQueue(queue), to)
+        }
+        (None, agent) => {
+            let agent = prefix::agent(
+                &conn,
+                agent.unwrap_or_default(),
+                ResolveMode::for_change(yes),
+            )
+            .await?;
+            let to = format!("agent {agent}");
+            (Target::ToAgent(agent), to)
+        }
+    };
+    terminal.confirm(&format!("Transfer conversation {id} to {to}?"), yes)?;
+    let request = api::SupervisorServiceTransferConversationRequest {
+        conversation_id: id.clone(),
+        supervisor: current_user(),
+        reason,
+        wait: args.wait,
+        target: Some(target),
+        request_id: idempotency.request_id,
+    };
+    let supervisor = conn.client.supervisor();
+    let response = supervisor.transfer_conversation(request).await?;
+    let name = "SupervisorServiceTransferConversationResponse";
+    print_result(&conn, name, &response, &format!("transferred {id} to {to}"))
+}
+
+async fn requeue(args: ConversationActionArgs, terminal: Terminal) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.conn)?;
+    let id = prefix::conversation(&conn, args.id, ResolveMode::for_change(args.yes)).await?;
+    let question = format!("Remove conversation {id} from its agent and return it to its queue?");
+    terminal.confirm(&question, args.yes)?;
+    let request = api::RequeueConversationRequest {
+        conversation_id: id.clone(),
+        supervisor: current_user(),
+        reason: args.reason,
+        request_id: args.idempotency.request_id,
+    };
+    let supervisor = conn.client.supervisor();
+    let response = supervisor.requeue_conversation(request).await?;
+    let message = format!("returned {id} to its original queue position");
+    print_result(&conn, "RequeueConversationResponse", &response, &message)
+}
+
+async fn assign(args: AssignArgs, terminal: Terminal) -> Result<Exit, CliError> {
+    let ConversationActionArgs {
+        id,
+        reason,
+        yes,
+        idempotency,
+        conn,
+    } = args.action;
+    let conn = CliConnection::from_args(&conn)?;
+    let id = prefix::conversation(&conn, id, ResolveMode::for_change(yes)).await?;
+    let agent = prefix::agent(&conn, args.to_agent, ResolveMode::for_change(yes)).await?;
+    let question = format!("Offer conversation {id} to agent {agent}, ahead of the queue?");
+    terminal.confirm(&question, yes)?;
+    let request = api::AssignConversationRequest {
+        conversation_id: id.clone(),
+        supervisor: current_user(),
+        agent: agent.clone(),
+        wait: args.wait,
+        reason,
+        request_id: idempotency.request_id,
+    };
+    let supervisor = conn.client.supervisor();
+    let response = supervisor.assign_conversation(request).await?;
+    let message = format!("assigned {id} to {agent}");
+    print_result(&conn, "AssignConversationResponse", &response, &message)
+}
+
+async fn unquarantine(args: ConversationActionArgs, terminal: Terminal) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.conn)?;
+    let id = prefix::conversation(&conn, args.id, ResolveMode::for_change(args.yes)).await?;
+    let question = format!(
+        "Return quarantined conversation {id} to its queue? The error that quarantined it may recur."
+    );
+    terminal.confirm(&question, args.yes)?;
+    let request = api::UnquarantineConversationRequest {
+        conversation_id: id.clone(),
+        supervisor: current_user(),
+        reason: args.reason,
+        request_id: args.idempotency.request_id,
+    };
+    let supervisor = conn.client.supervisor();
+    let response = supervisor.unquarantine_conversation(request).await?;
+    let message = format!("returned {id} to its original queue position");
+    print_result(
+        &conn,
+        "UnquarantineConversationResponse",
+        &response,
+        &message,
+    )
+}
+
+async fn close(args: ConversationActionArgs, terminal: Terminal) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.conn)?;
+    let id = prefix::conversation(&conn, args.id, ResolveMode::for_change(args.yes)).await?;
+    terminal.confirm(&format!("Close conversation {id}?"), args.yes)?;
+    let request = api::EndConversationRequest {
+        conversation_id: id,
+        supervisor: current_user(),
+        reason: args.reason,
+        request_id: args.idempotency.request_id,
+    };
+    let ended = conn.client.supervisor().end_conversation(request).await?;
+    print_result(
+        &conn,
+        "EndConversationResponse",
+        &ended,
+        "closed the conversation",
+    )
+}

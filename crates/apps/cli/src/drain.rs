@@ -1,0 +1,320 @@
+//! Drains a node or site for maintenance and returns it to service.
+//!
+//! The cluster moves leaderships and clients. This module polls the status and prints the remaining
+//! work whenever it changes. A target counts as drained only when its own nodes report that nothing
+//! remains, or its site has been declared down. Interrupting the command does not cancel the drain.
+
+use std::time::Duration;
+
+use client::api::{self, drain_target};
+use tokio::time::Instant;
+
+use crate::args::{DrainArgs, ResumeArgs};
+use crate::connection::CliConnection;
+use crate::error::{CliError, Exit};
+use crate::table::pluralize;
+use crate::terminal::{Terminal, current_user};
+
+/// The interval between status polls during a drain.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Whether a drain applies to a node or a site.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DrainScope {
+    Node,
+    Site,
+}
+
+impl DrainScope {
+    fn target(self, name: &str) -> api::DrainTarget {
+        let name = name.to_owned();
+        api::DrainTarget {
+            target: Some(match self {
+                Self::Node => drain_target::Target::Node(name),
+                Self::Site => drain_target::Target::Site(name),
+            }),
+        }
+    }
+
+    fn includes(self, name: &str, node: &api::NodeView) -> bool {
+        match self {
+            Self::Node => node.node == name,
+            Self::Site => node.site == name,
+        }
+    }
+
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Node => "node",
+            Self::Site => "site",
+        }
+    }
+
+    fn resume_command(self, name: &str) -> String {
+        match self {
+            Self::Node => format!("antiphon node resume {name}"),
+            Self::Site => format!("antiphon site resume {name}"),
+        }
+    }
+}
+
+/// Drains a node or site and waits until it has no leaderships or client streams. Clients are moved
+/// gradually over `spread`.
+pub async fn drain(
+    scope: DrainScope,
+    args: DrainArgs,
+    spread: Duration,
+    terminal: Terminal,
+) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.operation.conn)?;
+    let name = &args.name;
+    let question = format!(
+        "Drain {} {name}? Its clients and Raft leaderships will move to other nodes.",
+        scope.as_str()
+    );
+    terminal.confirm_if_interactive(&question, args.operation.yes)?;
+    let request = api::DrainRequest {
+        request_id: args.operation.idempotency.request_id,
+        target: Some(scope.target(name)),
+        reason: args.reason,
+        spread_ms: u64::try_from(spread.as_millis()).unwrap_or(u64::MAX),
+        requested_by: current_user(),
+    };
+    let started = Instant::now();
+    let operator = conn.client.operator();
+    operator.drain(request).await?;
+    let mut summary = String::new();
+    loop {
+        // A failed poll may just mean that a leader election is in progress.
+        if let Ok(status) = operator.get_status(api::GetStatusRequest {}).await {
+            let progress = DrainProgress::from_status(&status, |node| scope.includes(name, node));
+            if progress.is_complete() {
+                eprintln!("{name} is drained{}", progress.shutdown_advice(scope));
+                eprintln!("to return it to service: {}", scope.resume_command(name));
+                return Ok(match progress.quorum_critical[..] {
+                    [] => Exit::Ok,
+                    _ => Exit::Degraded,
+                });
+            }
+            let now = progress.summary();
+            if now != summary {
+                eprintln!("{name} {now}");
+                summary = now;
+            }
+        }
+        if started.elapsed() >= args.operation.wait {
+            let failure = CliError::still_in_progress(
+                &format!("{name} is still draining"),
+                args.operation.wait,
+            );
+            return Err(failure
+                .with_reason("STILL_DRAINING")
+                .with_hint("antiphon node list"));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Allows a node or site to lead groups and accept clients again.
+pub async fn resume(scope: DrainScope, args: ResumeArgs) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.conn)?;
+    let request = api::ResumeRequest {
+        request_id: args.idempotency.request_id,
+        target: Some(scope.target(&args.name)),
+        requested_by: current_user(),
+    };
+    conn.client.operator().resume(request).await?;
+    let (word, name) = (scope.as_str(), &args.name);
+    eprintln!("{word} {name} is accepting clients; leadership will move back within a few minutes");
+    Ok(Exit::Ok)
+}
+
+/// The work that remains on a node or site that is draining.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct DrainProgress {
+    leads: Vec<String>,
+    /// Leaderless groups in which the target votes and could therefore be elected.
+    leaderless: Vec<String>,
+    streams: u64,
+    /// The target's unreachable nodes, whose state is unknown.
+    unreachable: Vec<String>,
+    votes_in: Vec<String>,
+    /// Groups that would lose their quorum without the target.
+    quorum_critical: Vec<String>,
+}
+
+impl DrainProgress {
+    fn from_status(
+        status: &api::GetStatusResponse,
+        includes: impl Fn(&api::NodeView) -> bool,
+    ) -> Self {
+        let nodes: Vec<&api::NodeView> =
+            status.nodes.iter().filter(|node| includes(node)).collect();
+        let is_in_state = |name: &str| nodes.iter().any(|node| node.node == name);
+        let sites = status.stats.iter().flat_map(|floor| &floor.sites);
+        let down = sites.filter(|site| site.state() == api::SiteState::Down);
+        let down: Vec<&str> = down.map(|site| &*site.site).collect();
+        let is_off = |node: &api::NodeView| !node.reachable && down.contains(&&*node.site);
+        let unreachable = nodes.iter().filter(|node| !node.reachable && !is_off(node));
+        let votes = |group: &&api::GroupView| {
+            let mut members = group.members.iter();
+            members.any(|member| member.voter && is_in_state(&member.node))
+        };
+        let group_name = |group: &api::GroupView| group.group.clone();
+        let groups = || status.groups.iter();
+        let leads = groups().filter(|group| is_in_state(&group.leader));
+        let is_all_off = nodes.iter().all(|node| is_off(node));
+        let leaderless =
+            groups().filter(|group| group.leader.is_empty() && votes(group) && !is_all_off);
+        let needed = groups().filter(|group| group.tolerated_node_failures == 0 && votes(group));
+        Self {
+            quorum_critical: needed.map(group_name).collect(),
+            leads: leads.map(group_name).collect(),
+            leaderless: leaderless.map(group_name).collect(),
+            unreachable: unreachable.map(|node| node.node.clone()).collect(),
+            streams: nodes.iter().map(|node| u64::from(node.streams)).sum(),
+            votes_in: groups().filter(votes).map(group_name).collect(),
+        }
+    }
+
+    fn is_complete(&self) -> bool {
+        self.leads.is_empty()
+            && self.leaderless.is_empty()
+            && self.streams == 0
+            && self.unreachable.is_empty()
+    }
+
+    fn summary(&self) -> String {
+        let streams = pluralize(self.streams, "stream", "streams");
+        let mut summary = match &self.leads[..] {
+            [] => format!("has {streams}"),
+            leads => format!("leads {} and has {streams}", leads.join(", ")),
+        };
+        if let leaderless @ [_, ..] = &self.leaderless[..] {
+            summary += &format!("; no leader in {}", leaderless.join(", "));
+        }
+        if let unreachable @ [_, ..] = &self.unreachable[..] {
+            summary += &format!("; unreachable: {}", unreachable.join(", "));
+        }
+        summary
+    }
+
+    fn shutdown_advice(&self, scope: DrainScope) -> String {
+        let votes = self.votes_in.join(", ");
+        match (&self.quorum_critical[..], scope) {
+            (needed @ [_, ..], _) => format!(
+                "; do not shut it down: {} would lose quorum because other voters are \
+                 unavailable (see `antiphon status`)",
+                needed.join(", ")
+            ),
+            ([], _) if votes.is_empty() => "; it is safe to shut down".to_owned(),
+            ([], DrainScope::Node) => {
+                format!("; it is safe to shut down, leaving {votes} with one voter fewer")
+            }
+            ([], DrainScope::Site) => format!(
+                "; it is safe to shut down, but it still votes in {votes}, which will have one \
+                 voter fewer until another site takes over or this site returns"
+            ),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn site_is_drained_without_leaderships_or_streams() {
+        let node = |name: &str, streams| api::NodeView {
+            node: name.into(),
+            site: name[..3].into(),
+            reachable: true,
+            streams,
+            ..Default::default()
+        };
+        let member = |name: &str| api::MemberView {
+            node: name.into(),
+            voter: true,
+            ..Default::default()
+        };
+        let mut status = api::GetStatusResponse {
+            nodes: vec![node("fra-n1", 2), node("sha-n1", 7)],
+            groups: vec![api::GroupView {
+                group: "fra-c1".into(),
+                leader: "fra-n1".into(),
+                members: vec![member("fra-n1"), member("sha-n1")],
+                tolerated_node_failures: 1,
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        let site_progress = |status: &_| {
+            DrainProgress::from_status(status, |node| DrainScope::Site.includes("fra", node))
+        };
+        assert_eq!(
+            site_progress(&status).summary(),
+            "leads fra-c1 and has 2 streams"
+        );
+        status.groups[0].leader = "sha-n1".into();
+        status.nodes[0].streams = 0;
+        let progress = site_progress(&status);
+        assert!(progress.is_complete());
+        let summary = progress.shutdown_advice(DrainScope::Node);
+        assert!(
+            summary.ends_with("leaving fra-c1 with one voter fewer"),
+            "{summary}"
+        );
+        let summary = progress.shutdown_advice(DrainScope::Site);
+        assert!(summary.contains("it still votes in fra-c1"), "{summary}");
+        status.groups[0].tolerated_node_failures = 0;
+        let summary = site_progress(&status).shutdown_advice(DrainScope::Site);
+        assert!(
+            summary.starts_with("; do not shut it down: fra-c1"),
+            "{summary}"
+        );
+    }
+
+    #[test]
+    fn unreachable_site_is_drained_only_when_declared_down() {
+        let node = api::NodeView {
+            node: "fra-n1".into(),
+            site: "fra".into(),
+            ..Default::default()
+        };
+        let voter = api::MemberView {
+            node: "fra-n1".into(),
+            voter: true,
+            ..Default::default()
+        };
+        let group = api::GroupView {
+            group: "fra-c1".into(),
+            members: vec![voter],
+            tolerated_node_failures: 1,
+            ..Default::default()
+        };
+        let mut status = api::GetStatusResponse {
+            nodes: vec![node],
+            groups: vec![group],
+            stats: Some(api::RealtimeStats::default()),
+            ..Default::default()
+        };
+        let site_progress = |status: &_| {
+            DrainProgress::from_status(status, |node| DrainScope::Site.includes("fra", node))
+        };
+        let summary = "has 0 streams; no leader in fra-c1; unreachable: fra-n1";
+        assert_eq!(site_progress(&status).summary(), summary);
+        assert!(!site_progress(&status).is_complete());
+        let mut down = api::SiteView {
+            site: "fra".into(),
+            ..Default::default()
+        };
+        down.set_state(api::SiteState::Down);
+        status.stats.as_mut().unwrap().sites.push(down);
+        assert!(site_progress(&status).is_complete());
+        status.nodes[0].reachable = true;
+        assert!(
+            !site_progress(&status).is_complete(),
+            "a reachable node could be elected"
+        );
+    }
+}

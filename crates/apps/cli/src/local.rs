@@ -1,0 +1,259 @@
+//! Commands that run a node or manage its configuration on the local machine.
+//!
+//! These are thin wrappers around the `server` crate. The first signal shuts a node down
+//! gracefully, and a second one exits immediately. Commands that call a running cluster are in the
+//! other modules.
+
+mod demo;
+mod dev;
+mod preflight;
+mod process;
+mod recover;
+mod settings;
+
+use std::path::{Path, PathBuf};
+
+use platform::real::Threads;
+use server::config::LayeredConfig;
+use server::{Config, InitOptions, NodeError, TimingProfile};
+
+pub use dev::dev;
+pub use preflight::check;
+pub use process::ShutdownSignals;
+pub use recover::recover;
+
+use crate::args::{ConfigCommand, InitArgs, JoinArgs, NodeConfigArgs, OutputFormat, ServeArgs};
+use crate::error::{CliError, Exit};
+use crate::local::settings::ConfigLayers;
+use crate::table::{new_table, render_table};
+
+/// Initializes an empty data directory as the first node of a new cluster.
+pub fn init(args: InitArgs) -> Result<Exit, CliError> {
+    let file = settings::config_path(&args.node);
+    let layered = settings::load(&args.node, &[])?;
+    let routing_config = args.routing.as_deref().map(read).transpose()?;
+    let options = InitOptions {
+        profile: TimingProfile::from_name(args.profile.as_str()),
+        routing_config,
+        one_cell: args.one_cell,
+    };
+    let production = server::production(Threads::default())?;
+    let initialized =
+        production.block_on(server::init(&layered.config, &production.env(), options));
+    let identity = initialized.map_err(node_failure)?;
+    settings::write(&file, &layered)?;
+    eprintln!(
+        "initialized cluster {} ({})",
+        layered.config.cluster.name, identity.cluster_id
+    );
+    eprintln!(
+        "  profile {}, first node {} at site {}",
+        identity.profile, identity.node_name, identity.site
+    );
+    eprintln!(
+        "next, start this node: antiphon serve --config {}",
+        file.display()
+    );
+    eprintln!(
+        "then, at each other site: antiphon join {} --site SITE",
+        advertised_peer_address(&layered.config)
+    );
+    Ok(Exit::Ok)
+}
+
+/// Returns the address at which peers reach this node.
+fn advertised_peer_address(config: &Config) -> String {
+    match config.listen.advertise_peer.is_empty() {
+        true => config.listen.peer.to_string(),
+        false => config.listen.advertise_peer.clone(),
+    }
+}
+
+/// Runs a node until it receives a termination signal or fails.
+pub fn serve(args: ServeArgs) -> Result<Exit, CliError> {
+    run(args.node, Vec::new())
+}
+
+/// Runs a node with a reloadable configuration. `overrides` are keys set by the command itself.
+fn run(args: NodeConfigArgs, overrides: Vec<(String, String)>) -> Result<Exit, CliError> {
+    let layered = settings::load(&args, &overrides)?;
+    process::run(layered, ConfigLayers::new(args, overrides))
+}
+
+/// Joins a cluster and then runs the node. Later restarts use `antiphon serve`.
+pub fn join(args: JoinArgs) -> Result<Exit, CliError> {
+    let file = settings::config_path(&args.node);
+    let overrides = vec![("cluster.join".to_owned(), args.members.join(","))];
+    let layered = settings::load(&args.node, &overrides)?;
+    let is_new = settings::write(&file, &layered)?;
+    let data = PathBuf::from(&layered.config.node.data_dir);
+    let members = args.members.join(", ");
+    eprintln!("joining through {members}; this process will then run the node");
+    eprintln!(
+        "to restart it later: antiphon serve --config {}",
+        file.display()
+    );
+    let result = run(args.node, overrides);
+    if result.is_err() && is_new && !is_member(&data) {
+        // The join failed, so remove the new file. A retry with other flags writes its own.
+        let _ = std::fs::remove_file(&file);
+    }
+    result
+}
+
+/// Returns true if the data directory belongs to a node that has bootstrapped or joined a cluster.
+fn is_member(data: &Path) -> bool {
+    data.join("identity").exists()
+}
+
+/// Returns the configured data directory, for commands that read it while the node is stopped.
+pub fn data_dir(config: Option<&Path>) -> Result<PathBuf, CliError> {
+    let args = NodeConfigArgs {
+        config: config.map(Path::to_owned),
+        ..NodeConfigArgs::default()
+    };
+    let layered = settings::load(&args, &[])?;
+    Ok(PathBuf::from(layered.config.node.data_dir))
+}
+
+/// Runs an `antiphon config` subcommand that needs no running node.
+pub fn config(command: ConfigCommand) -> Result<Exit, CliError> {
+    match command {
+        ConfigCommand::Schema => outln!("{:#}", Config::schema()),
+        ConfigCommand::Reload { .. } => {
+            return Err(CliError::new("this command requires a running node"));
+        }
+        ConfigCommand::Default => out!("{}", Config::default_toml()),
+        ConfigCommand::Check { node } => {
+            check_config(&node)?;
+            eprintln!("the configuration is valid");
+        }
+        ConfigCommand::Show { node, output } => show(&settings::load(&node, &[])?, output),
+    }
+    Ok(Exit::Ok)
+}
+
+fn check_config(node: &NodeConfigArgs) -> Result<(), CliError> {
+    let layered = settings::load(node, &[])?;
+    let problems = layered.config.problems();
+    problems.iter().for_each(|problem| eprintln!("{problem}"));
+    match problems.len() {
+        0 => Ok(()),
+        1 => Err(settings::invalid("the configuration has one problem")),
+        many => Err(settings::invalid(&format!(
+            "the configuration has {many} problems"
+        ))),
+    }
+}
+
+fn show(layered: &LayeredConfig, output: OutputFormat) {
+    let values = layered.values();
+    if output == OutputFormat::Json {
+        let keys = values.into_iter().map(|(key, value, origin)| {
+            let live = Config::is_live(&key);
+            let origin = origin.to_string();
+            let entry = serde_json::json!({"value": value, "origin": origin, "live": live});
+            (key, entry)
+        });
+        outln!("{:#}", serde_json::Value::Object(keys.collect()));
+        return;
+    }
+    let mut table = new_table(&["KEY", "VALUE", "SOURCE", "APPLIED"]);
+    for (key, value, origin) in values {
+        let when = match Config::is_live(&key) {
+            true => "on reload",
+            false => "on restart",
+        };
+        table.add_row([key, value, origin.to_string(), when.to_owned()]);
+    }
+    out!("{}", render_table(&table));
+}
+
+fn read(file: &Path) -> Result<String, CliError> {
+    std::fs::read_to_string(file).map_err(|error| CliError::unreadable(file, &error))
+}
+
+/// Converts a node error into a CLI failure with an exit code and a suggested next step.
+fn node_failure(error: NodeError) -> CliError {
+    let sentence = error.to_string();
+    let failure = CliError::new(sentence);
+    match error {
+        NodeError::Config(_) => settings::invalid(&failure.message),
+        NodeError::JoinRefused { reason, message } => CliError {
+            message: format!("the cluster refused this node: {message}"),
+            hint: Some(join_refusal_hint(&reason).to_owned()),
+            reason: Some(reason),
+            exit: Exit::Refused,
+        },
+        NodeError::JoinTimedOut { .. } => failure
+            .with_exit(Exit::Unreachable)
+            .with_hint("antiphon status --addr HOST:PORT, on a node of the cluster"),
+        NodeError::AlreadyInitialized { .. } => failure
+            .with_exit(Exit::Refused)
+            .with_hint("antiphon serve, or antiphon init --data DIR with an empty directory"),
+        NodeError::NoCluster { .. } => failure
+            .with_exit(Exit::Refused)
+            .with_hint("antiphon init, or antiphon join HOST:PORT"),
+        NodeError::IdentityMismatch { .. } => failure
+            .with_exit(Exit::Refused)
+            .with_hint("antiphon config show, to see the source of each value"),
+        NodeError::ClusterMismatch { .. } => failure.with_exit(Exit::Refused).with_hint(
+            "the same command with --data DIR and an empty directory; after antiphon \
+                 recover, remove cluster.join from the configuration",
+        ),
+        NodeError::RoutingConfig(_) => failure
+            .with_reason("PLAN_INVALID")
+            .with_exit(Exit::Refused)
+            .with_hint("fix the routing configuration, then run the command again"),
+        NodeError::Listen { .. } => failure.with_hint("antiphon preflight"),
+        _ => failure,
+    }
+}
+
+/// Returns the suggested next step after the cluster refuses a join for `reason`.
+fn join_refusal_hint(reason: &str) -> &'static str {
+    match reason {
+        "NODE_NAME_TAKEN" => {
+            "the same command with --node NAME; antiphon status --addr HOST:PORT lists the names in use"
+        }
+        "PROFILE_MISMATCH" => {
+            "the same command with --set cluster.profile=PROFILE, using the cluster's profile"
+        }
+        _ => "antiphon preflight, then antiphon status --addr HOST:PORT, on a node of the cluster",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn startup_refusals_suggest_next_step() {
+        let dir = || "/data".to_owned();
+        let refused = |reason: &str| NodeError::JoinRefused {
+            reason: reason.to_owned(),
+            message: "the name fra-n1 is in use by node 2".to_owned(),
+        };
+        let initialised = NodeError::AlreadyInitialized {
+            dir: dir(),
+            node: "fra-n1".to_owned(),
+            cluster: "c".to_owned(),
+        };
+        let other = NodeError::ClusterMismatch {
+            dir: dir(),
+            message: "it belongs to cluster c".to_owned(),
+        };
+        for (error, next) in [
+            (refused("NODE_NAME_TAKEN"), "--node NAME"),
+            (refused("PROFILE_MISMATCH"), "cluster.profile"),
+            (refused("WRONG_CLUSTER"), "antiphon preflight"),
+            (initialised, "antiphon serve"),
+            (NodeError::NoCluster { dir: dir() }, "antiphon init"),
+            (other, "--data DIR"),
+        ] {
+            let failure = node_failure(error);
+            assert_eq!(failure.exit, Exit::Refused, "{failure:?}");
+            assert!(failure.hint.unwrap().contains(next), "{next}");
+        }
+    }
+}

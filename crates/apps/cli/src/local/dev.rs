@@ -1,0 +1,225 @@
+//! `antiphon dev`: runs a three-site development cluster in one process.
+//!
+//! The command needs no configuration files. It prints the addresses to connect to and some
+//! commands to try. The nodes are started by the server's `dev` module, and sample traffic comes
+//! from `demo`.
+
+use std::time::Duration;
+
+use platform::real::Threads;
+use platform::{Env, Executor};
+use server::dev::{DevCluster, DevOptions, SITES};
+use server::log::{LogContext, LogHandles};
+use server::{Config, ProcessHandles};
+
+use crate::args::DevArgs;
+use crate::error::{CliError, Exit};
+use crate::local::process::{self, ShutdownSignals};
+use crate::local::{demo, node_failure};
+use crate::terminal::Terminal;
+
+/// How long to wait for the cluster to form before printing a hint. Even a slow machine needs less.
+const STARTUP_HINT_DELAY: Duration = Duration::from_secs(30);
+
+pub fn dev(args: DevArgs, terminal: Terminal) -> Result<Exit, CliError> {
+    let mut config = Config::default();
+    config.log.level = log_level();
+    let logs = process::init_logging(&config, LogContext::default())?;
+    let production = server::production(Threads::default())?;
+    let result = production.block_on(run(args, production.env(), (terminal, logs)));
+    process::shutdown_executors(production);
+    result
+}
+
+/// Returns `ANTIPHON_LOG_LEVEL`, or `error` by default, because logs from three nodes would bury
+/// the banner.
+#[allow(
+    clippy::disallowed_methods,
+    reason = "the CLI may read environment variables"
+)]
+fn log_level() -> String {
+    std::env::var("ANTIPHON_LOG_LEVEL").unwrap_or_else(|_| "error".to_owned())
+}
+
+async fn run(
+    args: DevArgs,
+    env: Env,
+    (terminal, logs): (Terminal, LogHandles),
+) -> Result<Exit, CliError> {
+    let mut signals = ShutdownSignals::listen()?;
+    let options = DevOptions {
+        port: args.port,
+        data: args.data.clone(),
+        wan: args.wan,
+        one_cell: args.one_cell,
+        origins: args.origins.clone(),
+        process: ProcessHandles {
+            logs: Some(logs),
+            settings: None,
+        },
+        ..DevOptions::default()
+    };
+    let dev = tokio::select! {
+        biased;
+        () = signals.next() => return Ok(Exit::Ok),
+        started = server::dev::dev(env.clone(), options) => started.map_err(node_failure)?,
+    };
+    let ready = tokio::select! {
+        biased;
+        () = signals.next() => None,
+        () = dev.all_cells_running() => Some(Ok(())),
+        () = hint_on_slow_start(&args) => None,
+        error = dev.failure() => Some(Err(CliError::new(error.to_string()))),
+    };
+    let result = match ready {
+        None => Ok(Exit::Ok),
+        Some(Err(failure)) => Err(failure),
+        Some(Ok(())) => {
+            let endpoints = DevAddresses::from_cluster(&dev);
+            out!("{}", banner(&args, &endpoints, terminal));
+            run_until_signal(&args, &dev, &env.edge, &mut signals).await
+        }
+    };
+    signals.exit_on_next(&env.edge);
+    dev.shutdown().await;
+    result
+}
+
+/// Prints a hint once if the cluster does not form in time. Never returns.
+async fn hint_on_slow_start(args: &DevArgs) {
+    tokio::time::sleep(STARTUP_HINT_DELAY).await;
+    if let Some(data) = &args.data {
+        eprintln!(
+            "the cluster has not formed yet; if {} was created with a different --port, restart \
+             with that port",
+            data.display()
+        );
+    }
+    std::future::pending::<()>().await;
+}
+
+/// Runs the demo, if enabled, until a signal arrives or a node fails.
+async fn run_until_signal(
+    args: &DevArgs,
+    dev: &DevCluster,
+    executor: &Executor,
+    signals: &mut ShutdownSignals,
+) -> Result<Exit, CliError> {
+    let demo = match args.no_demo {
+        true => None,
+        false => Some(
+            executor
+                .spawn("demo", demo::play(dev.api_addresses(), executor.clone()))
+                .abort_on_drop(),
+        ),
+    };
+    let result = tokio::select! {
+        biased;
+        () = signals.next() => Ok(Exit::Ok),
+        error = dev.failure() => Err(CliError::new(error.to_string())),
+    };
+    drop(demo);
+    result
+}
+
+/// The nodes' API addresses and metrics URLs, in site order.
+struct DevAddresses {
+    api: Vec<String>,
+    admin: Vec<String>,
+}
+
+impl DevAddresses {
+    fn from_cluster(dev: &DevCluster) -> Self {
+        let admins = dev.nodes().iter().map(|node| node.addresses().admin);
+        Self {
+            api: dev.api_addresses(),
+            admin: admins
+                .flatten()
+                .map(|address| format!("http://{address}/metrics"))
+                .collect(),
+        }
+    }
+}
+
+fn banner(args: &DevArgs, endpoints: &DevAddresses, terminal: Terminal) -> String {
+    let sites: Vec<&str> = SITES.iter().map(|(site, _)| *site).collect();
+    let addresses = &endpoints.api;
+    let labeled: Vec<String> = sites
+        .iter()
+        .zip(addresses)
+        .map(|(site, address)| format!("{address} ({site})"))
+        .collect();
+    let api = format!("  API   {}\n", labeled.join("   "));
+    if args.headless {
+        return api;
+    }
+    let metrics = format!("  metrics  {}\n", endpoints.admin.join("   "));
+    let state = match &args.data {
+        Some(folder) => format!("stored in {}", folder.display()),
+        None => "in memory".to_owned(),
+    };
+    let latency_note = if args.wan {
+        ", with simulated intercontinental latency"
+    } else {
+        ""
+    };
+    let title = format!(
+        "antiphon dev - 3 sites ({}) in one process, {state}{latency_note}",
+        sites.join(", ")
+    );
+    let demo = match args.no_demo {
+        true => "",
+        false => "  demo  sample dialogues are playing; use --no-demo to turn them off\n",
+    };
+    let all = addresses.join(",");
+    let first = addresses.first().map_or("", String::as_str);
+    format!(
+        "{}, {}\n{api}{metrics}{demo}try:  antiphon status --watch --addr {first}\n      \
+         antiphon queue list --addr {first}\n      \
+         antiphon conversation list --addr {first}\n      \
+         antiphon replay FILE.jsonl --addr {all}\n",
+        terminal.heading(&title),
+        terminal.warn("NOT for production"),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn args(headless: bool) -> DevArgs {
+        DevArgs {
+            data: None,
+            port: 7400,
+            headless,
+            no_demo: true,
+            wan: false,
+            one_cell: false,
+            origins: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn banner_shows_addresses_and_example_commands() {
+        let addresses = ["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"].map(str::to_owned);
+        let endpoints = DevAddresses {
+            api: addresses.to_vec(),
+            admin: vec!["http://127.0.0.1:4/metrics".to_owned()],
+        };
+        let text = banner(&args(false), &endpoints, Terminal::plain());
+        assert!(text.contains("  metrics  http://127.0.0.1:4/metrics\n"));
+        assert!(text.starts_with(
+            "antiphon dev - 3 sites (sha, fra, iad) in one process, in memory, NOT for production\n"
+        ));
+        assert!(
+            text.contains("  API   127.0.0.1:1 (sha)   127.0.0.1:2 (fra)   127.0.0.1:3 (iad)\n")
+        );
+        assert!(text.contains("try:  antiphon status --watch --addr 127.0.0.1:1\n"));
+        assert_eq!(
+            banner(&args(true), &endpoints, Terminal::plain())
+                .lines()
+                .count(),
+            1
+        );
+    }
+}

@@ -1,0 +1,130 @@
+//! Runs a node as a process: logging, signal handling and shutdown.
+//!
+//! The first SIGTERM or SIGINT drains the node and exits with status 0. A second one exits
+//! immediately. SIGHUP reloads the configuration. Draining is implemented in the `server` crate.
+
+use std::io::IsTerminal as _;
+use std::sync::Arc;
+use std::time::Duration;
+
+use platform::real::{Production, Threads};
+use platform::{Env, Executor};
+use server::config::LayeredConfig;
+use server::log::{LogContext, LogHandles, subscriber};
+use server::{Config, Node, ProcessHandles};
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+use crate::error::{CliError, Exit};
+use crate::local::node_failure;
+use crate::local::settings::{self, ConfigLayers};
+
+/// How long to wait for remaining tasks after a node shuts down.
+const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
+/// The conventional exit status of a process terminated by SIGINT.
+const SIGINT_EXIT_CODE: i32 = 130;
+
+/// Runs a node until it receives a termination signal or fails. SIGHUP reloads the configuration
+/// from `layers`.
+pub fn run(layered: LayeredConfig, layers: ConfigLayers) -> Result<Exit, CliError> {
+    let config = &layered.config;
+    let process = ProcessHandles {
+        logs: Some(init_logging(config, LogContext::from_config(config))?),
+        settings: Some(Arc::new(layers)),
+    };
+    let production = server::production(Threads::default())?;
+    let result = production.block_on(serve(layered, production.env(), process));
+    production.shutdown(SHUTDOWN_GRACE);
+    result
+}
+
+/// Installs the node's logger as the global tracing subscriber.
+pub fn init_logging(config: &Config, location: LogContext) -> Result<LogHandles, CliError> {
+    let terminal = std::io::stderr().is_terminal();
+    let (subscriber, logs) = subscriber(config, location, terminal, std::io::stderr)
+        .map_err(|error| settings::invalid(&error.to_string()))?;
+    tracing::subscriber::set_global_default(subscriber)
+        .map_err(|error| CliError::new(error.to_string()))?;
+    // A panic message may contain customer text, so only its source location is logged.
+    platform::panics::install_hook();
+    Ok(logs)
+}
+
+/// Shuts down the executors, giving their tasks a short grace period.
+pub fn shutdown_executors(production: Production) {
+    production.shutdown(SHUTDOWN_GRACE);
+}
+
+async fn serve(
+    layered: LayeredConfig,
+    env: Env,
+    process: ProcessHandles,
+) -> Result<Exit, CliError> {
+    let mut signals = ShutdownSignals::listen()?;
+    let mut hangup = signal(SignalKind::hangup())?;
+    let starting = server::run_in_process(layered, env.clone(), process);
+    let node = tokio::select! {
+        biased;
+        () = signals.next() => return Ok(Exit::Ok),
+        started = starting => started.map_err(node_failure)?,
+    };
+    print_ready(&node);
+    let result = loop {
+        tokio::select! {
+            biased;
+            () = signals.next() => break Ok(Exit::Ok),
+            error = node.failure() => break Err(CliError::new(error.to_string())),
+            // The reload logs its own result, and there is no caller to return it to.
+            _ = hangup.recv() => drop(node.reload("SIGHUP")),
+        }
+    };
+    signals.exit_on_next(&env.edge);
+    node.shutdown().await;
+    result
+}
+
+/// Prints the `ready` line, which scripts wait for to know that the API is listening.
+fn print_ready(node: &Node) {
+    let addresses = node.addresses();
+    let name = &node.identity().node_name;
+    let admin = addresses
+        .admin
+        .map_or_else(|| "off".to_owned(), |address| address.to_string());
+    eprintln!(
+        "ready api={} peer={} admin={admin} node={name}",
+        addresses.api, addresses.peer
+    );
+}
+
+/// A listener for SIGTERM and SIGINT.
+pub struct ShutdownSignals {
+    terminate: Signal,
+    interrupt: Signal,
+}
+
+impl ShutdownSignals {
+    /// Installs handlers for both signals.
+    pub fn listen() -> Result<Self, CliError> {
+        Ok(Self {
+            terminate: signal(SignalKind::terminate())?,
+            interrupt: signal(SignalKind::interrupt())?,
+        })
+    }
+
+    /// Waits for either signal.
+    pub async fn next(&mut self) {
+        tokio::select! {
+            biased;
+            _ = self.terminate.recv() => {}
+            _ = self.interrupt.recv() => {}
+        }
+    }
+
+    /// Spawns a task that exits the process immediately on the next signal.
+    pub fn exit_on_next(mut self, executor: &Executor) {
+        let exit = async move {
+            self.next().await;
+            std::process::exit(SIGINT_EXIT_CODE);
+        };
+        executor.spawn("second signal", exit).detach();
+    }
+}

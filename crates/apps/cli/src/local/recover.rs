@@ -1,0 +1,92 @@
+//! `antiphon recover`: the last resort after a majority of nodes is permanently lost.
+//!
+//! The command reports, for each group, which data survives and which is lost. It changes nothing
+//! without `--accept-data-loss`. The `server` crate performs the recovery.
+
+use platform::real::Threads;
+use server::{RecoverError, RecoveryPlan};
+
+use super::settings;
+use crate::args::RecoverArgs;
+use crate::date;
+use crate::error::{CliError, Exit};
+use crate::table::{new_table, render_table};
+
+/// Turns this node into a new single-node cluster. Without `--accept-data-loss`, only prints what would
+/// be lost and returns a refusal.
+pub fn recover(args: &RecoverArgs) -> Result<Exit, CliError> {
+    let layered = settings::load(&args.node, &[])?;
+    let config = &layered.config;
+    let production = server::production(Threads::default())?;
+    let env = production.env();
+    if !args.accept_data_loss {
+        let recovery_plan = production.block_on(server::plan_recovery(config, &env));
+        show(&recovery_plan.map_err(|error| refused(&error))?);
+        return Err(unconfirmed(&config.node.data_dir));
+    }
+    let recovered = production.block_on(server::recover(config, &env));
+    let recovered = recovered.map_err(|error| refused(&error))?;
+    show(&recovered.plan);
+    eprintln!(
+        "{} is now a single-node cluster with ID {}",
+        recovered.plan.node, recovered.cluster_id
+    );
+    if !config.cluster.join.is_empty() {
+        eprintln!("remove cluster.join from the configuration: it lists nodes of the old cluster");
+    }
+    eprintln!("next, start this node: antiphon serve");
+    eprintln!(
+        "then, at each other site, with an empty data directory: antiphon join {} --site SITE",
+        super::advertised_peer_address(config)
+    );
+    Ok(Exit::Ok)
+}
+
+fn unconfirmed(dir: &str) -> CliError {
+    let warning =
+        "recovery permanently abandons all other nodes and loses any data that this node lacks";
+    let refused = CliError::new(format!("{warning}; {dir} was not changed"));
+    refused.with_exit(Exit::Refused).with_hint(
+        "wait for a majority of sites to return, or run the same command with --accept-data-loss",
+    )
+}
+
+fn refused(error: &RecoverError) -> CliError {
+    let failure = CliError::new(error.to_string()).with_exit(Exit::Refused);
+    match error {
+        RecoverError::VerificationFailed { .. } => {
+            failure.with_hint("antiphon verify --data DIR, on each node")
+        }
+        RecoverError::NoCell => failure.with_hint("the same command on another node"),
+        _ => failure,
+    }
+}
+
+fn show(recovery_plan: &RecoveryPlan) {
+    out!("{}", table(recovery_plan));
+    eprintln!("data acknowledged after these times is lost");
+    if !recovery_plan.lost_cells.is_empty() {
+        eprintln!(
+            "{} has no replica of these cells, so they are lost entirely: {}; their customers \
+             start new conversations in a surviving cell",
+            recovery_plan.node,
+            recovery_plan.lost_cells.join(", ")
+        );
+    }
+}
+
+fn table(recovery_plan: &RecoveryPlan) -> String {
+    let mut table = new_table(&["GROUP", "LAST ENTRY>", "DATA UNTIL", "OPEN CONVERSATIONS>"]);
+    for replica in &recovery_plan.groups {
+        table.add_row([
+            replica.group.clone(),
+            replica.last_index.to_string(),
+            date::format_timestamp(replica.until_wall_ms),
+            replica.conversations.to_string(),
+        ]);
+    }
+    for cell in &recovery_plan.lost_cells {
+        table.add_row([cell.clone(), "-".into(), "lost entirely".into(), "-".into()]);
+    }
+    render_table(&table)
+}

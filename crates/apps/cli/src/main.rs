@@ -1,0 +1,178 @@
+//! The `antiphon` binary: the server and its command-line tools.
+//!
+//! Data goes to stdout, and progress and diagnostics go to stderr. Exit codes are defined in
+//! `error`. `args` defines the command tree, and each command has its own module. The commands in
+//! `local` run or inspect a node on this machine. Most others are API clients.
+
+#[macro_use]
+mod terminal;
+
+mod agent;
+mod archive;
+mod args;
+mod bench;
+mod cell;
+mod connection;
+mod conversation;
+mod date;
+mod drain;
+mod drill;
+mod error;
+mod intents;
+mod json;
+mod layout;
+mod local;
+mod log;
+mod man;
+mod node;
+mod prefix;
+mod progress;
+mod queue;
+mod replay;
+mod report;
+mod routing;
+mod shift;
+mod site;
+mod spool;
+mod status;
+mod support_bundle;
+mod table;
+mod verify;
+mod whatif;
+
+use std::process::ExitCode;
+
+use clap::Parser as _;
+
+use crate::args::{Cli, Command, ConfigCommand};
+use crate::connection::CliConnection;
+use crate::error::{CliError, Exit};
+use crate::terminal::Terminal;
+
+/// Prevents a production binary from being built with mutants (deliberately injected bugs).
+const _: () = assert!(
+    !mutants::MUTANTS_AVAILABLE,
+    "`antiphon` must not be built with the `mutants` feature: run `cargo build -p sim --features \
+     mutants` separately, and build this binary without it"
+);
+
+/// Replaces the glibc allocator, which returns memory to the system after each batch and then
+/// page-faults it back in for the next.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+fn main() -> ExitCode {
+    let terminal = Terminal::detect();
+    let cli = match Cli::try_parse() {
+        Ok(cli) => cli,
+        Err(error) => return handle_parse_error(error, terminal).into(),
+    };
+    let code = match run(cli, terminal) {
+        Ok(exit) => exit,
+        Err(failure) => {
+            eprint!("{}", failure.render(terminal.for_stderr()));
+            failure.exit
+        }
+    };
+    code.into()
+}
+
+/// Handles a command line that clap did not parse into a command. `--help` and `--version` succeed.
+/// A missing subcommand prints the help and exits with a usage error.
+fn handle_parse_error(error: clap::Error, terminal: Terminal) -> Exit {
+    use clap::error::ErrorKind;
+    if !error.use_stderr() {
+        error.print().ok();
+        return Exit::Ok;
+    }
+    if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
+        error.print().ok();
+        return Exit::Usage;
+    }
+    let failure = CliError::from(error);
+    eprint!("{}", failure.render(terminal.for_stderr()));
+    failure.exit
+}
+
+/// Dispatches a command. Commands that start a node build their own runtimes, and API clients run
+/// on `client_runtime`.
+fn run(cli: Cli, terminal: Terminal) -> Result<Exit, CliError> {
+    match cli.command {
+        Command::Dev(args) => local::dev(args, terminal),
+        Command::Init(args) => local::init(args),
+        Command::Serve(args) => local::serve(args),
+        Command::Join(args) => local::join(args),
+        Command::Recover(args) => local::recover(&args),
+        Command::Preflight(args) => local::check(args, terminal),
+        Command::Verify(args) if args.data.is_some() => verify::run_on_directory(&args, terminal),
+        Command::Config(args) => match args.command {
+            ConfigCommand::Reload { node, conn } => {
+                client_runtime()?.block_on(log::reload(&CliConnection::from_args(&conn)?, node))
+            }
+            command => local::config(command),
+        },
+        Command::Whatif(args) => whatif::run(&args, terminal),
+        Command::Completion(args) => Ok(man::completion(&args)),
+        Command::Man(args) => man::man(&args),
+        command => client_runtime()?.block_on(run_client_command(command, terminal)),
+    }
+}
+
+fn client_runtime() -> Result<tokio::runtime::Runtime, CliError> {
+    tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| CliError::new(format!("failed to start the async runtime: {error}")))
+}
+
+async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit, CliError> {
+    match command {
+        Command::Status(args) => {
+            let conn = CliConnection::from_args(&args.conn)?;
+            status::run(&conn, &args, terminal).await
+        }
+        Command::Routing(args) => routing::run(args, terminal).await,
+        Command::Intents(args) => intents::run(args).await,
+        Command::Verify(args) => verify::run(&args, terminal).await,
+        Command::Queue(args) => queue::run(args, terminal).await,
+        Command::Agent(args) => agent::run(args, terminal).await,
+        Command::Shift(args) => shift::run(args).await,
+        Command::Conversation(args) => conversation::run(args, terminal).await,
+        Command::Site(args) => site::run(args, terminal).await,
+        Command::Node(args) => node::run(args, terminal).await,
+        Command::Spool(args) => spool::run(args, terminal).await,
+        Command::Layout(args) => layout::run(args, terminal).await,
+        Command::Drill(args) => drill::run(args, terminal).await,
+        Command::Cell(args) => cell::run(args, terminal).await,
+        Command::Replay(args) => replay::run(args, terminal).await,
+        Command::Bench(args) => bench::run(args, terminal).await,
+        Command::Log(args) => log::run(args).await,
+        Command::Report(args) => report::run(args).await,
+        Command::SupportBundle(args) => support_bundle::run(args).await,
+        Command::Version(args) => version(&args),
+        Command::Dev(_)
+        | Command::Init(_)
+        | Command::Serve(_)
+        | Command::Join(_)
+        | Command::Recover(_)
+        | Command::Preflight(_)
+        | Command::Config(_)
+        | Command::Whatif(_)
+        | Command::Completion(_)
+        | Command::Man(_) => Err(CliError::new("this command does not connect to a cluster")),
+    }
+}
+
+fn version(args: &args::VersionArgs) -> Result<Exit, CliError> {
+    let version = env!("CARGO_PKG_VERSION");
+    match args.output {
+        args::OutputFormat::Table => outln!("antiphon {version}   api antiphon.api.v1"),
+        args::OutputFormat::Json => {
+            outln!(
+                "{}",
+                serde_json::json!({"version": version, "api": "antiphon.api.v1"})
+            );
+        }
+    }
+    Ok(Exit::Ok)
+}

@@ -1,0 +1,364 @@
+//! Renders the output of `antiphon status`.
+//!
+//! Overall health comes first, and tables list the worst rows first. The NEXT STEPS section appears
+//! only if the cluster suggests an action.
+
+use std::collections::BTreeMap;
+
+use client::api::{self, Health};
+
+use super::retention;
+use crate::date;
+use crate::queue;
+use crate::table::{
+    format_clock, format_duration, format_number, format_percent, new_table, or_dash, pluralize,
+    render_table,
+};
+use crate::terminal::Terminal;
+
+/// The number of leading characters of the cluster ID to show.
+const ID_CHARS: usize = 8;
+
+/// Renders the complete status output.
+pub fn render(status: &api::GetStatusResponse, terminal: Terminal) -> String {
+    let mut text = render_header(status, terminal);
+    text.push_str(&sites(status, terminal));
+    if let Some(stats) = status
+        .stats
+        .as_ref()
+        .filter(|stats| !stats.queues.is_empty())
+    {
+        let heading = terminal.heading("QUEUES");
+        text.push_str(&format!(
+            "\n{heading}   (worst first, {})\n",
+            describe_scope(stats)
+        ));
+        text.push_str(&queue::queue_table(&stats.queues, terminal));
+    }
+    text.push_str(&nodes(status, terminal));
+    text.push_str(&raft_section(status, terminal));
+    text.push_str(&retention::archive_section(status, terminal));
+    text.push_str(&retention::journal_section(status, terminal));
+    if !status.next_steps.is_empty() {
+        text.push_str(&format!("\n{}\n", terminal.heading("NEXT STEPS")));
+        status
+            .next_steps
+            .iter()
+            .for_each(|next| text.push_str(&format!("  {next}\n")));
+    }
+    text
+}
+
+/// Describes which cells the queue statistics cover.
+fn describe_scope(stats: &api::RealtimeStats) -> String {
+    match (stats.cell.as_str(), &stats.missing_cells[..]) {
+        ("", []) => "all cells".to_owned(),
+        ("", missing) => format!("excluding unreachable cells {}", missing.join(", ")),
+        (cell, _) => format!("cell {cell}, log index {}", stats.applied_index),
+    }
+}
+
+fn render_header(status: &api::GetStatusResponse, terminal: Terminal) -> String {
+    let id: String = status.cluster_id.chars().take(ID_CHARS).collect();
+    let sites = pluralize(nodes_by_site(status).len() as u64, "site", "sites");
+    let cluster = terminal.heading("CLUSTER");
+    let first = format!(
+        "{cluster}  {}   id {id}   {sites}   profile {}   routing v{}   reported by {}\n",
+        or_dash(&status.cluster),
+        or_dash(&status.profile),
+        status.routing_config_version,
+        or_dash(&status.answered_by)
+    );
+    let state = match status.health() {
+        Health::Ok => terminal.good("OK - healthy"),
+        Health::Degraded => terminal.warn(&problem("DEGRADED", status)),
+        Health::Down => terminal.bad(&problem("DOWN", status)),
+        Health::Unspecified => terminal.warn(&problem("UNKNOWN", status)),
+    };
+    let mut text = format!("{first}{}    {state}\n", terminal.heading("STATE"));
+    for more in status.problems.iter().skip(1) {
+        text.push_str(&format!("         {}\n", terminal.warn(more)));
+    }
+    text
+}
+
+fn problem(label: &str, status: &api::GetStatusResponse) -> String {
+    match status.problems.first() {
+        Some(problem) => format!("{label} - {problem}"),
+        None => label.to_owned(),
+    }
+}
+
+fn nodes_by_site(status: &api::GetStatusResponse) -> BTreeMap<&str, Vec<&api::NodeView>> {
+    let mut sites: BTreeMap<&str, Vec<&api::NodeView>> = BTreeMap::new();
+    for node in &status.nodes {
+        sites.entry(&node.site).or_default().push(node);
+    }
+    sites
+}
+
+/// Renders one row per site. Sites with unreachable nodes come first.
+pub fn sites(status: &api::GetStatusResponse, terminal: Terminal) -> String {
+    let stats = status.stats.clone().unwrap_or_default();
+    let mut rows: Vec<(bool, [String; 11])> = Vec::new();
+    for (site, nodes) in nodes_by_site(status) {
+        let up = nodes.iter().filter(|node| node.reachable).count();
+        let leads: Vec<&str> = status
+            .groups
+            .iter()
+            .filter(|group| nodes.iter().any(|node| node.node == group.leader))
+            .map(|group| group.group.as_str())
+            .collect();
+        let view = stats
+            .sites
+            .iter()
+            .find(|view| view.site == site)
+            .cloned()
+            .unwrap_or_default();
+        let kpis = view.kpis.clone().unwrap_or_default();
+        let recent = kpis.recent.unwrap_or_default();
+        let level = recent.service_level.unwrap_or_default();
+        let state = match (view.state(), up) {
+            (api::SiteState::Isolated, _) => terminal.bad("x ISOLATED"),
+            (_, 0) => terminal.bad("x DOWN"),
+            (api::SiteState::Down, _) => terminal.warn("! recovering"),
+            (api::SiteState::Draining, _) => terminal.warn("! draining"),
+            (api::SiteState::Degraded, _) => terminal.warn("! degraded"),
+            (_, up) if up < nodes.len() => terminal.warn("! degraded"),
+            _ => terminal.good("o up"),
+        };
+        let row = [
+            site.to_owned(),
+            state,
+            format!("{up}/{}", nodes.len()),
+            or_dash(&leads.join(", ")),
+            view.conversations.to_string(),
+            view.waiting.to_string(),
+            format_clock(kpis.longest_wait_ms),
+            queue::format_ewt(kpis.estimated_wait),
+            format!("{}/{}", view.agents_ready, view.agents),
+            queue::format_occupancy(kpis.occupancy),
+            format_percent(level.basis_points),
+        ];
+        rows.push((up == nodes.len(), row));
+    }
+    rows.sort_by_key(|(all_up, _)| *all_up);
+    let mut table = new_table(&[
+        "SITE",
+        "STATE",
+        "NODES>",
+        "LEADER OF",
+        "CONVERSATIONS>",
+        "WAITING>",
+        "LONGEST WAIT>",
+        "EWT>",
+        "READY/LOGGED IN>",
+        "OCCUPANCY>",
+        "SERVICE LEVEL (30 MIN)>",
+    ]);
+    rows.into_iter().for_each(|(_, row)| {
+        table.add_row(row);
+    });
+    format!("\n{}\n{}", terminal.heading("SITES"), render_table(&table))
+}
+
+fn nodes(status: &api::GetStatusResponse, terminal: Terminal) -> String {
+    let mut nodes: Vec<&api::NodeView> = status.nodes.iter().collect();
+    nodes.sort_by_key(|node| node.reachable);
+    let mut table = new_table(&[
+        "NODE",
+        "STATE",
+        "API",
+        "UPTIME>",
+        "STREAMS>",
+        "MEMORY>",
+        "RTT>",
+        "CLOCK OFFSET>",
+        "VERSION",
+    ]);
+    for node in nodes {
+        let if_reachable = |text: String| if node.reachable { text } else { "-".to_owned() };
+        let state = match (node.reachable, node.problems.first()) {
+            (false, _) => terminal.bad("x unreachable"),
+            (true, Some(problem)) => terminal.warn(&format!("! {problem}")),
+            (true, None) => terminal.good("o up"),
+        };
+        table.add_row([
+            node.node.clone(),
+            state,
+            node.api_address.clone(),
+            if_reachable(format_duration(node.uptime_ms)),
+            if_reachable(node.streams.to_string()),
+            if_reachable(format!("{} MiB", node.resident_mib)),
+            if_reachable(format!(
+                "{}.{} ms",
+                node.round_trip_us / 1_000,
+                node.round_trip_us % 1_000 / 100
+            )),
+            if_reachable(format!("{:+} ms", node.clock_offset_ms)),
+            node.version.clone(),
+        ]);
+    }
+    format!("\n{}\n{}", terminal.heading("NODES"), render_table(&table))
+}
+
+fn raft_section(status: &api::GetStatusResponse, terminal: Terminal) -> String {
+    let mut text = format!("\n{}\n", terminal.heading("RAFT"));
+    let mut table = new_table(&[
+        "GROUP",
+        "LEADER",
+        "TERM>",
+        "COMMIT>",
+        "APPLIED>",
+        "SNAPSHOT>",
+        "CHECKPOINT>",
+        "LAG",
+        "FAULT TOLERANCE",
+    ]);
+    for group in &status.groups {
+        let leader = match group.leader.as_str() {
+            "" => terminal.bad("x none"),
+            leader => leader.to_owned(),
+        };
+        table.add_row([
+            group.group.clone(),
+            leader,
+            group.term.to_string(),
+            format_number(group.committed),
+            format_number(group.applied),
+            format_number(group.snapshot),
+            format_number(group.checkpoint),
+            format_lag(group),
+            format_fault_tolerance(group, terminal),
+        ]);
+    }
+    text.push_str(&render_table(&table));
+    for abandoned in &status.abandoned_cells {
+        let by = match abandoned.abandoned_by.as_str() {
+            "" => String::new(),
+            staff => format!(" by {staff}"),
+        };
+        let when = date::format_timestamp(abandoned.wall_ms);
+        text.push_str(&format!(
+            "  {} was abandoned{by} on {when}; its conversations are lost\n",
+            abandoned.cell
+        ));
+    }
+    text
+}
+
+/// Formats each follower's replication lag in log entries.
+fn format_lag(group: &api::GroupView) -> String {
+    let others = group
+        .members
+        .iter()
+        .filter(|member| member.node != group.leader);
+    let parts: Vec<String> = others
+        .map(|member| {
+            let lag = match (member.reachable, member.lag) {
+                (false, _) => "unreachable".to_owned(),
+                (true, Some(entries)) => format_number(entries),
+                (true, None) => "?".to_owned(),
+            };
+            let role = if member.voter { "" } else { " (learner)" };
+            format!("{}{role} {lag}", member.node)
+        })
+        .collect();
+    or_dash(&parts.join(", "))
+}
+
+fn format_fault_tolerance(group: &api::GroupView, terminal: Terminal) -> String {
+    let text = format!(
+        "{}, {}",
+        pluralize(group.tolerated_node_failures.into(), "node", "nodes"),
+        pluralize(group.tolerated_site_failures.into(), "site", "sites")
+    );
+    match group.tolerated_node_failures {
+        0 => terminal.warn(&text),
+        _ => text,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn node(name: &str, site: &str, reachable: bool) -> api::NodeView {
+        api::NodeView {
+            node: name.into(),
+            site: site.into(),
+            reachable,
+            ..Default::default()
+        }
+    }
+
+    fn degraded() -> api::GetStatusResponse {
+        api::GetStatusResponse {
+            cluster: "acme".into(),
+            cluster_id: "7f3a91d0-aaaa".into(),
+            profile: "lan".into(),
+            routing_config_version: 18,
+            health: Health::Degraded.into(),
+            problems: vec!["site fra is not reachable".into()],
+            nodes: vec![node("sha-n1", "sha", true), node("fra-n1", "fra", false)],
+            groups: vec![api::GroupView {
+                group: "main".into(),
+                term: 14,
+                leader: "sha-n1".into(),
+                committed: 1_204_331,
+                members: vec![
+                    api::MemberView {
+                        node: "sha-n1".into(),
+                        voter: true,
+                        lag: Some(0),
+                        reachable: true,
+                        halted: None,
+                    },
+                    api::MemberView {
+                        node: "fra-n1".into(),
+                        voter: true,
+                        lag: None,
+                        reachable: false,
+                        halted: None,
+                    },
+                ],
+                ..Default::default()
+            }],
+            next_steps: vec!["antiphon status --watch".into()],
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn shows_health_first_and_worst_site_first() {
+        let text = render(&degraded(), Terminal::plain());
+        let lines: Vec<&str> = text.lines().collect();
+        assert!(
+            lines[0]
+                .starts_with("CLUSTER  acme   id 7f3a91d0   2 sites   profile lan   routing v18")
+        );
+        assert_eq!(lines[1], "STATE    DEGRADED - site fra is not reachable");
+        let sites: Vec<&&str> = lines
+            .iter()
+            .skip_while(|line| **line != "SITES")
+            .skip(2)
+            .take(2)
+            .collect();
+        assert!(sites[0].contains("fra") && sites[0].contains("x DOWN"));
+        assert!(sites[1].contains("sha") && sites[1].contains("main"));
+        assert!(text.contains("1 204 331"));
+        assert!(text.contains("fra-n1 unreachable"));
+        assert!(text.ends_with("NEXT STEPS\n  antiphon status --watch\n"));
+    }
+
+    #[test]
+    fn healthy_cluster_has_no_next_steps() {
+        let status = api::GetStatusResponse {
+            health: Health::Ok.into(),
+            ..Default::default()
+        };
+        let text = render(&status, Terminal::plain());
+        assert!(text.contains("STATE    OK - healthy"));
+        assert!(!text.contains("\nNEXT\n"), "{text}");
+    }
+}

@@ -1,0 +1,435 @@
+//! `antiphon whatif`: simulates past traffic under a different routing configuration.
+//!
+//! The command gives a result only if the data passes the checks of `verify` and includes every
+//! cell. It also simulates the original configuration, which shows how closely the simulation
+//! matches the actual history. The `verify` crate reads the data directories, and the `whatif`
+//! crate runs the simulation.
+
+use std::ops::Range;
+use std::path::PathBuf;
+
+use client::api;
+use platform::WallClock;
+use platform::real::{SystemClock, Threads};
+use server::{DataDirectory, VerifyError};
+use whatif::analysis::{
+    QueueResults, RunSummary, WhatIfError, WhatIfReport, analyze_with_progress, routing_config,
+};
+use whatif::recording::{CoverageError, Recorder, ReplayedDecisions, assign_cells_to_directories};
+use whatif::simulator::CellLatency;
+
+use crate::args::{OutputFormat, WhatifArgs};
+use crate::date;
+use crate::error::{CliError, Exit};
+use crate::local;
+use crate::progress::ProgressLine;
+use crate::queue::format_service_level;
+use crate::table::{
+    format_clock, format_number, format_percent, new_table, pluralize, render_table,
+};
+use crate::terminal::Terminal;
+use crate::verify;
+
+/// One hour in milliseconds. Progress is reported once per hour of log time.
+const HOUR_MS: u64 = 3_600_000;
+
+pub fn run(args: &WhatifArgs, terminal: Terminal) -> Result<Exit, CliError> {
+    let text = std::fs::read_to_string(&args.routing).map_err(|error| {
+        let file = args.routing.display();
+        CliError::usage(format!("cannot read {file}: {error}"))
+    })?;
+    let changed = routing_config(&text).map_err(|error| simulation_failure(args, &[], &error))?;
+    let to_ms = args.to.unwrap_or_else(|| SystemClock.now_ms());
+    if to_ms <= args.from {
+        return Err(CliError::usage("--to must be later than --from"));
+    }
+    let dirs = directories(args)?;
+    let progress = ProgressLine::new(terminal);
+    let recorder = read_history(&dirs, args.from..to_ms, &progress)?;
+    let round_trip_ms = args.round_trip_ms.into();
+    let links = CellLatency {
+        round_trip_ms,
+        commit_ms: round_trip_ms,
+    };
+    let covered = recorder.covered_period();
+    let late_start = Some(covered.start).filter(|begins| *begins > args.from);
+    let report_progress =
+        |done| progress.update(done, || format!("simulating both configurations: {done}%"));
+    let answer = analyze_with_progress(&recorder, changed, (links, &report_progress));
+    drop(progress);
+    let answer = answer.map_err(|error| match late_start {
+        Some(late_start) if error == WhatIfError::NoCustomers => too_old(late_start),
+        _ => simulation_failure(args, &dirs, &error),
+    })?;
+    match args.output {
+        OutputFormat::Json => {
+            let mut stats = serde_json::to_value(&answer).map_err(anyhow::Error::from)?;
+            stats["decisions"] =
+                serde_json::to_value(recorder.decisions()).map_err(anyhow::Error::from)?;
+            stats["fromMs"] = covered.start.into();
+            stats["toMs"] = covered.end.into();
+            outln!("{stats:#}");
+        }
+        OutputFormat::Table => out!("{}", tables(&answer)),
+    }
+    eprintln!("{}", notes(&recorder, &answer, args.from..to_ms).join("\n"));
+    Ok(Exit::Ok)
+}
+
+/// Returns notes on what the results cover and what they omit.
+fn notes(recorder: &Recorder, answer: &WhatIfReport, requested: Range<u64>) -> Vec<String> {
+    let covered = recorder.covered_period();
+    let (from, to) = (
+        date::format_timestamp(covered.start),
+        date::format_timestamp(covered.end),
+    );
+    let decisions = recorder.decisions();
+    let offers = format_number(decisions.offers);
+    let mut notes = vec![
+        format!(
+            "{}, {}, {from} to {to} (UTC)",
+            pluralize(answer.customers, "customer", "customers"),
+            pluralize(answer.agents as u64, "agent", "agents"),
+        ),
+        format!("{offers} logged offers were recomputed, and all matched"),
+    ];
+    if decisions.choices > 0 {
+        notes.push(describe_cell_choices(&decisions));
+    }
+    if covered.start > requested.start {
+        let prefix = "the log and journal of at least one cell start at";
+        notes.push(format!("{prefix} {from}; earlier arrivals are excluded"));
+    }
+    if covered.end < requested.end {
+        let prefix = "the data of at least one cell ends at";
+        notes.push(format!("{prefix} {to}; later arrivals are excluded"));
+    }
+    if answer.plan_changes > 0 {
+        let config_changes = pluralize(
+            answer.plan_changes as u64,
+            "routing configuration change",
+            "routing configuration changes",
+        );
+        notes.push(format!(
+            "{config_changes} occurred in this period; the baseline uses the last configuration throughout"
+        ));
+    }
+    if answer.by_bots > 0 {
+        let bot_only = pluralize(answer.by_bots, "conversation", "conversations");
+        notes.push(format!(
+            "excluded {bot_only} that a bot handled without queueing"
+        ));
+    }
+    if let Some((first, more)) = answer.never_there.split_first() {
+        let more = match more.len() {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        notes.push(format!(
+            "new agents without a shift, who never sign in during the simulation: {first}{more}"
+        ));
+    }
+    if answer.without_older {
+        let rows = "some intake rules depend on customer history older than one week";
+        notes.push(format!("{rows}, which is not available to the simulation"));
+    }
+    notes
+}
+
+/// Returns the directories given with `--data`, or else the configured data directory.
+fn directories(args: &WhatifArgs) -> Result<Vec<PathBuf>, CliError> {
+    match args.data.is_empty() {
+        true => Ok(vec![local::data_dir(args.config.as_deref())?]),
+        false => Ok(args.data.clone()),
+    }
+}
+
+/// Replays and verifies the data directories, and merges their recorded history. Each cell is read
+/// from exactly one directory.
+fn read_history(
+    dirs: &[PathBuf],
+    requested: Range<u64>,
+    progress: &ProgressLine,
+) -> Result<Recorder, CliError> {
+    let production = server::production(Threads::default())?;
+    let mut opened = Vec::new();
+    for (at, dir) in (0..).zip(dirs) {
+        progress.update(at, || format!("reading {}", dir.display()));
+        let directory = production.block_on(DataDirectory::open(production.env().disk, dir));
+        opened.push(directory.map_err(|error| read_failure(&error))?);
+    }
+    let cells_present: Vec<_> = opened.iter().map(DataDirectory::cells).collect();
+    let wanted = assign_cells_to_directories(&cells_present);
+    let mut all = Recorder::new(requested.clone());
+    for (((dir, directory), cells_present), wanted) in
+        dirs.iter().zip(opened).zip(cells_present).zip(wanted)
+    {
+        let mut recorder = Recorder::new(requested.clone());
+        let newest_ms = directory.newest_wall_ms();
+        let replayed =
+            production.block_on(directory.replay(&wanted, &mut |cell, entry, applied| {
+                progress.update(entry.wall_ms / HOUR_MS, || {
+                    let at = date::format_timestamp(entry.wall_ms);
+                    format!("replaying the log of {}: {at}", dir.display())
+                });
+                recorder.observe(cell, entry, applied);
+            }));
+        let replayed = replayed.map_err(|error| read_failure(&error))?;
+        if let Some(violation) = verify::first_violation(&replayed.groups) {
+            let message = format!("{}: {}", dir.display(), violation.message);
+            return Err(CliError {
+                message,
+                ..violation
+            });
+        }
+        let logs = (cells_present.into_keys(), newest_ms);
+        recorder.finish_directory((replayed.node, replayed.control), logs);
+        let joined = all.merge(recorder);
+        joined.map_err(|error| {
+            CliError::usage(format!("{}: {error}", dir.display()))
+                .with_hint("the same command with directories that all belong to one cluster")
+        })?;
+    }
+    Ok(all)
+}
+
+fn read_failure(error: &VerifyError) -> CliError {
+    match error {
+        VerifyError::InUse { path } => {
+            let dir = path.display();
+            CliError::new(format!("the data directory {dir} is in use by a running node"))
+                .with_exit(Exit::Refused)
+                .with_hint(format!(
+                    "cp -r {dir} COPY, then the same command with --data COPY"
+                ))
+        }
+        VerifyError::NotFound { .. } => verify::read_failure(error).with_hint(
+            "the same command with --data DIR, where DIR is a node's data directory or a copy of one",
+        ),
+        _ => verify::read_failure(error),
+    }
+}
+
+/// Describes whether recomputing the cross-cell routing decisions from their logged inputs selects
+/// the same cells.
+fn describe_cell_choices(decisions: &ReplayedDecisions) -> String {
+    let made = pluralize(decisions.choices, "choice", "choices");
+    let made = format!("{made} of remote cell recomputed from the logged inputs");
+    match decisions.choices_otherwise {
+        0 => format!("{made}, and all matched"),
+        some => format!(
+            "{made}, and {} differed: this version ranks cells differently from the version that \
+             wrote the log",
+            format_number(some)
+        ),
+    }
+}
+
+/// Returns the failure for a period that predates the replayable history. Without the start of a
+/// cell's log, there is no initial state to apply its journal to.
+fn too_old(late_ms: u64) -> CliError {
+    let earliest = date::format_timestamp(late_ms);
+    let message = format!(
+        "this node's history only goes back to {earliest}, because the first segment of a cell's \
+         log has been deleted"
+    );
+    CliError::new(message).with_hint(
+        "a later --from, or another node's directory; raise storage.journal_retention_days to \
+         keep more history",
+    )
+}
+
+fn simulation_failure(args: &WhatifArgs, dirs: &[PathBuf], error: &WhatIfError) -> CliError {
+    match error {
+        WhatIfError::IncompleteJournals(CoverageError::MissingCells { nodes, .. }) => {
+            CliError::new(error.to_string()).with_hint(more_data_hint(dirs, nodes))
+        }
+        WhatIfError::IncompleteJournals(CoverageError::ClusterMismatch) => {
+            CliError::usage(error.to_string())
+        }
+        WhatIfError::NoCustomers => CliError::new(error.to_string()).with_hint(
+            "an earlier --from; antiphon verify --data DIR shows what a directory contains",
+        ),
+        WhatIfError::InvalidConfig { errors } => {
+            let file = args.routing.display();
+            let lines = errors.iter().map(|fault| format!("\n  {file}:{fault}"));
+            CliError::usage(format!("{error}:{}", lines.collect::<String>()))
+        }
+    }
+}
+
+/// Returns a hint that shows how to add the data directories of `nodes` to the command.
+fn more_data_hint(dirs: &[PathBuf], nodes: &[String]) -> String {
+    let given = dirs.iter().map(|dir| format!(" --data {}", dir.display()));
+    let given: String = given.collect();
+    let more = " --data DIR".repeat(nodes.len());
+    match nodes {
+        [] => "antiphon status, to find the nodes that host these cells".to_owned(),
+        [node] => format!(
+            "the same command with{given}{more}, where DIR is the data directory of {node} or a copy of it"
+        ),
+        _ => format!(
+            "the same command with{given}{more}, using the data directories of {} or copies of them",
+            nodes.join(" and ")
+        ),
+    }
+}
+
+fn tables(answer: &WhatIfReport) -> String {
+    let scenarios = [&answer.was, &answer.again, &answer.changed];
+    let mut table = new_table(&["", "ACTUAL>", "BASELINE>", "NEW CONFIG>"]);
+    type CellFormatter = fn(&RunSummary) -> String;
+    let rows: [(&str, CellFormatter); 8] = [
+        ("served", |stats| format_number(stats.served)),
+        ("abandoned", abandoned),
+        ("refused", |stats| format_number(stats.refused)),
+        ("mean wait", |stats| format_clock(stats.mean_wait_ms)),
+        ("p80 wait", |stats| format_clock(stats.p80_wait_ms)),
+        ("overtaken", |stats| format_number(stats.overtaken)),
+        ("served by another site", |stats| {
+            format_number(stats.elsewhere)
+        }),
+        ("load fairness", |stats| format!("{:.3}", stats.fairness)),
+    ];
+    for (name, cell) in rows {
+        let cells = scenarios.map(cell).into_iter();
+        table.add_row([name.to_owned()].into_iter().chain(cells));
+    }
+    let mut queues = new_table(&[
+        "QUEUE",
+        "ARRIVED>",
+        "ABANDONED>",
+        "BASELINE>",
+        "NEW>",
+        "SERVICE LEVEL>",
+        "BASELINE>",
+        "NEW>",
+        "MEAN WAIT>",
+        "BASELINE>",
+        "NEW>",
+    ]);
+    let names = scenarios.iter().flat_map(|stats| stats.queues.keys());
+    let names: std::collections::BTreeSet<&String> = names.collect();
+    for name in names {
+        let stats = scenarios.map(|stats| stats.queues.get(name).cloned().unwrap_or_default());
+        let left = stats.each_ref().map(|queue| queue.left.to_string());
+        let mut levels = stats
+            .each_ref()
+            .map(|queue| format_percent(queue.service_level));
+        levels[0] = queue_service_level(&stats[0]);
+        let waits = stats.each_ref().map(format_mean_wait);
+        let arrivals = match stats[0].came == stats[2].came {
+            true => stats[0].came.to_string(),
+            false => format!("{} -> {}", stats[0].came, stats[2].came),
+        };
+        let cells = [name.clone(), arrivals]
+            .into_iter()
+            .chain(left)
+            .chain(levels);
+        queues.add_row(cells.chain(waits));
+    }
+    format!("{}\n{}", render_table(&table), render_table(&queues))
+}
+
+/// Formats the number of abandoned conversations and the abandonment rate.
+fn abandoned(stats: &RunSummary) -> String {
+    let share = (10_000 * stats.left).checked_div(stats.served + stats.left);
+    let share = share.and_then(|share| u32::try_from(share).ok());
+    format!("{} ({})", format_number(stats.left), format_percent(share))
+}
+
+/// Formats a queue's service level with its definition and threshold, which apply to all three
+/// scenarios.
+fn queue_service_level(queue: &QueueResults) -> String {
+    format_service_level(&api::ServiceLevel {
+        threshold_ms: queue.within_ms,
+        definition: queue.definition,
+        basis_points: queue.service_level,
+        ..api::ServiceLevel::default()
+    })
+}
+
+fn format_mean_wait(queue: &QueueResults) -> String {
+    match queue.came {
+        0 => "-".to_owned(),
+        _ => format_clock(queue.mean_wait_ms),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn args(config: &std::path::Path, data: &[&str]) -> WhatifArgs {
+        WhatifArgs {
+            routing: PathBuf::from("new.toml"),
+            from: 0,
+            to: None,
+            data: data.iter().map(PathBuf::from).collect(),
+            config: Some(config.to_owned()),
+            round_trip_ms: 100,
+            output: OutputFormat::Table,
+        }
+    }
+
+    #[test]
+    fn defaults_to_configured_data_directory() {
+        let folder = tempfile::tempdir().unwrap();
+        let config = folder.path().join("antiphon.toml");
+        std::fs::write(&config, "[node]\ndata_dir = \"/data/fra\"\n").unwrap();
+        let dirs = |data: &[&str]| directories(&args(&config, data)).unwrap();
+        assert_eq!(dirs(&[]), [PathBuf::from("/data/fra")]);
+        assert_eq!(
+            dirs(&["/a", "/b"]),
+            [PathBuf::from("/a"), PathBuf::from("/b")]
+        );
+    }
+
+    #[test]
+    fn tables_show_abandonment_and_service_level_per_queue() {
+        let scenario = |abandoned, service_level| {
+            let queue = QueueResults {
+                came: 100,
+                served: 100 - abandoned,
+                left: abandoned,
+                service_level: Some(service_level),
+                within_ms: 20_000,
+                definition: 4,
+                ..QueueResults::default()
+            };
+            RunSummary {
+                served: queue.served,
+                left: abandoned,
+                queues: [("sales".to_owned(), queue)].into(),
+                ..RunSummary::default()
+            }
+        };
+        let shown = tables(&WhatIfReport {
+            customers: 100,
+            agents: 2,
+            was: scenario(12, 8_260),
+            again: scenario(12, 8_260),
+            changed: scenario(3, 9_500),
+            without_older: false,
+            by_bots: 0,
+            plan_changes: 0,
+            never_there: Vec::new(),
+        });
+        for part in ["12 (12.0%)", "3 (3.0%)", "82.6% in 20 s", "95.0%"] {
+            assert!(shown.contains(part), "{part}:\n{shown}");
+        }
+    }
+
+    #[test]
+    fn hint_appends_missing_data_directories() {
+        let dirs = [PathBuf::from("/data/fra")];
+        let next = more_data_hint(&dirs, &["syd-n1".to_owned()]);
+        assert!(
+            next.starts_with("the same command with --data /data/fra --data DIR, "),
+            "{next}"
+        );
+        assert!(next.contains("of syd-n1"), "{next}");
+        let next = more_data_hint(&dirs, &["syd-n1".to_owned(), "nrt-n1".to_owned()]);
+        assert!(next.contains(" --data DIR --data DIR, "), "{next}");
+    }
+}

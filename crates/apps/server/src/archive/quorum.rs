@@ -1,0 +1,220 @@
+//! Quorum rules for the archive: whether enough voters store a range, and which day they agree it
+//! is.
+//!
+//! These functions are pure. A range is safely archived when a majority of the voters report the
+//! same digest as the leader's state, and those voters span at least two sites if the cell does. No
+//! single wall clock can advance the day. The `eviction` module collects the reports.
+
+use std::collections::BTreeSet;
+
+use mutants::{Mutant, mutant_enabled};
+use storage::archive::{Hash16, chain_step};
+
+/// Number of polling rounds for which a safely archived range waits for reachable voters that have
+/// not written it yet. This is 3 seconds, or 30 times the duration of a write batch.
+const LAGGARD_ROUNDS: u32 = 6;
+
+/// Digest and size of a range of conversations, computed from the cell state or read back from an
+/// archive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct RangeDigest {
+    /// Chained hash of the conversations in the range, starting from all zeros.
+    pub(super) digest: Hash16,
+    /// Number of conversations in the range.
+    pub(super) count: u64,
+}
+
+impl RangeDigest {
+    /// Computes the digest and count from conversation hashes, given in the order they were sealed.
+    pub(super) fn from_hashes(hashes: &[Hash16]) -> Self {
+        Self {
+            digest: chain_hashes([0; 16], hashes),
+            count: hashes.len() as u64,
+        }
+    }
+}
+
+/// Extends the chained hash `start` with `hashes`.
+pub(super) fn chain_hashes(start: Hash16, hashes: &[Hash16]) -> Hash16 {
+    hashes
+        .iter()
+        .fold(start, |digest, hash| chain_step(digest, *hash))
+}
+
+/// One voter's report on a range of the archive.
+#[derive(Debug, Clone, Default)]
+pub(super) struct VoterReport {
+    /// The site that the voter runs in.
+    pub(super) site: String,
+    /// The digest of the voter's copy, or `None` if it has not written the whole range or did not
+    /// respond.
+    pub(super) range_digest: Option<RangeDigest>,
+    /// The UTC day according to the voter's wall clock, or `None` if it did not respond.
+    pub(super) day: Option<u32>,
+}
+
+/// Returns true if a majority of all voters report the `expected` digest. If the cell spans several
+/// sites, those voters must be in at least two.
+pub(super) fn is_safe(expected: RangeDigest, reports: &[VoterReport]) -> bool {
+    let majority = reports.len() / 2 + 1;
+    let all_sites: BTreeSet<&str> = reports.iter().map(|report| report.site.as_str()).collect();
+    let behind = mutant_enabled(Mutant::CountArchiveBehind);
+    let same = reports
+        .iter()
+        .filter(|report| report.range_digest == Some(expected) || behind);
+    let sites: BTreeSet<&str> = same.clone().map(|report| report.site.as_str()).collect();
+    same.count() >= majority && sites.len() >= all_sites.len().min(2)
+}
+
+/// Returns true if a range can be evicted from the cell state after `rounds` polling rounds.
+///
+/// The range must be safely archived, and reachable voters that have not written it yet get
+/// `LAGGARD_ROUNDS` rounds to catch up. A voter that misses an eviction has to repair the range
+/// from a peer, which costs both nodes more than the wait.
+pub(super) fn can_evict(expected: RangeDigest, reports: &[VoterReport], rounds: u32) -> bool {
+    let answers = |report: &&VoterReport| report.day.is_some();
+    let all = reports
+        .iter()
+        .filter(answers)
+        .all(|report| report.range_digest == Some(expected));
+    is_safe(expected, reports) && (all || rounds >= LAGGARD_ROUNDS)
+}
+
+/// Returns the latest day that a majority of all voters have reached on their own clocks, or `None`
+/// if no majority responded. With three voters, one wrong clock does not affect the result.
+pub(super) fn quorum_day(reports: &[VoterReport]) -> Option<u32> {
+    let mut days: Vec<u32> = reports.iter().filter_map(|report| report.day).collect();
+    days.sort_unstable_by(|a, b| b.cmp(a));
+    days.get(reports.len() / 2).copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const EXPECTED: RangeDigest = RangeDigest {
+        digest: [1; 16],
+        count: 5,
+    };
+
+    fn report(site: &str, held: Option<(u8, u64)>) -> VoterReport {
+        VoterReport {
+            site: site.to_owned(),
+            range_digest: held.map(|(byte, count)| RangeDigest {
+                digest: [byte; 16],
+                count,
+            }),
+            day: None,
+        }
+    }
+
+    fn days(days: &[Option<u32>]) -> Vec<VoterReport> {
+        let report = |day: &Option<u32>| VoterReport {
+            day: *day,
+            ..VoterReport::default()
+        };
+        days.iter().map(report).collect()
+    }
+
+    #[test]
+    fn majority_across_two_sites_is_safe() {
+        let reports = [
+            report("fra", Some((1, 5))),
+            report("iad", Some((1, 5))),
+            report("sha", None),
+        ];
+        assert!(is_safe(EXPECTED, &reports));
+    }
+
+    #[test]
+    fn range_is_safe_without_the_leaders_own_archive() {
+        for leader_copy in [None, Some((9, 5)), Some((1, 6))] {
+            let reports = [
+                report("fra", leader_copy),
+                report("iad", Some((1, 5))),
+                report("sha", Some((1, 5))),
+            ];
+            assert!(is_safe(EXPECTED, &reports));
+        }
+    }
+
+    #[test]
+    fn majority_in_one_of_two_sites_is_not_safe() {
+        let reports = [
+            report("fra", Some((1, 5))),
+            report("fra", Some((1, 5))),
+            report("iad", None),
+        ];
+        assert!(!is_safe(EXPECTED, &reports));
+        let one_site = [
+            report("fra", Some((1, 5))),
+            report("fra", Some((1, 5))),
+            report("fra", None),
+        ];
+        assert!(is_safe(EXPECTED, &one_site));
+    }
+
+    #[test]
+    fn majority_with_a_different_digest_is_not_safe() {
+        for follower_copy in [(2, 5), (1, 4)] {
+            let reports = [
+                report("fra", Some((1, 5))),
+                report("iad", Some(follower_copy)),
+                report("sha", Some(follower_copy)),
+            ];
+            assert!(!is_safe(EXPECTED, &reports));
+        }
+    }
+
+    #[test]
+    fn single_copy_is_not_safe() {
+        let reports = [
+            report("fra", Some((1, 5))),
+            report("iad", None),
+            report("sha", None),
+        ];
+        assert!(!is_safe(EXPECTED, &reports));
+        assert!(!is_safe(EXPECTED, &[]));
+    }
+
+    #[test]
+    fn eviction_waits_a_bounded_time_for_lagging_voters() {
+        let mut reports = [
+            report("fra", Some((1, 5))),
+            report("iad", Some((1, 5))),
+            report("sha", None),
+        ];
+        assert!(
+            can_evict(EXPECTED, &reports, 1),
+            "a voter that is down must not delay eviction"
+        );
+        reports[2].day = Some(20_000);
+        assert!(!can_evict(EXPECTED, &reports, LAGGARD_ROUNDS - 1));
+        assert!(can_evict(EXPECTED, &reports, LAGGARD_ROUNDS));
+        reports[1].range_digest = None;
+        assert!(
+            !can_evict(EXPECTED, &reports, LAGGARD_ROUNDS),
+            "the range is not safely archived"
+        );
+        reports[1].range_digest = Some(EXPECTED);
+        reports[2].range_digest = Some(EXPECTED);
+        assert!(can_evict(EXPECTED, &reports, 1));
+    }
+
+    #[test]
+    fn one_wrong_clock_of_three_does_not_change_the_day() {
+        let ahead = [Some(20_365), Some(20_000), Some(20_000)];
+        assert_eq!(quorum_day(&days(&ahead)), Some(20_000));
+        let behind = [Some(0), Some(20_000), Some(20_001)];
+        assert_eq!(quorum_day(&days(&behind)), Some(20_000));
+    }
+
+    #[test]
+    fn earlier_of_two_clocks_is_used_when_a_voter_is_down() {
+        let ahead = [Some(20_365), Some(20_000), None];
+        assert_eq!(quorum_day(&days(&ahead)), Some(20_000));
+        let alone = [Some(20_000), None, None];
+        assert_eq!(quorum_day(&days(&alone)), None);
+        assert_eq!(quorum_day(&days(&[])), None);
+    }
+}

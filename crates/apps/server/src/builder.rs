@@ -1,0 +1,631 @@
+//! Builds a node's components in dependency order and starts its background tasks.
+//!
+//! No request is served until the control group replica has loaded its state from disk. The `start`
+//! module binds the ports and opens the data directory first.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::metrics::RpcMetrics;
+use api::{Edge, EdgeDeps, Health, RoutesError, StreamRegistry};
+use platform::{CancellationSource, Env, Listener};
+use ports::Group;
+use raft::{Directory, GroupHandle, GroupSpec, Host, Member, Profile};
+use storage::{GroupId, NodeIdentity};
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tonic::service::Routes;
+use types::ids::{NodeId, SiteId};
+
+use crate::admin::{LocalNodeAdmin, NodeAdminDeps};
+use crate::archive::NodeArchive;
+use crate::bootstrap::BootstrapSpec;
+use crate::calendar::CalendarClock;
+use crate::cells::{CellManager, CellManagerDeps};
+use crate::cluster::{ClusterView, NodeRealtimeStats};
+use crate::config::{Config, LiveConfig};
+use crate::control::handler::ControlHandler;
+use crate::control::reconcile::{Reconciler, ReconcilerState};
+use crate::control::sites::SiteMonitor;
+use crate::control::{
+    CONTROL_GROUP, CONTROL_NAME, ControlMachine, ControlStateWatch, Proposer, RoutingConfigWatch,
+    control_machine,
+};
+use crate::control_watcher;
+use crate::drain;
+use crate::drill::DrillRegistry;
+use crate::error::NodeError;
+use crate::forward::connected_edges::{ConnectedEdges, EdgeLocation};
+use crate::forward::link::LinkIdentity;
+use crate::forward::route::IsCurrent;
+use crate::forward::serve::ForwardHandler;
+use crate::forward::{CELL_PROPAGATION_WAIT, Forwarder, ForwarderDeps};
+use crate::group_markers::{self, GroupStartContext};
+use crate::http_admin::{self, HttpAdmin};
+use crate::intake_hook::IntakeHookClient;
+use crate::isolation::NetworkIsolation;
+use crate::join::AdvertisedAddresses;
+use crate::leader_balancer::LeaderBalancer;
+use crate::listener::{ListenerLimits, ListenerRole, Server, ServiceSet};
+use crate::log::LogHandles;
+use crate::metrics::{MetricsCollector, NodeLabels};
+use crate::readiness::{QuorumProbe, ReadinessMonitor, ReadinessState};
+use crate::shard_map::{ControlShardMap, ControlSync};
+use crate::spool::{Spool, SpoolDeps};
+use crate::start::{BoundListeners, ListenAddresses, NodeStorage, RunningNode};
+use crate::status::{NodeStatus, PeerObservations, StatusAggregator};
+use crate::telemetry::Telemetry;
+use crate::verify::coordinator::LocalVerification;
+use crate::verify::live::{VerifyJobs, VerifySources};
+
+/// The local control group replica, the Raft host that runs it, and watches on its state.
+struct ControlPlane {
+    host: Host,
+    directory: Directory,
+    group: GroupHandle<ControlMachine>,
+    state: ControlStateWatch,
+    plan: RoutingConfigWatch,
+    bootstrap: Option<BootstrapSpec>,
+    profile: Profile,
+}
+
+impl ControlPlane {
+    fn quorum_probe(&self, cells: &CellManager) -> QuorumProbe {
+        QuorumProbe::new(self.group.clone(), cells.clone(), self.profile)
+    }
+}
+
+async fn start_control(
+    env: &Env,
+    storage: &NodeStorage,
+    addresses: &ListenAddresses,
+) -> Result<ControlPlane, NodeError> {
+    let identity = &storage.identity;
+    let profile = Profile::from_name(&identity.profile).unwrap_or(Profile::Lan);
+    let directory = Directory::new();
+    for seed in storage
+        .seeds
+        .iter()
+        .filter(|seed| seed.node_id != identity.node_id)
+    {
+        directory.set(seed.node_id, seed.peer_address.clone());
+    }
+    let raft_identity = raft::Identity {
+        cluster_id: identity.cluster_id.clone(),
+        node_id: identity.node_id,
+        profile,
+    };
+    let host = Host::new(env.clone(), raft_identity, directory.clone());
+    let bootstrap = BootstrapSpec::load(env, &storage.dir, identity.node_id).await?;
+    let group = GroupId(CONTROL_GROUP);
+    let start_context = GroupStartContext {
+        env,
+        dir: &storage.dir,
+        wal: &storage.wal,
+        host: &host,
+    };
+    group_markers::prepare_group(start_context, group, ("the control group", false)).await?;
+    let (machine, state, plan) = control_machine();
+    let spec = GroupSpec {
+        group,
+        name: CONTROL_NAME.into(),
+        wal: storage.wal.clone(),
+        snapshots: storage.snapshots.clone(),
+        options: storage.group_options.clone(),
+    };
+    let group = host.start_group(spec, machine).await?;
+    if bootstrap.is_some() && !group.is_initialized().await {
+        let member = Member {
+            name: identity.node_name.clone(),
+            site: identity.site.clone(),
+        };
+        group
+            .initialize(BTreeMap::from([(identity.node_id, member)]))
+            .await?;
+    }
+    tracing::info!(
+        at_node = identity.node_name,
+        node_id = identity.node_id,
+        cluster = identity.cluster_id,
+        api = %addresses.api,
+        peer = %addresses.peer,
+        "started the {CONTROL_NAME} group replica"
+    );
+    Ok(ControlPlane {
+        host,
+        directory,
+        group,
+        state,
+        plan,
+        bootstrap,
+        profile,
+    })
+}
+
+fn new_verifications(
+    env: &Env,
+    storage: &NodeStorage,
+    stop: &CancellationSource,
+) -> LocalVerification {
+    let sources = VerifySources {
+        env: env.clone(),
+        wal: storage.wal.clone(),
+        snapshots: storage.snapshots.clone(),
+        stop: stop.token(),
+    };
+    Arc::new((VerifyJobs::default(), sources))
+}
+
+/// The internal services that connect the Raft groups to the network listeners.
+struct NodeServices {
+    forwarder: Forwarder,
+    connected_edges: ConnectedEdges,
+    cells: CellManager,
+    proposer: Proposer,
+    streams: StreamRegistry,
+    node_status: Arc<NodeStatus>,
+    node_admin: LocalNodeAdmin,
+    spool: Spool,
+    control_sync: ControlSync,
+}
+
+/// Dependencies that the enclosing process supplies to a node.
+pub(crate) struct NodeDeps {
+    /// The active node configuration, which can be reloaded at runtime.
+    pub(crate) live: LiveConfig,
+    /// The handle to the process's logging, if this node is allowed to control it.
+    pub(crate) logs: Option<LogHandles>,
+    /// The time at which node startup began.
+    pub(crate) started: Instant,
+    /// The switch that cuts the node off from the network during a drill.
+    pub(crate) isolation: NetworkIsolation,
+    /// The external intake hook that routes new conversations, if one is configured.
+    pub(crate) hook: Option<Arc<IntakeHookClient>>,
+}
+
+fn is_current(control: GroupHandle<ControlMachine>) -> IsCurrent {
+    Box::new(move || control.is_up_to_date(CELL_PROPAGATION_WAIT))
+}
+
+fn services(
+    env: &Env,
+    storage: &NodeStorage,
+    control: &ControlPlane,
+    stop: &CancellationSource,
+    (deps, addresses): (&NodeDeps, ListenAddresses),
+) -> Result<NodeServices, NodeError> {
+    let identity = &storage.identity;
+    let forwarder = Forwarder::new(ForwarderDeps {
+        env: env.clone(),
+        identity: LinkIdentity {
+            cluster_id: identity.cluster_id.clone(),
+            node_id: identity.node_id,
+        },
+        directory: control.directory.clone(),
+        control: control.state.clone(),
+        is_current: is_current(control.group.clone()),
+        stop: stop.token(),
+    });
+    let connected_edges = ConnectedEdges::new(EdgeLocation {
+        node: NodeId(identity.node_id),
+        site: SiteId::new(&identity.site).map_err(std::io::Error::other)?,
+    });
+    let calendar = CalendarClock::new(env.clock.clone());
+    let outer = (stop, deps, &calendar);
+    let cells = build_cells(env, storage, control, (&forwarder, &connected_edges), outer);
+    let proposer = Proposer::new(
+        Arc::new(control.group.clone()),
+        control.state.clone(),
+        env.clone(),
+    );
+    let owner = ControlHandler {
+        proposer: proposer.clone(),
+        cells: cells.clone(),
+    };
+    forwarder.register_group(CONTROL_GROUP, Arc::new(owner), control.group.leadership());
+    let streams = StreamRegistry::new(api::limits::STREAMS_MAX);
+    let spool = spool(env, storage, control, (&forwarder, &cells, &calendar), stop);
+    let drills = DrillRegistry::default();
+    let node_info = (deps, identity, addresses);
+    let hands = node_admin(
+        (env, stop),
+        node_info,
+        (control, &forwarder, &drills),
+        &spool,
+    );
+    let node_status = Arc::new(NodeStatus {
+        env: env.clone(),
+        node: identity.node_id,
+        started: deps.started,
+        control: control.state.clone(),
+        group: control.group.clone(),
+        forwarder: forwarder.clone(),
+        cells: cells.clone(),
+        streams: streams.clone(),
+        wal: storage.wal.clone(),
+        observations: PeerObservations::default(),
+        calendar,
+        spool: spool.clone(),
+        drills,
+        verifications: new_verifications(env, storage, stop),
+    });
+    Ok(NodeServices {
+        forwarder,
+        connected_edges,
+        cells,
+        proposer,
+        streams,
+        node_status,
+        node_admin: hands,
+        spool,
+        control_sync: ControlSync::spawn(env, control.group.clone(), stop.token()),
+    })
+}
+
+fn spool(
+    env: &Env,
+    storage: &NodeStorage,
+    control: &ControlPlane,
+    (forwarder, cells, calendar): (&Forwarder, &CellManager, &CalendarClock),
+    stop: &CancellationSource,
+) -> Spool {
+    let parts = SpoolDeps {
+        node: storage.identity.node_id,
+        site: storage.identity.site.clone(),
+        store: storage.spool_store.clone(),
+        forwarder: forwarder.clone(),
+        cells: cells.clone(),
+        control: control.state.clone(),
+        quorum_probe: control.quorum_probe(cells),
+        calendar: calendar.clone(),
+        warn_throttle: platform::Throttle::default(),
+    };
+    Spool::start(parts, env, stop.token())
+}
+
+fn node_admin(
+    (env, stop): (&Env, &CancellationSource),
+    (deps, identity, addresses): (&NodeDeps, &NodeIdentity, ListenAddresses),
+    (control, forwarder, drills): (&ControlPlane, &Forwarder, &DrillRegistry),
+    spool: &Spool,
+) -> LocalNodeAdmin {
+    LocalNodeAdmin::new(NodeAdminDeps {
+        env: env.clone(),
+        identity: identity.clone(),
+        addresses,
+        started: deps.started,
+        logs: deps.logs.clone(),
+        live: deps.live.clone(),
+        control: control.state.clone(),
+        forwarder: forwarder.clone(),
+        isolation: deps.isolation.clone(),
+        drills: drills.clone(),
+        spool: spool.clone(),
+        stop: stop.token(),
+    })
+}
+
+fn build_cells(
+    env: &Env,
+    storage: &NodeStorage,
+    control: &ControlPlane,
+    (forwarder, connected_edges): (&Forwarder, &ConnectedEdges),
+    (stop, deps, calendar): (&CancellationSource, &NodeDeps, &CalendarClock),
+) -> CellManager {
+    let identity = &storage.identity;
+    CellManager::new(CellManagerDeps {
+        env: env.clone(),
+        node: identity.node_id,
+        dir: storage.dir.clone(),
+        host: control.host.clone(),
+        wal: storage.wal.clone(),
+        snapshots: storage.snapshots.clone(),
+        forwarder: forwarder.clone(),
+        connected_edges: connected_edges.clone(),
+        control: control.state.clone(),
+        plan: control.plan.clone(),
+        interrupted_after_ms: crate::forward::millis(control.profile.election_max()),
+        options: storage.group_options.clone(),
+        hook: deps.hook.clone(),
+        calendar: calendar.clone(),
+        archive: NodeArchive {
+            env: env.clone(),
+            node: identity.node_id,
+            store: storage.archive.clone(),
+            forwarder: forwarder.clone(),
+            control: control.state.clone(),
+            options: storage.archive_options,
+            journal: storage.wal.journal().cloned(),
+            stats: Arc::default(),
+            stop: stop.token(),
+        },
+        stop: stop.token(),
+    })
+}
+
+fn serve_peers(
+    env: &Env,
+    listener: Box<dyn Listener>,
+    control: &ControlPlane,
+    services: &NodeServices,
+) -> Server {
+    let forwards = ForwardHandler {
+        forwarder: services.forwarder.clone(),
+        connected_edges: services.connected_edges.clone(),
+        control: control.state.clone(),
+        introspection: services.node_status.clone(),
+        admin: Arc::new(services.node_admin.clone()),
+    };
+    let callers = ListenerRole::Nodes {
+        consensus: ServiceSet {
+            metrics: None,
+            routes: Routes::new(control.host.service()).prepare(),
+            executor: env.raft.clone(),
+        },
+        forwarding: ServiceSet {
+            metrics: None,
+            routes: Routes::new(forwards.service()).prepare(),
+            executor: env.edge.clone(),
+        },
+    };
+    Server::start(listener, callers, ListenerLimits::peers(), &env.random)
+}
+
+/// The client-facing API server and the components that it shares with the rest of the node.
+struct ClientServices {
+    cluster: Arc<ClusterView>,
+    aggregator: Arc<StatusAggregator>,
+    health: Health,
+    api: Server,
+    rpc: Arc<RpcMetrics>,
+}
+
+async fn serve_clients(
+    (config, env): (&Config, &Env),
+    listener: Box<dyn Listener>,
+    (storage, control, services): (&NodeStorage, &ControlPlane, &NodeServices),
+) -> Result<ClientServices, NodeError> {
+    let (cells, forwarder) = (services.cells.clone(), services.forwarder.clone());
+    let known = (control.state.clone(), control.plan.clone());
+    let quorum_probe = control.quorum_probe(&cells);
+    let local_site = (
+        storage.identity.site.clone(),
+        quorum_probe,
+        services.control_sync.clone(),
+    );
+    let stats_source = Arc::new(NodeRealtimeStats::new(cells, known, forwarder, local_site));
+    let state = control.state.clone();
+    let cluster = Arc::new(ClusterView::new(
+        storage.identity.clone(),
+        state,
+        services.forwarder.clone(),
+    ));
+    let aggregator = Arc::new(StatusAggregator {
+        node_status: services.node_status.clone(),
+        realtime_stats: stats_source.clone(),
+    });
+    let rpc = Arc::new(RpcMetrics::new().map_err(RoutesError::from)?);
+    let edge = Edge::new(EdgeDeps {
+        leader_client: Arc::new(services.spool.clone()),
+        cluster: cluster.clone(),
+        cluster_admin: aggregator.clone(),
+        node_admin: Arc::new(services.node_admin.clone()),
+        stats_source,
+        locator: Arc::new(
+            ControlShardMap::new(control.state.clone())
+                .with_control_sync(services.control_sync.clone()),
+        ),
+        streams: services.streams.clone(),
+        rpc: rpc.clone(),
+        tracer: env.tracer.clone(),
+        clock: env.clock.clone(),
+    });
+    let health = Health::new().await;
+    let connections = usize::try_from(config.limits.connections).unwrap_or(usize::MAX);
+    let age = Duration::from_secs(config.limits.connection_age_s);
+    let callers = ListenerRole::Clients(ServiceSet {
+        metrics: Some(rpc.clone()),
+        routes: api::routes(&edge, &health, &config.cors.allowed_origins)?,
+        executor: env.edge.clone(),
+    });
+    let bounds = ListenerLimits::api(connections, age);
+    let api = Server::start(listener, callers, bounds, &env.random);
+    Ok(ClientServices {
+        cluster,
+        aggregator,
+        health,
+        api,
+        rpc,
+    })
+}
+
+/// Starts the admin HTTP server (metrics and readiness), or returns `None` if no admin port is
+/// configured.
+fn serve_admin(
+    (config, env): (&Config, &Env),
+    listener: Option<Box<dyn Listener>>,
+    (storage, node_status, quorum_probe): (&NodeStorage, &Arc<NodeStatus>, QuorumProbe),
+    (rpc, telemetry): (Arc<RpcMetrics>, Telemetry),
+    state: http_admin::HealthState,
+) -> Option<Server> {
+    let identity = &storage.identity;
+    let metrics = MetricsCollector {
+        status: node_status.clone(),
+        rpc,
+        telemetry,
+        quorum_probe,
+        dir: storage.dir.clone(),
+        labels: NodeLabels {
+            cluster: config.cluster.name.clone(),
+            site: identity.site.clone(),
+            node: identity.node_name.clone(),
+        },
+    };
+    let callers = ListenerRole::Clients(ServiceSet {
+        metrics: None,
+        routes: HttpAdmin::new(metrics, state).routes(),
+        executor: env.edge.clone(),
+    });
+    listener.map(|listener| Server::start(listener, callers, ListenerLimits::admin(), &env.random))
+}
+
+/// Starts all components of a node, given its bound listeners and opened storage.
+pub(crate) async fn build_node(
+    (config, env): (&Config, &Env),
+    (listeners, storage): (BoundListeners, NodeStorage),
+    telemetry: Telemetry,
+    deps: NodeDeps,
+    stop: CancellationSource,
+) -> Result<Arc<RunningNode>, NodeError> {
+    let control = start_control(env, &storage, &listeners.addresses).await?;
+    let inner = services(env, &storage, &control, &stop, (&deps, listeners.addresses))?;
+    let peer = serve_peers(env, listeners.peer, &control, &inner);
+    let client_services =
+        serve_clients((config, env), listeners.api, (&storage, &control, &inner)).await?;
+    let readiness_state = ReadinessState::new();
+    let admin = serve_admin(
+        (config, env),
+        listeners.admin,
+        (
+            &storage,
+            &inner.node_status,
+            control.quorum_probe(&inner.cells),
+        ),
+        (client_services.rpc, telemetry.clone()),
+        readiness_state.subscribe(),
+    );
+    let running = Arc::new(RunningNode {
+        addresses: listeners.addresses,
+        cluster: client_services.cluster,
+        readiness_state,
+        failure: watch::Sender::new(None),
+        health: client_services.health,
+        api: client_services.api,
+        peer,
+        admin,
+        streams: inner.streams,
+        control: control.group.clone(),
+        cells: inner.cells.clone(),
+        host: control.host.clone(),
+        wal: storage.wal.clone(),
+        stop,
+        forwarder: inner.forwarder.clone(),
+        #[cfg(test)]
+        telemetry: telemetry.clone(),
+        data: parking_lot::Mutex::new(Some(storage.data)),
+        identity: storage.identity,
+        node_admin: inner.node_admin,
+        spool: inner.spool,
+        live: deps.live,
+    });
+    let reconciler = Reconciler {
+        env: env.clone(),
+        group: control.group.clone(),
+        proposer: inner.proposer,
+        cells: inner.cells,
+        identity: running.identity.clone(),
+        advertised: listeners.advertised.clone(),
+        directory: control.directory.clone(),
+        dir: storage.dir,
+        bootstrap: control.bootstrap.clone(),
+        memo: ReconcilerState::default(),
+    };
+    let token = running.stop.token();
+    let observations = inner.node_status.observations.clone();
+    let aggregator = client_services.aggregator;
+    let watching = aggregator.watch_peers(observations.clone(), control.profile, token.clone());
+    env.edge.spawn("peer monitor", watching).detach();
+    let settings = control_watcher::apply_config_changes(
+        running.live.subscribe(),
+        running.clone(),
+        running.stop.token(),
+    );
+    env.edge.spawn("config watcher", settings).detach();
+    spawn_site_monitor(env, &running, &reconciler.proposer, &inner.node_status);
+    env.raft.spawn("reconcile", reconciler.run(token)).detach();
+    let watcher_deps = (inner.forwarder, (inner.control_sync, observations));
+    spawn_control_watchers(env, &running, control, listeners.advertised, watcher_deps);
+    Ok(running)
+}
+
+/// Spawns the site health monitor, which is active while this node leads the control group.
+fn spawn_site_monitor(
+    env: &Env,
+    running: &Arc<RunningNode>,
+    proposer: &Proposer,
+    node_status: &NodeStatus,
+) {
+    let sites = SiteMonitor {
+        node: NodeId(running.identity.node_id),
+        group: running.control.clone(),
+        proposer: proposer.clone(),
+        forwarder: node_status.forwarder.clone(),
+        observations: node_status.observations.clone(),
+    };
+    let watching = sites.run(running.stop.token());
+    env.raft.spawn("sites", watching).detach();
+}
+
+/// Spawns the background tasks that react to changes in the control state.
+fn spawn_control_watchers(
+    env: &Env,
+    running: &Arc<RunningNode>,
+    control: ControlPlane,
+    advertised: AdvertisedAddresses,
+    (forwarder, (control_sync, observations)): (Forwarder, (ControlSync, PeerObservations)),
+) {
+    let (local_id, stop) = (running.identity.node_id, &running.stop);
+    let quorum_probe = control.quorum_probe(&running.cells);
+    let addresses = control_watcher::sync_peer_addresses(
+        control.state.clone(),
+        local_id,
+        control.directory,
+        forwarder.clone(),
+        stop.token(),
+    );
+    env.edge.spawn("address watcher", addresses).detach();
+    let announce = control_watcher::announce(
+        env.clone(),
+        control.state.clone(),
+        local_id,
+        advertised,
+        forwarder.clone(),
+        stop.token(),
+    );
+    env.edge.spawn("announce", announce).detach();
+    let (node, token) = (running.clone(), stop.token());
+    env.raft
+        .spawn("cell watcher", async move {
+            let error = tokio::select! {
+                biased;
+                () = token.cancelled() => return,
+                error = node.cells.clone().watch_control_state() => error,
+            };
+            tracing::error!(at_node = node.identity.node_name, %error, "the node has failed: it cannot start one of its cell replicas");
+            node.failure.send_replace(Some(Arc::new(error)));
+        })
+        .detach();
+    let balancer = LeaderBalancer {
+        node: NodeId(local_id),
+        group: running.control.clone(),
+        cells: running.cells.clone(),
+        control: control.state.clone(),
+        forwarder,
+        cluster: running.cluster.clone(),
+    };
+    env.raft.spawn("leads", balancer.run(stop.token())).detach();
+    let drain_watcher =
+        drain::watch_operator_drains(running.clone(), control.state.clone(), stop.token());
+    env.edge.spawn("drain watcher", drain_watcher).detach();
+    let readiness = ReadinessMonitor {
+        node: running.clone(),
+        quorum_probe,
+        control: control.state,
+        control_sync,
+        observations,
+    };
+    env.edge
+        .spawn("readiness", readiness.run(stop.token()))
+        .detach();
+}

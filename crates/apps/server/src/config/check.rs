@@ -1,0 +1,291 @@
+//! Semantic validation of a node configuration.
+//!
+//! Reports every problem, each with its key and a suggested fix. `layers` reports unknown keys and
+//! type errors. Problems that depend on the machine are detected at startup.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::ops::RangeInclusive;
+
+use topology::command::TimingProfile;
+use types::ids::{NodeName, SiteId};
+
+use super::Config;
+
+/// A configuration problem that prevents the node from starting.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ConfigProblem {
+    /// The affected key, as `section.key`.
+    pub key: String,
+    /// What is wrong and how to fix it, as one sentence without a trailing period.
+    pub message: String,
+}
+
+impl fmt::Display for ConfigProblem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.key, self.message)
+    }
+}
+
+pub(super) fn problems(config: &Config) -> Vec<ConfigProblem> {
+    let mut found = Vec::new();
+    check_names(config, &mut found);
+    check_addresses(config, &mut found);
+    check_services(config, &mut found);
+    check_ranges(config, &mut found);
+    if let Err(error) = crate::log::level::parse_filter(&config.log.level) {
+        push(&mut found, "log.level", error.reason);
+    }
+    found
+}
+
+fn push(found: &mut Vec<ConfigProblem>, key: &str, message: impl Into<String>) {
+    found.push(ConfigProblem {
+        key: key.to_owned(),
+        message: message.into(),
+    });
+}
+
+fn check_names(config: &Config, found: &mut Vec<ConfigProblem>) {
+    if config.site.name.is_empty() {
+        push(
+            found,
+            "site.name",
+            "is required; set it in the configuration file, with --site, or with ANTIPHON_SITE_NAME",
+        );
+    } else if let Err(error) = SiteId::new(&config.site.name) {
+        push(found, "site.name", error.to_string());
+    } else if let Err(error) = NodeName::new(&config.node_name()) {
+        push(found, "node.name", error.to_string());
+    }
+    if config.cluster.name.is_empty() {
+        push(found, "cluster.name", "must not be empty");
+    }
+    if config.node.data_dir.is_empty() {
+        push(found, "node.data_dir", "must not be empty");
+    }
+    let profile = &config.cluster.profile;
+    if !profile.is_empty() && TimingProfile::from_name(profile).is_none() {
+        push(
+            found,
+            "cluster.profile",
+            format!("\"{profile}\" is not one of lan, regional, global"),
+        );
+    }
+    for address in &config.cluster.join {
+        if !is_host_and_port(address) {
+            push(
+                found,
+                "cluster.join",
+                format!("\"{address}\" is not of the form host:port"),
+            );
+        }
+    }
+}
+
+fn check_addresses(config: &Config, found: &mut Vec<ConfigProblem>) {
+    let listen = &config.listen;
+    let each = [
+        ("api", listen.api, &listen.advertise_api),
+        ("peer", listen.peer, &listen.advertise_peer),
+    ];
+    for (name, address, advertised) in each {
+        if !address.ip().is_loopback() && !listen.allow_non_loopback {
+            let message = format!(
+                "{address} is reachable from other machines and authentication is not supported \
+                 yet; use a loopback address, or set listen.allow_non_loopback = true on a \
+                 trusted network"
+            );
+            push(found, &format!("listen.{name}"), message);
+        }
+        let key = format!("listen.advertise_{name}");
+        if advertised.is_empty() && address.ip().is_unspecified() {
+            push(
+                found,
+                &key,
+                format!(
+                    "is required because other machines cannot connect to the wildcard address {address}"
+                ),
+            );
+        }
+        if !advertised.is_empty() && !is_host_and_port(advertised) {
+            push(
+                found,
+                &key,
+                format!("\"{advertised}\" is not of the form host:port"),
+            );
+        }
+    }
+    for origin in &config.cors.allowed_origins {
+        if !is_origin(origin) {
+            let message = format!(
+                "\"{origin}\" is not a valid origin; use https://host or https://host:port in \
+                 lowercase, without the default port or a path"
+            );
+            push(found, "cors.allowed_origins", message);
+        }
+    }
+    match listen.admin() {
+        Ok(Some(admin)) => {
+            for (name, other) in [("api", listen.api), ("peer", listen.peer)] {
+                if same_port(admin, other) {
+                    let message = format!("{admin} is already used by listen.{name}");
+                    push(found, "listen.admin", message);
+                }
+            }
+        }
+        Ok(None) => {}
+        Err(_) => {
+            let message = format!("\"{}\" is not of the form address:port", listen.admin);
+            push(found, "listen.admin", message);
+        }
+    }
+    if same_port(listen.api, listen.peer) {
+        push(
+            found,
+            "listen.peer",
+            format!("{} is already used by listen.api", listen.peer),
+        );
+    }
+}
+
+fn check_services(config: &Config, found: &mut Vec<ConfigProblem>) {
+    let (telemetry, intake) = (&config.telemetry, &config.intake);
+    check_service(
+        "telemetry.otlp",
+        (&telemetry.otlp, &telemetry.otlp_ca_file),
+        found,
+    );
+    check_service("intake.hook", (&intake.hook, &intake.hook_ca_file), found);
+}
+
+/// Validates the URL of an external service. Its CA file is configured under `key` with the suffix
+/// `_ca_file`.
+fn check_service(key: &str, (address, ca_file): (&str, &str), found: &mut Vec<ConfigProblem>) {
+    let has_scheme = |scheme| address.strip_prefix(scheme).is_some_and(is_host_and_port);
+    if !ca_file.is_empty() && !address.starts_with("https://") {
+        let message = format!(
+            "requires an https://host:port address in {key}; set one or leave this key empty"
+        );
+        push(found, &format!("{key}_ca_file"), message);
+    }
+    if address.is_empty() || has_scheme("http://") || has_scheme("https://") {
+        return;
+    }
+    // The part before `@` may be a secret, so reject the address without echoing it.
+    let message = match address.contains('@') {
+        true => {
+            "must not contain a user name or password, because operators can view it; use only \
+             http://host:port or https://host:port"
+                .to_owned()
+        }
+        false => format!("\"{address}\" is not of the form http://host:port or https://host:port"),
+    };
+    push(found, key, message);
+}
+
+fn check_ranges(config: &Config, found: &mut Vec<ConfigProblem>) {
+    let limits = &config.limits;
+    let storage = &config.storage;
+    let each: [(&str, u64, RangeInclusive<u64>); 11] = [
+        (
+            "limits.connections",
+            u64::from(limits.connections),
+            1..=65_536,
+        ),
+        (
+            "limits.connection_age_s",
+            limits.connection_age_s,
+            60..=86_400,
+        ),
+        (
+            "limits.log_segment_mib",
+            u64::from(limits.log_segment_mib),
+            0..=1_024,
+        ),
+        (
+            "raft.snapshot_threshold_mib",
+            u64::from(config.raft.snapshot_threshold_mib),
+            0..=65_536,
+        ),
+        (
+            "raft.trailing_entries",
+            u64::from(config.raft.trailing_entries),
+            0..=1_000_000,
+        ),
+        (
+            "storage.archive_retention_days",
+            u64::from(storage.archive_retention_days),
+            1..=3_650,
+        ),
+        (
+            "storage.archive_max_gib",
+            u64::from(storage.archive_max_gib),
+            1..=65_536,
+        ),
+        (
+            "storage.journal_retention_days",
+            u64::from(storage.journal_retention_days),
+            0..=3_650,
+        ),
+        (
+            "storage.journal_max_gib",
+            u64::from(storage.journal_max_gib),
+            1..=65_536,
+        ),
+        (
+            "intake.hook_timeout_ms",
+            config.intake.hook_timeout_ms,
+            10..=2_000,
+        ),
+        ("drain.deadline_ms", config.drain.deadline_ms, 100..=9_000),
+    ];
+    for (key, value, range) in each {
+        if !range.contains(&value) {
+            push(
+                found,
+                key,
+                format!(
+                    "{value} is out of range; it must be between {} and {}",
+                    range.start(),
+                    range.end()
+                ),
+            );
+        }
+    }
+}
+
+fn same_port(a: SocketAddr, b: SocketAddr) -> bool {
+    a == b && a.port() != 0
+}
+
+/// Returns true if `text` is an origin exactly as browsers serialize it. Any other spelling would
+/// never match a request.
+fn is_origin(text: &str) -> bool {
+    let Some((scheme, host)) = text.split_once("://") else {
+        return false;
+    };
+    let default_port = match scheme {
+        "https" => ":443",
+        "http" => ":80",
+        _ => return false,
+    };
+    let after_host = host.rsplit(']').next().unwrap_or(host);
+    let is_valid_host = match after_host.contains(':') {
+        true => is_host_and_port(host) && !host.ends_with(default_port),
+        false => is_host_and_port(&format!("{host}:1")),
+    };
+    is_valid_host && !text.bytes().any(|byte| byte.is_ascii_uppercase())
+}
+
+fn is_host_and_port(text: &str) -> bool {
+    // Other characters could introduce a path or credentials.
+    let is_host_char = |letter: char| letter.is_ascii_alphanumeric() || ".-_:[]".contains(letter);
+    let is_number = |port: &str| port.bytes().all(|byte| byte.is_ascii_digit());
+    text.rsplit_once(':').is_some_and(|(host, port)| {
+        !host.is_empty()
+            && host.chars().all(is_host_char)
+            && is_number(port)
+            && port.parse::<u16>().is_ok()
+    })
+}

@@ -1,0 +1,348 @@
+//! Tests for loading and validating the node configuration.
+
+use super::keys::{KEYS, env_name};
+use super::*;
+
+fn file(text: &str) -> ConfigSources {
+    ConfigSources {
+        file: Some(("antiphon.toml".to_owned(), text.to_owned())),
+        ..ConfigSources::default()
+    }
+}
+
+fn load_errors(sources: &ConfigSources) -> Vec<String> {
+    LayeredConfig::load(sources)
+        .unwrap_err()
+        .iter()
+        .map(ToString::to_string)
+        .collect()
+}
+
+#[test]
+fn default_toml_matches_defaults_and_lists_every_key() {
+    let layered = LayeredConfig::load(&file(Config::default_toml())).unwrap();
+    assert_eq!(layered.config, Config::default());
+    let lines: Vec<&str> = Config::default_toml().lines().collect();
+    for (section, key, _) in KEYS {
+        let origin = layered.origin(&format!("{section}.{key}"));
+        let Some(ConfigOrigin::File { path, line }) = origin else {
+            panic!("{section}.{key} comes from {origin:?}");
+        };
+        assert_eq!(path, "antiphon.toml");
+        let text_at_key = lines[line - 1];
+        assert!(
+            text_at_key.starts_with(&format!("{key} = ")),
+            "{line}: {text_at_key}"
+        );
+    }
+    assert_eq!(layered.values().len(), KEYS.len());
+}
+
+#[test]
+fn precedence_is_flag_then_env_then_file_then_default() {
+    let mut sources = file("[site]\nname = \"fra\"\nregion = \"eu\"\n[limits]\nconnections = 7\n");
+    sources
+        .env
+        .push((env_name("site", "region"), "eu-west".to_owned()));
+    sources
+        .env
+        .push((env_name("cluster", "join"), "a:1, b:2".to_owned()));
+    sources.env.push((
+        "ANTIPHON_ADDR".to_owned(),
+        "not a node configuration key".to_owned(),
+    ));
+    sources
+        .flags
+        .push(("site.name".to_owned(), "sha".to_owned()));
+    let layered = LayeredConfig::load(&sources).unwrap();
+    assert_eq!(layered.config.site.name, "sha");
+    assert_eq!(layered.origin("site.name"), Some(&ConfigOrigin::Flag));
+    assert_eq!(layered.config.site.region, "eu-west");
+    assert_eq!(
+        layered.origin("site.region"),
+        Some(&ConfigOrigin::Env("ANTIPHON_SITE_REGION".to_owned()))
+    );
+    assert_eq!(layered.config.limits.connections, 7);
+    assert_eq!(layered.config.cluster.join, ["a:1", "b:2"]);
+    assert_eq!(layered.origin("log.level"), Some(&ConfigOrigin::Default));
+    assert_eq!(layered.origin("log.colour"), None);
+}
+
+#[test]
+fn unknown_keys_are_reported_with_position_and_suggestion() {
+    let text = "[site]\nnmae = \"fra\"\n\n[lisen]\napi = \"127.0.0.1:1\"\n[log]\nwidth = 80\n";
+    assert_eq!(
+        load_errors(&file(text)),
+        [
+            "antiphon.toml:2:1: unknown key nmae in [site]; did you mean name?",
+            "antiphon.toml:4:2: unknown section [lisen]; did you mean [listen]?",
+            "antiphon.toml:7:1: unknown key width in [log]",
+        ]
+    );
+}
+
+#[test]
+fn type_errors_are_reported_with_position() {
+    let found = load_errors(&file("[limits]\nconnections = \"many\"\n"));
+    assert_eq!(found.len(), 1);
+    assert!(found[0].starts_with("antiphon.toml:2:15: "), "{found:?}");
+    let found = load_errors(&file("[listen]\napi = \"localhost\"\n"));
+    assert!(found[0].starts_with("antiphon.toml:2:7: "), "{found:?}");
+    let found = load_errors(&file("[site\n"));
+    assert!(found[0].starts_with("antiphon.toml:1:"), "{found:?}");
+}
+
+#[test]
+fn misspelled_or_malformed_env_var_is_reported() {
+    let sources = ConfigSources {
+        env: vec![
+            ("ANTIPHON_SITE_NAEM".to_owned(), "fra".to_owned()),
+            ("ANTIPHON_LIMITS_CONNECTIONS".to_owned(), "many".to_owned()),
+        ],
+        ..ConfigSources::default()
+    };
+    assert_eq!(
+        load_errors(&sources),
+        [
+            "ANTIPHON_SITE_NAEM: unknown key; did you mean ANTIPHON_SITE_NAME?",
+            "ANTIPHON_LIMITS_CONNECTIONS: \"many\" is not an integer",
+        ]
+    );
+}
+
+#[test]
+fn misspelled_env_section_is_reported_and_unrelated_vars_are_ignored() {
+    let with_var = |name: &str| ConfigSources {
+        env: vec![(name.to_owned(), "7".to_owned())],
+        ..ConfigSources::default()
+    };
+    assert_eq!(
+        load_errors(&with_var("ANTIPHON_LIMTS_CONNECTIONS")),
+        ["ANTIPHON_LIMTS_CONNECTIONS: unknown key; did you mean ANTIPHON_LIMITS_CONNECTIONS?"]
+    );
+    // Variables that an orchestrator injects for a service named `antiphon`, and variables that the
+    // CLI reads itself.
+    for name in [
+        "ANTIPHON_SERVICE_HOST",
+        "ANTIPHON_PORT_7400_TCP_ADDR",
+        "ANTIPHON_ADDR",
+        "ANTIPHON_CONFIG",
+    ] {
+        assert!(LayeredConfig::load(&with_var(name)).is_ok(), "{name}");
+    }
+}
+
+#[test]
+fn misspelled_flag_is_reported_with_suggestion() {
+    let sources = ConfigSources {
+        flags: vec![("log.levle".to_owned(), "debug".to_owned())],
+        ..ConfigSources::default()
+    };
+    assert_eq!(
+        load_errors(&sources),
+        ["flag log.levle: unknown key; did you mean log.level?"]
+    );
+}
+
+#[test]
+fn reloadable_keys_are_marked_live_in_default_toml() {
+    let names: Vec<String> = keys::names().collect();
+    assert!(
+        keys::RELOADABLE
+            .iter()
+            .all(|live| names.iter().any(|name| name == live))
+    );
+    let schema = Config::schema();
+    for name in names {
+        let (section, key) = name.split_once('.').unwrap();
+        let property = &schema["properties"][section]["properties"][key];
+        let text_at_key = property["description"].as_str().unwrap_or_default();
+        assert_eq!(
+            text_at_key.starts_with("(live)"),
+            keys::is_live(&name),
+            "{name}: {text_at_key}"
+        );
+    }
+}
+
+/// A secret stored directly in a key would be printed by `config show` and included in support
+/// bundles.
+#[test]
+fn secret_keys_refer_to_files() {
+    for name in keys::names() {
+        let secret = ["secret", "token", "password", "passphrase", "credential"];
+        if secret.iter().any(|word| name.contains(word)) {
+            assert!(name.ends_with("_file"), "{name}");
+        }
+    }
+}
+
+#[test]
+fn programmatic_values_are_distinguished_from_defaults() {
+    let mut config = Config::default();
+    config.site.name = "fra".to_owned();
+    let layered = LayeredConfig::from_program(config);
+    assert_eq!(layered.origin("site.name"), Some(&ConfigOrigin::Program));
+    assert_eq!(layered.origin("log.level"), Some(&ConfigOrigin::Default));
+}
+
+#[test]
+fn non_loopback_listener_requires_opt_in() {
+    let mut config = Config::default();
+    config.site.name = "fra".to_owned();
+    assert_eq!(config.problems(), []);
+    config.listen.api = "0.0.0.0:7400".parse().unwrap();
+    let keys: Vec<String> = config
+        .problems()
+        .into_iter()
+        .map(|problem| problem.key)
+        .collect();
+    assert_eq!(keys, ["listen.api", "listen.advertise_api"]);
+    config.listen.allow_non_loopback = true;
+    config.listen.advertise_api = "fra.example:7400".to_owned();
+    assert_eq!(config.problems(), []);
+}
+
+#[test]
+fn every_problem_is_reported_with_its_key() {
+    let mut config = Config::default();
+    config.cluster.profile = "moon".to_owned();
+    config.cluster.join = vec!["nowhere".to_owned()];
+    config.limits.connections = 0;
+    config.listen.peer = config.listen.api;
+    let keys: Vec<String> = config
+        .problems()
+        .into_iter()
+        .map(|problem| problem.key)
+        .collect();
+    assert_eq!(
+        keys,
+        [
+            "site.name",
+            "cluster.profile",
+            "cluster.join",
+            "listen.peer",
+            "limits.connections"
+        ]
+    );
+}
+
+#[test]
+fn admin_address_is_optional_and_must_be_unused() {
+    let mut config = Config::default();
+    config.site.name = "fra".to_owned();
+    let api = config.listen.api.to_string();
+    for (admin, problems) in [("", 0), ("0.0.0.0:9000", 0), ("here", 1), (&api, 1)] {
+        config.listen.admin = admin.to_owned();
+        assert_eq!(config.problems().len(), problems, "{admin}");
+    }
+}
+
+#[test]
+fn segment_size_of_zero_selects_minimum() {
+    let mut config = Config::default();
+    config.site.name = "fra".to_owned();
+    assert_eq!(config.limits.log_segment_bytes(), 64 << 20);
+    config.limits.log_segment_mib = 0;
+    assert_eq!(config.problems(), []);
+    assert_eq!(config.limits.log_segment_bytes(), 64 << 10);
+}
+
+#[test]
+fn only_canonical_origins_are_accepted() {
+    let mut config = Config::default();
+    config.site.name = "fra".to_owned();
+    assert!(
+        config.cors.allowed_origins.is_empty(),
+        "no origin is allowed by default"
+    );
+    let good = [
+        "https://desk.example",
+        "http://localhost:5173",
+        "http://[::1]:8080",
+        "https://[::1]",
+    ];
+    let bad = [
+        "*",
+        "null",
+        "",
+        "desk.example",
+        "https://",
+        "https://Desk.example",
+        "https://desk.example/",
+        "https://desk.example:443",
+        "http://desk.example:80",
+        "https://*.example",
+        "ftp://desk.example",
+    ];
+    for (origins, problems) in [(&good[..], 0), (&bad[..], bad.len())] {
+        config.cors.allowed_origins = origins.iter().map(ToString::to_string).collect();
+        let found = config.problems();
+        assert_eq!(found.len(), problems, "{found:?}");
+    }
+}
+
+#[test]
+fn sample_ratio_is_exact_and_range_checked() {
+    let load_ratio = |text: &str| {
+        let set = format!("[site]\nname = \"fra\"\n[telemetry]\nsample_ratio = {text}\n");
+        LayeredConfig::load(&file(&set))
+            .map(|layered| layered.config.telemetry.sample_ratio.millionths())
+    };
+    assert_eq!(load_ratio("0.05"), Ok(50_000));
+    assert_eq!(load_ratio("1"), Ok(1_000_000));
+    assert_eq!(load_ratio("0.0"), Ok(0));
+    for wrong in ["1.5", "-0.1", "nan", "\"half\""] {
+        assert!(load_ratio(wrong).is_err(), "{wrong}");
+    }
+    let mut sources = ConfigSources::default();
+    sources
+        .env
+        .push((env_name("telemetry", "sample_ratio"), "0.5".to_owned()));
+    let layered = LayeredConfig::load(&sources).unwrap();
+    assert_eq!(layered.config.telemetry.sample_ratio.millionths(), 500_000);
+}
+
+#[test]
+fn collector_address_must_not_contain_credentials() {
+    let mut config = Config::default();
+    config.site.name = "fra".to_owned();
+    for (otlp, problems) in [
+        ("", 0),
+        ("http://127.0.0.1:4317", 0),
+        ("https://a:1", 0),
+        ("https://me:s3cret@a:1", 1),
+        ("https://a:1/s3cret", 1),
+        ("https://a", 1),
+        ("ftp://a:1", 1),
+        ("a:1", 1),
+        ("http://[::1]:4317", 0),
+        ("http://otel-1.svc:4317", 0),
+        ("http://me:s3cret@collector:4317", 1),
+        ("http://s3cret@collector:4317", 1),
+        ("http://collector/s3cret:4317", 1),
+        ("http://collector:4317/s3cret", 1),
+        ("http://collector?s3cret:4317", 1),
+        ("http://collector:+4317", 1),
+    ] {
+        config.telemetry.otlp = otlp.to_owned();
+        let found = config.problems();
+        assert_eq!(found.len(), problems, "{otlp}");
+        let messages = found.iter().map(ToString::to_string).collect::<String>();
+        assert!(
+            !otlp.contains('@') || !messages.contains("s3cret"),
+            "{messages}"
+        );
+    }
+}
+
+#[test]
+fn ca_file_requires_https_collector() {
+    let mut config = Config::default();
+    config.site.name = "fra".to_owned();
+    config.telemetry.otlp_ca_file = "/etc/antiphon/ca.pem".to_owned();
+    for (otlp, problems) in [("", 1), ("http://a:1", 1), ("https://a:1", 0)] {
+        config.telemetry.otlp = otlp.to_owned();
+        assert_eq!(config.problems().len(), problems, "{otlp}");
+    }
+}

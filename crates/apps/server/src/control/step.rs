@@ -1,0 +1,237 @@
+//! Chooses the control group leader's next reconciliation action.
+//!
+//! The choice is a pure function of the control state and the observed membership. Actions are
+//! idempotent and run one at a time. The `reconcile` module runs them, and the `topology` crate
+//! decides voter placement.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use topology::ControlState;
+use topology::command::PlaceCell;
+use topology::placement::{
+    VOTING_SITES_MIN, candidate_members, cells_of_node, control_voters, desired_placement,
+    new_cell_members,
+};
+use types::ids::{AgentId, CellId, LogIndex, NodeId, SiteId};
+
+/// The name of the cell in a single-cell cluster.
+const SINGLE_CELL_NAME: &str = "main";
+
+/// What the control group's leader currently observes, apart from the control state.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct ControlObservation {
+    /// The voters of the control group.
+    pub(crate) voters: BTreeSet<u64>,
+    /// True if a membership change is in progress (joint consensus).
+    pub(crate) is_joint: bool,
+    /// The learners of the control group.
+    pub(crate) learners: BTreeSet<u64>,
+    /// Nodes that are in backoff after a failed action. Other nodes are handled first.
+    pub(crate) in_backoff: BTreeSet<u64>,
+    /// Learners that are unresponsive or lag too far behind to be promoted.
+    pub(crate) lagging: BTreeSet<u64>,
+    /// True if this node bootstrapped the cluster and has not yet applied the initial routing
+    /// configuration.
+    pub(crate) bootstrapping: bool,
+    /// Cells whose leader has replicated to every member.
+    pub(crate) ready_cells: BTreeSet<CellId>,
+    /// The current voters of each cell that has a pending membership change.
+    pub(crate) cell_voters: BTreeMap<CellId, BTreeSet<u64>>,
+    /// Agents that their previous cell has released, each with the log index of the placement that
+    /// ended.
+    pub(crate) released_agents: Vec<(AgentId, LogIndex)>,
+    /// True if a region move was attempted recently, so the next one must wait.
+    pub(crate) region_move_backoff: bool,
+}
+
+/// A reconciliation action for the control group's leader.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum ReconcileAction {
+    /// Propose the command that bootstraps the cluster.
+    Bootstrap,
+    /// Apply the initial routing configuration.
+    ApplyInitialRoutingConfig,
+    /// Add a node to the control group as a learner and let it catch up.
+    AddLearner(NodeId),
+    /// Remove a decommissioned node from the control group's learners.
+    RemoveLearner(NodeId),
+    /// Set the control group's voters to exactly these nodes.
+    SetVoters(BTreeSet<u64>),
+    /// Create a cell.
+    CreateCell(NewCell),
+    /// Record that a cell has elected its first leader and that all of its members are replicating.
+    CellRunning(CellId),
+    /// Record a cell's new set of voters.
+    PlaceCell(PlaceCell),
+    /// Route a region's new conversations to another cell.
+    MoveRegion {
+        /// The region to move, identified by its site.
+        region: SiteId,
+        /// The cell that currently serves the region.
+        from: CellId,
+        /// The cell that is homed at the region's site.
+        to: CellId,
+    },
+    /// Record that these agents now belong to the cell of their own site.
+    MoveAgents(Vec<(AgentId, LogIndex)>),
+    /// Remove a node that is being decommissioned and is no longer a voter in any group.
+    RemoveNode(NodeId),
+}
+
+/// The specification of a cell to create.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct NewCell {
+    /// The cell's display name.
+    pub(crate) name: String,
+    /// The site at which the cell's leader should run.
+    pub(crate) home: SiteId,
+    /// The initial voters, one per site.
+    pub(crate) members: BTreeMap<SiteId, NodeId>,
+}
+
+/// Returns the next action, or `None` if there is nothing to do.
+pub(crate) fn next(parts: &ControlState, observed: &ControlObservation) -> Option<ReconcileAction> {
+    if parts.cluster.is_none() {
+        return observed.bootstrapping.then_some(ReconcileAction::Bootstrap);
+    }
+    if parts.routing_configs.is_empty() && observed.bootstrapping {
+        return Some(ReconcileAction::ApplyInitialRoutingConfig);
+    }
+    next_learner_change(parts, observed)
+        .or_else(|| voters(parts, observed))
+        .or_else(|| cell(parts, observed))
+        .or_else(|| mark_cell_running(parts, observed))
+        .or_else(|| record_placement(parts, observed))
+        .or_else(|| removable_node(parts, observed))
+        .or_else(|| move_agents(observed))
+        .or_else(|| region(parts, observed))
+}
+
+fn next_learner_change(
+    parts: &ControlState,
+    observed: &ControlObservation,
+) -> Option<ReconcileAction> {
+    let member = |id: u64| observed.voters.contains(&id) || observed.learners.contains(&id);
+    let missing = parts
+        .member_nodes()
+        .map(|(id, _)| id)
+        .find(|id| !member(id.0) && !observed.in_backoff.contains(&id.0));
+    if let Some(node) = missing {
+        return Some(ReconcileAction::AddLearner(node));
+    }
+    let living = |id: u64| parts.member_nodes().any(|(node, _)| node.0 == id);
+    let removable_node = observed
+        .learners
+        .iter()
+        .find(|id| !living(**id) && !observed.in_backoff.contains(*id))?;
+    Some(ReconcileAction::RemoveLearner(NodeId(*removable_node)))
+}
+
+/// Gives the control group one voter per site once there are three sites. Until then the bootstrap
+/// node is the only voter, because a second voter without a third would only add a way to lose the
+/// quorum.
+fn voters(parts: &ControlState, observed: &ControlObservation) -> Option<ReconcileAction> {
+    let wanted: BTreeSet<u64> = control_voters(parts).values().map(|node| node.0).collect();
+    if wanted.len() < VOTING_SITES_MIN || (wanted == observed.voters && !observed.is_joint) {
+        return None;
+    }
+    let ready = |id: &u64| observed.voters.contains(id) || observed.learners.contains(id);
+    let is_unavailable =
+        |id: &u64| observed.in_backoff.contains(id) || observed.lagging.contains(id);
+    (!wanted.iter().any(is_unavailable) && wanted.iter().all(ready))
+        .then_some(ReconcileAction::SetVoters(wanted))
+}
+
+/// Creates a cell for each site, starting with the sites that have a control group voter, or one
+/// shared cell in a single-cell cluster.
+fn cell(parts: &ControlState, observed: &ControlObservation) -> Option<ReconcileAction> {
+    let voters = control_voters(parts);
+    let wanted: BTreeSet<u64> = voters.values().map(|node| node.0).collect();
+    if voters.len() < VOTING_SITES_MIN || wanted != observed.voters {
+        return None;
+    }
+    let (oldest, _) = voters.iter().min_by_key(|(_, node)| **node)?;
+    let cluster = parts.cluster.as_ref()?;
+    if cluster.one_cell {
+        return parts.cells.is_empty().then(|| {
+            ReconcileAction::CreateCell(NewCell {
+                name: SINGLE_CELL_NAME.to_owned(),
+                home: oldest.clone(),
+                members: voters.clone(),
+            })
+        });
+    }
+    let mut sites: Vec<(NodeId, SiteId)> = candidate_members(parts)
+        .into_iter()
+        .map(|(site, node)| (node, site))
+        .collect();
+    sites.sort_by_key(|(node, site)| (!voters.contains_key(site), *node));
+    let home_response = |site: &SiteId| parts.cells.values().any(|cell| cell.home == *site);
+    let mut without = sites.into_iter().filter(|(_, site)| !home_response(site));
+    let (home, members) = without.find_map(|(_, home)| {
+        let members = new_cell_members(parts, &home)?;
+        Some((home, members))
+    })?;
+    Some(ReconcileAction::CreateCell(NewCell {
+        name: parts.next_cell_name(&home),
+        members,
+        home,
+    }))
+}
+
+fn mark_cell_running(
+    parts: &ControlState,
+    observed: &ControlObservation,
+) -> Option<ReconcileAction> {
+    let found = parts
+        .cells
+        .iter()
+        .find(|(id, cell)| !cell.running && observed.ready_cells.contains(id));
+    found.map(|(id, _)| ReconcileAction::CellRunning(*id))
+}
+
+/// Returns the desired placement of each running cell whose voters need to change.
+pub(crate) fn pending_placements(parts: &ControlState) -> impl Iterator<Item = PlaceCell> + '_ {
+    let running_cells = parts.cells.iter().filter(|(_, cell)| cell.running);
+    running_cells.filter_map(|(id, cell)| {
+        let wanted = desired_placement(parts, *id);
+        let is_current =
+            wanted.members == cell.members && wanted.secondary_voters == cell.secondary_voters;
+        (!is_current).then_some(wanted)
+    })
+}
+
+fn record_placement(
+    parts: &ControlState,
+    observed: &ControlObservation,
+) -> Option<ReconcileAction> {
+    let votes = |wanted: &PlaceCell| {
+        let voters: BTreeSet<u64> = wanted.voters().map(|node| node.0).collect();
+        observed.cell_voters.get(&wanted.cell) == Some(&voters)
+    };
+    pending_placements(parts)
+        .find(votes)
+        .map(ReconcileAction::PlaceCell)
+}
+
+fn move_agents(observed: &ControlObservation) -> Option<ReconcileAction> {
+    (!observed.released_agents.is_empty())
+        .then(|| ReconcileAction::MoveAgents(observed.released_agents.clone()))
+}
+
+/// Moves a region to its own cell when a site that joined later has a cell but its customers are
+/// still routed to another one.
+fn region(parts: &ControlState, observed: &ControlObservation) -> Option<ReconcileAction> {
+    let (region, from, to) = parts
+        .region_to_move()
+        .filter(|_| !observed.region_move_backoff)?;
+    Some(ReconcileAction::MoveRegion { region, from, to })
+}
+
+fn removable_node(parts: &ControlState, observed: &ControlObservation) -> Option<ReconcileAction> {
+    let votes =
+        |id: NodeId| observed.voters.contains(&id.0) || cells_of_node(parts, id).next().is_some();
+    let mut leaving = parts.member_nodes().filter(|(_, node)| !node.is_active());
+    let (id, _) = leaving.find(|(id, _)| !votes(*id))?;
+    Some(ReconcileAction::RemoveNode(id))
+}

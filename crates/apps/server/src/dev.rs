@@ -1,0 +1,334 @@
+//! A three-site cluster in one process, for demos, development and tests.
+//!
+//! The nodes are the same as in production and start through the same code path. All listeners bind
+//! to loopback. Console output and sample dialogues are in `cli`.
+
+mod wan;
+
+#[cfg(test)]
+mod abandon_cell_test;
+#[cfg(test)]
+mod archive_lost_test;
+#[cfg(test)]
+mod archive_repair_test;
+#[cfg(test)]
+pub(crate) mod archive_test;
+#[cfg(test)]
+pub(crate) mod canary_test;
+#[cfg(test)]
+pub(crate) mod cells_test;
+#[cfg(test)]
+mod control_lost_test;
+#[cfg(test)]
+mod dev_test;
+#[cfg(test)]
+pub(crate) mod divergence_test;
+#[cfg(test)]
+mod drain_test;
+#[cfg(test)]
+mod drill_test;
+#[cfg(test)]
+mod flood_test;
+#[cfg(test)]
+mod garbage_test;
+#[cfg(test)]
+mod hostile_test;
+#[cfg(test)]
+mod isolated_test;
+#[cfg(test)]
+mod late_site_test;
+#[cfg(test)]
+mod members_test;
+#[cfg(test)]
+mod reasons_test;
+#[cfg(test)]
+mod recover_test;
+#[cfg(test)]
+mod replace_test;
+#[cfg(test)]
+mod sites_test;
+#[cfg(test)]
+mod skip_test;
+#[cfg(test)]
+mod spool_order_test;
+#[cfg(test)]
+mod stubs_test;
+#[cfg(test)]
+pub(crate) mod talk_test;
+#[cfg(test)]
+mod upgrade_test;
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use futures::future::{join_all, select_all, try_join_all};
+use platform::Env;
+use platform::memory::{MemoryDisk, MemoryIndexes};
+use storage::archive::ArchiveOptions;
+use topology::ControlState;
+use tracing::Instrument;
+
+use crate::TimingProfile;
+use crate::admin::ProcessHandles;
+use crate::bootstrap::{InitOptions, init};
+use crate::config::{API_PORT, Config, IntakeConfig, LayeredConfig, TelemetryConfig};
+use crate::error::NodeError;
+use crate::log::LogContext;
+use crate::start::{Node, archive_options, run_with_archive_options};
+
+pub use wan::{WanLinks, one_way};
+
+/// The name and region of each site, in the order of node IDs and ports.
+pub const SITES: [(&str, &str); 3] = [
+    ("sha", "cn-east"),
+    ("fra", "eu-central"),
+    ("iad", "us-east"),
+];
+/// Difference between the ports of consecutive nodes.
+const PORT_STEP: u16 = 10;
+/// Log segment size in MiB when state is kept in memory.
+const MEMORY_SEGMENT_MIB: u32 = 1;
+/// Log segment size in MiB on disk. It is small because three nodes share the disk.
+const DISK_SEGMENT_MIB: u32 = 16;
+/// The drain deadline. It is short because clients have no other node to move to when the whole
+/// cluster stops.
+const DRAIN_MS: u64 = 2_000;
+
+/// Options for the in-process cluster.
+#[derive(Debug, Clone)]
+pub struct DevOptions {
+    /// The API port of the first node. Each further node adds 10, and a node's peer and metrics
+    /// ports are its API port plus 1 and 2. With 0, the operating system chooses all ports.
+    pub port: u16,
+    /// The data directory, or `None` to keep all state in memory.
+    pub data: Option<PathBuf>,
+    /// Whether to simulate realistic round-trip times between the sites.
+    pub wan: bool,
+    /// The timing profile of all Raft groups, or `None` to choose one based on `wan`.
+    pub profile: Option<TimingProfile>,
+    /// The routing configuration as TOML, or `None` for the sample configuration.
+    pub routing_config: Option<String>,
+    /// Whether all sites share one cell. Otherwise, each site has its own.
+    pub one_cell: bool,
+    /// The browser origins that CORS allows.
+    pub origins: Vec<String>,
+    /// Tracing settings for all nodes.
+    pub telemetry: TelemetryConfig,
+    /// Settings for the external hook that routes new conversations.
+    pub intake: IntakeConfig,
+    /// Process-level facilities for operators, such as the log, which all nodes share.
+    pub process: ProcessHandles,
+}
+
+impl Default for DevOptions {
+    fn default() -> Self {
+        Self {
+            port: API_PORT,
+            data: None,
+            wan: false,
+            profile: None,
+            routing_config: None,
+            one_cell: true,
+            origins: Vec::new(),
+            telemetry: TelemetryConfig::default(),
+            intake: IntakeConfig::default(),
+            process: ProcessHandles::default(),
+        }
+    }
+}
+
+impl DevOptions {
+    /// Returns the configured timing profile. The default is `global` with `wan` and `lan` without.
+    #[must_use]
+    pub fn profile(&self) -> TimingProfile {
+        let fitting = || {
+            if self.wan {
+                wan::profile()
+            } else {
+                TimingProfile::Lan
+            }
+        };
+        self.profile.unwrap_or_else(fitting)
+    }
+}
+
+/// A running three-node in-process cluster.
+#[derive(Clone)]
+pub struct DevCluster {
+    nodes: Vec<Node>,
+}
+
+impl DevCluster {
+    /// Returns the nodes, in the order of [`SITES`].
+    #[must_use]
+    pub fn nodes(&self) -> &[Node] {
+        &self.nodes
+    }
+
+    /// Returns the API addresses, in the order of [`SITES`].
+    #[must_use]
+    pub fn api_addresses(&self) -> Vec<String> {
+        self.nodes
+            .iter()
+            .map(|node| node.addresses().api.to_string())
+            .collect()
+    }
+
+    /// Waits until every node is ready to serve clients.
+    pub async fn ready(&self) {
+        let wait = |node: &Node| {
+            let mut ready = node.ready();
+            // A failed node never becomes ready. That is reported by `failure`.
+            async move { drop(ready.wait_for(|ready| *ready).await) }
+        };
+        join_all(self.nodes.iter().map(wait)).await;
+    }
+
+    /// Waits until every node is ready and knows that all cells are running.
+    ///
+    /// A node is ready as soon as the first cell runs, but it cannot list the agents of the other
+    /// cells until they run too.
+    pub async fn all_cells_running(&self) {
+        self.ready().await;
+        for node in &self.nodes {
+            let all_run = |parts: &ControlState| parts.cells.values().all(|cell| cell.running);
+            // A node failure is reported by `failure`.
+            drop(node.control().wait_for(all_run).await);
+        }
+    }
+
+    /// Waits until any node fails permanently and returns its error.
+    pub async fn failure(&self) -> Arc<NodeError> {
+        let failures = self.nodes.iter().map(|node| Box::pin(node.failure()));
+        select_all(failures).await.0
+    }
+
+    /// Shuts down all nodes concurrently.
+    pub async fn shutdown(&self) {
+        join_all(self.nodes.iter().map(Node::shutdown)).await;
+    }
+}
+
+/// Starts three sites that form one cluster.
+///
+/// `env` provides the executors, clock, network and disk. Each node gets its own random number
+/// generator and, unless `options.data` is set, its own in-memory disk.
+///
+/// # Errors
+/// See [`NodeError`].
+pub async fn dev(env: Env, options: DevOptions) -> Result<DevCluster, NodeError> {
+    dev_with(env, options, archive_options).await
+}
+
+/// Like `dev`, but derives each node's archive limits from its configuration with `archive`.
+pub(crate) async fn dev_with(
+    env: Env,
+    options: DevOptions,
+    archive: fn(&Config) -> ArchiveOptions,
+) -> Result<DevCluster, NodeError> {
+    let links = WanLinks::new(options.wan);
+    let mut configs: Vec<Config> = (0..SITES.len()).map(|at| config(&options, at)).collect();
+    let envs: Vec<Env> = configs
+        .iter()
+        .map(|config| node_env(&env, &options, &links, config))
+        .collect();
+    let init_options = InitOptions {
+        profile: Some(options.profile()),
+        routing_config: options.routing_config.clone(),
+        one_cell: options.one_cell,
+    };
+    match init(&configs[0], &envs[0], init_options)
+        .instrument(envs[0].edge.span().clone())
+        .await
+    {
+        // Reuse the data directory from an earlier run.
+        Ok(_) | Err(NodeError::AlreadyInitialized { .. }) => {}
+        Err(error) => return Err(error),
+    }
+    let start = |config: Config, env| {
+        let archive = archive(&config);
+        start(config, env, options.process.clone(), archive)
+    };
+    let first = start(configs[0].clone(), envs[0].clone()).await?;
+    let seed = first.addresses().peer.to_string();
+    let mut joining = Vec::new();
+    for (config, env) in configs.drain(..).zip(envs).skip(1) {
+        let mut config = config;
+        config.cluster.join = vec![seed.clone()];
+        joining.push(start(config, env));
+    }
+    match try_join_all(joining).await {
+        Ok(others) => Ok(DevCluster {
+            nodes: std::iter::once(first).chain(others).collect(),
+        }),
+        Err(error) => {
+            first.shutdown().await;
+            Err(error)
+        }
+    }
+}
+
+/// Starts a node within a tracing span that identifies it in the log.
+async fn start(
+    config: Config,
+    env: Env,
+    process: ProcessHandles,
+    archive: ArchiveOptions,
+) -> Result<Node, NodeError> {
+    let place = env.edge.span().clone();
+    let layered = LayeredConfig::from_program(config);
+    let running = run_with_archive_options(layered, env, process, archive);
+    running.instrument(place).await
+}
+
+fn node_env(env: &Env, options: &DevOptions, links: &WanLinks, config: &Config) -> Env {
+    let place = LogContext::from_config(config);
+    let mut node = env.clone().with_span(&place.span());
+    node.random = env.random.fork();
+    if options.data.is_none() {
+        node.disk = Arc::new(MemoryDisk::default());
+        node.indexes = Arc::new(MemoryIndexes);
+    }
+    node.network = links.wrap(env, &place.site);
+    node
+}
+
+fn config(options: &DevOptions, at: usize) -> Config {
+    let (site, region) = SITES[at];
+    let mut config = Config::default();
+    config.cluster.name = "dev".to_owned();
+    config.site.name = site.to_owned();
+    config.site.region = region.to_owned();
+    let memory = Path::new("/memory");
+    config.node.data_dir = options
+        .data
+        .as_deref()
+        .unwrap_or(memory)
+        .join(site)
+        .display()
+        .to_string();
+    config.limits.log_segment_mib = if options.data.is_some() {
+        DISK_SEGMENT_MIB
+    } else {
+        MEMORY_SEGMENT_MIB
+    };
+    if options.data.is_none() {
+        // Disable the journal, because in-memory data is lost when the process exits and would
+        // never be read.
+        config.storage.journal_retention_days = 0;
+    }
+    config.drain.deadline_ms = DRAIN_MS;
+    let port = |above: u16| match options.port {
+        0 => 0,
+        base => base + PORT_STEP * u16::try_from(at).unwrap_or(0) + above,
+    };
+    config.listen.api.set_port(port(0));
+    config.listen.peer.set_port(port(1));
+    let admin = SocketAddr::from((Ipv4Addr::LOCALHOST, port(2)));
+    config.listen.admin = admin.to_string();
+    config.cors.allowed_origins = options.origins.clone();
+    config.telemetry = options.telemetry.clone();
+    config.intake = options.intake.clone();
+    config
+}

@@ -1,0 +1,218 @@
+//! Simulated network latency between the sites of the in-process cluster.
+//!
+//! Each direction is delayed by half of the round-trip time between the two sites. Bytes stay in
+//! order, and the amount in flight is bounded. Packet loss, partitions and bandwidth limits are
+//! covered by `sim` and `chaos`.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::{Bytes, BytesMut};
+use parking_lot::Mutex;
+use platform::{BoxConn, Env, Executor, Listener, Network, mailbox};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, duplex, split};
+use tokio::time::Instant;
+
+use crate::TimingProfile;
+
+/// Round-trip times in milliseconds between the sites of `dev --wan`: Shanghai, Frankfurt and
+/// Virginia.
+const ROUND_TRIPS_MS: [(&str, &str, u64); 3] =
+    [("sha", "fra", 220), ("sha", "iad", 220), ("fra", "iad", 90)];
+/// The longest round-trip time that the `regional` profile supports.
+const REGIONAL_MS_MAX: u64 = 60;
+/// Maximum number of bytes read per chunk.
+const CHUNK_BYTES: usize = 64 * 1024;
+/// Maximum number of chunks in flight per direction. This is at least 4 MiB, more than a 250 ms
+/// window needs.
+const CHUNKS_MAX: usize = 1_024;
+
+/// Returns the timing profile that suits the simulated round-trip times.
+pub(super) fn profile() -> TimingProfile {
+    let longest = ROUND_TRIPS_MS
+        .iter()
+        .map(|(_, _, ms)| *ms)
+        .max()
+        .unwrap_or(0);
+    if longest > REGIONAL_MS_MAX {
+        TimingProfile::Global
+    } else {
+        TimingProfile::Regional
+    }
+}
+
+/// Returns the one-way delay between two sites.
+#[must_use]
+pub fn one_way(from: &str, to: &str) -> Duration {
+    let pair = |(a, b, _): &&(&str, &str, u64)| (*a, *b) == (from, to) || (*b, *a) == (from, to);
+    let round_trip = ROUND_TRIPS_MS.iter().find(pair).map_or(0, |(_, _, ms)| *ms);
+    Duration::from_millis(round_trip / 2)
+}
+
+/// The simulated links between sites. Maps each listening port to its site, and clones share that
+/// map.
+#[derive(Clone, Default)]
+pub struct WanLinks {
+    delayed: bool,
+    ports: Arc<Mutex<BTreeMap<u16, String>>>,
+}
+
+impl WanLinks {
+    /// Creates links with realistic latency if `delayed` is true, and without any otherwise.
+    #[must_use]
+    pub fn new(delayed: bool) -> Self {
+        Self {
+            delayed,
+            ports: Arc::default(),
+        }
+    }
+
+    /// Wraps the network of `env` with the latency that a node at `site` sees.
+    #[must_use]
+    pub fn wrap(&self, env: &Env, site: &str) -> Arc<dyn Network> {
+        if !self.delayed {
+            return env.network.clone();
+        }
+        Arc::new(DelayedNetwork {
+            inner: env.network.clone(),
+            site: site.to_owned(),
+            ports: self.ports.clone(),
+            executor: env.edge.clone(),
+        })
+    }
+}
+
+struct DelayedNetwork {
+    inner: Arc<dyn Network>,
+    site: String,
+    ports: Arc<Mutex<BTreeMap<u16, String>>>,
+    executor: Executor,
+}
+
+#[async_trait]
+impl Network for DelayedNetwork {
+    async fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn Listener>> {
+        let listener = self.inner.listen(addr).await?;
+        self.ports
+            .lock()
+            .insert(listener.local_addr()?.port(), self.site.clone());
+        Ok(listener)
+    }
+
+    async fn dial(&self, addr: &str) -> io::Result<BoxConn> {
+        let port = addr
+            .rsplit(':')
+            .next()
+            .and_then(|port| port.parse::<u16>().ok());
+        let to = port.and_then(|port| self.ports.lock().get(&port).cloned());
+        let delay = to.map_or(Duration::ZERO, |to| one_way(&self.site, &to));
+        // The TCP handshake takes one round trip.
+        tokio::time::sleep(delay * 2).await;
+        let far = self.inner.dial(addr).await?;
+        if delay.is_zero() {
+            return Ok(far);
+        }
+        let (near, inside) = duplex(CHUNK_BYTES);
+        let (from_near, to_near) = split(inside);
+        let (from_far, to_far) = split(far);
+        copy_delayed(&self.executor, from_near, to_far, delay);
+        copy_delayed(&self.executor, from_far, to_near, delay);
+        Ok(Box::new(near))
+    }
+}
+
+/// Copies one direction of a connection, delaying each chunk and the end of the stream by `delay`.
+fn copy_delayed<A, B>(executor: &Executor, from: ReadHalf<A>, to: WriteHalf<B>, delay: Duration)
+where
+    A: tokio::io::AsyncRead + Send + 'static,
+    B: tokio::io::AsyncWrite + Send + 'static,
+{
+    let (sender, receiver) = mailbox::bounded("wan", CHUNKS_MAX);
+    executor
+        .spawn("wan read", read(from, sender, delay))
+        .detach();
+    executor.spawn("wan write", write(receiver, to)).detach();
+}
+
+async fn read<A: tokio::io::AsyncRead>(
+    mut from: ReadHalf<A>,
+    sender: mailbox::Sender<(Instant, Bytes)>,
+    delay: Duration,
+) {
+    loop {
+        let mut chunk = BytesMut::with_capacity(CHUNK_BYTES);
+        let read = tokio::select! {
+            biased;
+            () = sender.closed() => return,
+            read = from.read_buf(&mut chunk) => read,
+        };
+        // An empty chunk marks the end of the stream.
+        let ended = !matches!(read, Ok(more) if more > 0);
+        if sender
+            .send((Instant::now() + delay, chunk.freeze()))
+            .await
+            .is_err()
+            || ended
+        {
+            return;
+        }
+    }
+}
+
+async fn write<B: tokio::io::AsyncWrite>(
+    mut receiver: mailbox::Receiver<(Instant, Bytes)>,
+    mut to: WriteHalf<B>,
+) {
+    while let Some((due, chunk)) = receiver.recv().await {
+        tokio::time::sleep_until(due).await;
+        if chunk.is_empty() {
+            break;
+        }
+        if to.write_all(&chunk).await.is_err() || (receiver.is_empty() && to.flush().await.is_err())
+        {
+            return;
+        }
+    }
+    // The other side may have closed first.
+    let _ = to.shutdown().await;
+}
+
+#[cfg(test)]
+mod tests {
+    use platform::memory;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn bytes_arrive_in_order_after_half_a_round_trip() {
+        let env = memory::env(1);
+        let links = WanLinks::new(true);
+        let (sha, fra) = (links.wrap(&env, "sha"), links.wrap(&env, "fra"));
+        let mut listener = fra.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let start = Instant::now();
+        let mut near = sha.dial(&address).await.unwrap();
+        assert_eq!(start.elapsed(), Duration::from_millis(220));
+        let (mut far, _) = listener.accept().await.unwrap();
+        let start = Instant::now();
+        near.write_all(b"one").await.unwrap();
+        near.write_all(b"two").await.unwrap();
+        let mut received = [0; 6];
+        far.read_exact(&mut received).await.unwrap();
+        assert_eq!(&received, b"onetwo");
+        assert_eq!(start.elapsed(), Duration::from_millis(110));
+        drop(near);
+        assert_eq!(far.read(&mut received).await.unwrap(), 0);
+    }
+
+    #[test]
+    fn simulated_latencies_need_global_profile() {
+        assert_eq!(profile(), TimingProfile::Global);
+        assert_eq!(one_way("iad", "fra"), Duration::from_millis(45));
+        assert_eq!(one_way("fra", "fra"), Duration::ZERO);
+    }
+}

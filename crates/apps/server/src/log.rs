@@ -1,0 +1,289 @@
+//! Diagnostic logging: writes text or JSON lines to standard error.
+//!
+//! Every line identifies its site and node, even when one process runs several nodes. At no level
+//! does a line contain text written by customers or agents. Traces are exported by `telemetry`.
+
+mod json;
+pub(crate) mod level;
+mod ring;
+
+use platform::trace::LOG_CONTEXT_TARGET;
+use tracing::{Span, Subscriber};
+use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::fmt::format::JsonFields;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::{Layer, Registry};
+
+use self::json::JsonLines;
+
+use crate::config::{Config, LogFormat};
+
+pub use level::{LogFilter, LogFilterStatus};
+pub use ring::LogRing;
+
+/// The filter for the in-memory buffer of recent lines, independent of the configured level.
+/// Libraries are limited to errors, because openraft alone would evict everything else within
+/// minutes.
+const RECENT_LOG_FILTER: &str =
+    "info,openraft=error,h2=error,hyper=error,tonic=error,tower=error,sled=error";
+
+/// The error returned when a log filter is invalid or cannot be applied.
+#[derive(Debug, thiserror::Error)]
+#[error("log.level = \"{level}\" is invalid: {reason}")]
+pub struct LogError {
+    /// The rejected filter.
+    pub level: String,
+    /// Why the filter was rejected.
+    pub reason: String,
+}
+
+impl LogError {
+    /// Formats the error as a suffix for the name of the setting that held the filter.
+    #[must_use]
+    pub fn message_suffix(&self) -> String {
+        format!("= \"{}\" is invalid: {}", self.level, self.reason)
+    }
+}
+
+/// Handles for changing the log filter and reading recent lines. Cheap to clone.
+#[derive(Clone)]
+pub struct LogHandles {
+    /// Controls the log filter.
+    pub levels: LogFilter,
+    /// The most recent lines at `info` level and above.
+    pub ring: LogRing,
+}
+
+/// The site and node names added to log lines. Both are empty if the process runs several nodes.
+#[derive(Debug, Clone, Default)]
+pub struct LogContext {
+    /// The site name.
+    pub site: String,
+    /// The node name.
+    pub node: String,
+}
+
+impl LogContext {
+    /// Takes the site and node names from `config`.
+    #[must_use]
+    pub fn from_config(config: &Config) -> Self {
+        Self {
+            site: config.site.name.clone(),
+            node: config.node_name(),
+        }
+    }
+
+    /// Returns a span that labels log lines in a process that runs several nodes. The span is
+    /// enabled at every level, so an errors-only log also identifies the node.
+    #[must_use]
+    pub fn span(&self) -> Span {
+        let Self { site, node } = self;
+        tracing::error_span!(target: LOG_CONTEXT_TARGET, parent: None, "node", site, node)
+    }
+}
+
+/// Builds a subscriber that writes to `out`, and the handles that control it at runtime. The caller
+/// installs the subscriber. `terminal` indicates whether `out` is a terminal.
+///
+/// # Errors
+/// Fails if `log.level` is invalid.
+pub fn subscriber<W>(
+    config: &Config,
+    context: LogContext,
+    terminal: bool,
+    out: W,
+) -> Result<(Box<dyn Subscriber + Send + Sync>, LogHandles), LogError>
+where
+    W: for<'w> MakeWriter<'w> + Send + Sync + 'static,
+{
+    let (filter, levels) = LogFilter::new(&config.log.level)?;
+    let ring = LogRing::default();
+    let json = match config.log.format {
+        LogFormat::Auto => !terminal,
+        LogFormat::Text => false,
+        LogFormat::Json => true,
+    };
+    let base = tracing_subscriber::fmt::layer().with_writer(out);
+    let layer = if json {
+        base.fmt_fields(JsonFields::new())
+            .event_format(JsonLines { context })
+            .boxed()
+    } else {
+        base.with_ansi(terminal).with_target(false).boxed()
+    };
+    let recent = tracing_subscriber::fmt::layer()
+        .with_writer(ring.clone())
+        .with_ansi(false)
+        .with_filter(level::parse_filter(RECENT_LOG_FILTER)?);
+    let subscriber = Registry::default()
+        .with(layer.with_filter(filter))
+        .with(recent);
+    Ok((Box::new(subscriber), LogHandles { levels, ring }))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+    use std::sync::Arc;
+
+    use parking_lot::Mutex;
+
+    use super::*;
+
+    #[derive(Clone, Default)]
+    struct MemoryWriter(Arc<Mutex<Vec<u8>>>);
+
+    impl io::Write for MemoryWriter {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.0.lock().extend_from_slice(bytes);
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    fn context(node: &str) -> LogContext {
+        LogContext {
+            site: "fra".to_owned(),
+            node: node.to_owned(),
+        }
+    }
+
+    /// Runs a closure and returns the lines that it logged, parsed as JSON.
+    fn capture_lines(
+        level: &str,
+        context: LogContext,
+        emit: impl FnOnce(),
+    ) -> Vec<serde_json::Value> {
+        let memory = MemoryWriter::default();
+        let out = memory.clone();
+        let mut config = Config::default();
+        config.log.level = level.to_owned();
+        let (subscriber, _) = subscriber(&config, context, false, move || out.clone()).unwrap();
+        tracing::subscriber::with_default(subscriber, emit);
+        let text = String::from_utf8(memory.0.lock().clone()).unwrap();
+        let lines = text.lines().map(serde_json::from_str);
+        lines.collect::<Result<_, _>>().unwrap()
+    }
+
+    #[test]
+    fn json_line_has_timestamp_message_and_context() {
+        let lines = capture_lines("info", context("fra-n1"), || {
+            tracing::info!(count = 3, what = "a \"b\"\n", "hello");
+        });
+        let [line] = &lines[..] else {
+            panic!("{lines:?}")
+        };
+        assert!(line["ts"].as_str().unwrap().ends_with('Z'), "{line}");
+        for (key, value) in [
+            ("level", "INFO"),
+            ("target", "node::log::tests"),
+            ("message", "hello"),
+            ("site", "fra"),
+            ("node", "fra-n1"),
+            ("what", "a \"b\"\n"),
+        ] {
+            assert_eq!(line[key], value, "{key}");
+        }
+        assert_eq!(line["count"], 3);
+        assert_eq!(line.as_object().unwrap().len(), 8, "{line}");
+    }
+
+    #[test]
+    fn recent_log_keeps_own_lines_and_only_library_errors() {
+        let mut config = Config::default();
+        config.log.level = "error".to_owned();
+        let (subscriber, logs) =
+            subscriber(&config, context("fra-n1"), false, std::io::sink).unwrap();
+        tracing::subscriber::with_default(subscriber, || {
+            tracing::info!(target: "raft::group", "ours is kept");
+            tracing::debug!(target: "raft::group", "below the info level");
+            for n in 0..3_000 {
+                tracing::info!(target: "openraft::engine", n, "a heartbeat");
+                tracing::warn!(target: "h2::proto", n, "a frame");
+            }
+            tracing::error!(target: "openraft::core", "it broke");
+        });
+        let (text, dropped) = logs.ring.text();
+        assert_eq!(dropped, 0);
+        let lines: Vec<&str> = text.lines().collect();
+        assert_eq!(lines.len(), 2, "{text}");
+        assert!(lines[0].contains("ours is kept") && lines[1].contains("it broke"));
+    }
+
+    #[test]
+    fn nodes_in_one_process_are_labeled_at_error_level() {
+        let lines = capture_lines("error", LogContext::default(), || {
+            for node in ["fra-n1", "fra-n2"] {
+                context(node).span().in_scope(|| tracing::error!("broken"));
+            }
+        });
+        let nodes: Vec<_> = lines.iter().map(|line| &line["node"]).collect();
+        assert_eq!(nodes, ["fra-n1", "fra-n2"]);
+        assert!(lines.iter().all(|line| line["site"] == "fra"));
+    }
+
+    #[test]
+    fn traced_request_logs_its_trace_id() {
+        let trace = platform::trace::TraceContext { id: 0xab, span: 7 };
+        let lines = capture_lines("error", context("fra-n1"), || {
+            trace.log_span().in_scope(|| tracing::error!("broken"));
+        });
+        assert_eq!(lines[0]["trace_id"], format!("{:032x}", 0xab));
+        assert_eq!(lines[0]["node"], "fra-n1");
+    }
+
+    #[test]
+    fn group_field_becomes_cell_and_reserved_keys_are_prefixed() {
+        let lines = capture_lines("raft=info,node=info", context("fra-n1"), || {
+            tracing::info!(group = "main", node = 7, level = "low", "one");
+            tracing::info!(group = "control", "other");
+        });
+        assert_eq!(lines[0]["cell"], "main");
+        assert_eq!(lines[0]["node"], "fra-n1");
+        assert_eq!(lines[0]["about_node"], 7);
+        assert_eq!(lines[0]["level"], "INFO");
+        assert_eq!(lines[0]["about_level"], "low");
+        assert_eq!(lines[1]["group"], "control");
+        assert!(lines[1].get("cell").is_none());
+    }
+
+    #[test]
+    fn invalid_level_is_rejected() {
+        let mut config = Config::default();
+        config.log.level = "loud=very=much".to_owned();
+        assert!(subscriber(&config, LogContext::default(), false, io::sink).is_err());
+    }
+
+    #[test]
+    fn filter_affects_output_but_not_recent_log() {
+        let memory = MemoryWriter::default();
+        let out = memory.clone();
+        let mut config = Config::default();
+        config.log.level = "error".to_owned();
+        let (subscriber, logs) =
+            subscriber(&config, LogContext::default(), false, move || out.clone()).unwrap();
+        tracing::subscriber::with_default(subscriber, || {
+            tracing::info!("first");
+            logs.levels.configure("debug").unwrap();
+            tracing::debug!("second");
+            logs.levels.configure("warn").unwrap();
+            tracing::info!("third");
+        });
+        let written = String::from_utf8(memory.0.lock().clone()).unwrap();
+        assert!(
+            !written.contains("first") && !written.contains("third"),
+            "{written}"
+        );
+        assert!(written.contains("second"), "{written}");
+        let (recent, dropped) = logs.ring.text();
+        assert_eq!(dropped, 0);
+        assert!(
+            recent.contains("first") && recent.contains("third"),
+            "{recent}"
+        );
+        assert!(!recent.contains("second"), "{recent}");
+    }
+}

@@ -1,0 +1,101 @@
+//! Outbound gRPC connections to services outside the cluster.
+//!
+//! Connections are opened lazily through the node's network abstraction. With TLS, the server's
+//! certificate must be signed by a trusted CA. The `telemetry` and `intake_hook` modules make the
+//! calls.
+
+mod ca_roots;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper_util::rt::TokioIo;
+use platform::{Env, Network};
+use tonic::Status;
+use tonic::transport::{Channel, ClientTlsConfig, Endpoint, Uri};
+
+use crate::error::NodeError;
+
+/// Maximum depth to which an error's source chain is followed.
+const MAX_SOURCE_DEPTH: usize = 8;
+
+/// The configuration of an external service.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ExternalService<'c> {
+    /// The configuration key for the service's address. The same key with the suffix `_ca_file`
+    /// sets its CA file.
+    pub(crate) key: &'static str,
+    /// The service's URL: `http://host:port` or `https://host:port`.
+    pub(crate) address: &'c str,
+    /// The path of a PEM file with the trusted CA certificates. If empty, the system bundle is
+    /// used.
+    pub(crate) ca_file: &'c str,
+    /// The connection timeout.
+    pub(crate) connect_timeout: Duration,
+}
+
+impl ExternalService<'_> {
+    pub(crate) fn is_encrypted(&self) -> bool {
+        self.address.starts_with("https://")
+    }
+
+    /// Builds a connector for the service.
+    ///
+    /// # Errors
+    /// Fails if the address is invalid or the CA certificates cannot be read.
+    pub(crate) async fn connector(&self, env: &Env) -> Result<ServiceConnector, NodeError> {
+        let endpoint = Endpoint::from_shared(self.address.to_owned());
+        let endpoint = endpoint.map_err(std::io::Error::other)?;
+        let endpoint = match self.is_encrypted() {
+            true => {
+                let host = endpoint.uri().host().unwrap_or_default();
+                // An IPv6 address has brackets in a URI but not in a certificate.
+                let host = host.trim_matches(['[', ']']).to_owned();
+                let tls = ClientTlsConfig::new()
+                    .domain_name(host)
+                    .ca_certificate(ca_roots::read(self, env).await?);
+                endpoint.tls_config(tls).map_err(std::io::Error::other)?
+            }
+            false => endpoint,
+        };
+        Ok(ServiceConnector {
+            endpoint: endpoint.connect_timeout(self.connect_timeout),
+            network: env.network.clone(),
+        })
+    }
+}
+
+/// Creates connections to one external service.
+pub(crate) struct ServiceConnector {
+    endpoint: Endpoint,
+    network: Arc<dyn Network>,
+}
+
+impl ServiceConnector {
+    /// Creates a new channel that connects on first use and reconnects after a failure.
+    pub(crate) fn connection(&self) -> Channel {
+        let network = self.network.clone();
+        let connector = tower::service_fn(move |uri: Uri| {
+            let network = network.clone();
+            async move {
+                // Configuration validation guarantees that the address includes a port.
+                let address = uri.authority().map_or("", |authority| authority.as_str());
+                network.dial(address).await.map(TokioIo::new)
+            }
+        });
+        self.endpoint.connect_with_connector_lazy(connector)
+    }
+}
+
+/// Returns the root cause of a failed call, which is the only useful description of a connection
+/// error. Falls back to the service's own message.
+pub(crate) fn root_cause_of(status: &Status) -> String {
+    let mut reason = status.message().to_owned();
+    let mut source = std::error::Error::source(status);
+    for _ in 0..MAX_SOURCE_DEPTH {
+        let Some(error) = source else { break };
+        reason = error.to_string();
+        source = error.source();
+    }
+    reason
+}

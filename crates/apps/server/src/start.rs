@@ -1,0 +1,465 @@
+//! Node startup: validates the configuration, binds the ports, opens the storage and starts the
+//! components.
+//!
+//! The ports, the data directory and the log are all checked before any request is served. Every
+//! startup error says what to do next. A running node stops only through `shutdown` or a fatal
+//! error reported by `failure`. The `builder` module constructs the components.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::{Health, StreamRegistry};
+use platform::real::{Production, Threads};
+use platform::{CancellationSource, Env, Listener};
+use ports::Group;
+use proto_api::v1::NodeView;
+use raft::{GroupHandle, GroupOptions, Host};
+use storage::archive::{Archive, ArchiveOptions, SledIndexes};
+use storage::{DataDir, JournalOptions, NodeIdentity, SnapshotStore, Wal, WalOptions};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::admin::{LocalNodeAdmin, ProcessHandles};
+use crate::bootstrap::check_identity;
+use crate::builder::{NodeDeps, build_node};
+use crate::cells::CellManager;
+use crate::cluster::ClusterView;
+use crate::config::{Config, ConfigError, LayeredConfig, LiveConfig, RaftConfig, ReloadResult};
+use crate::control::{ControlMachine, ControlStateWatch};
+use crate::error::NodeError;
+use crate::forward::Forwarder;
+use crate::intake_hook::IntakeHookClient;
+use crate::isolation::NetworkIsolation;
+use crate::join::{self, AdvertisedAddresses};
+use crate::listener::Server;
+use crate::readiness::ReadinessState;
+use crate::replace;
+use crate::spool::{Spool, SpoolStore};
+use crate::telemetry::Telemetry;
+
+/// Log segments smaller than this many MiB indicate a test or `dev` cluster, which also gets
+/// smaller caches.
+const SMALL_SEGMENT_MIB: u32 = 8;
+
+/// Free disk space that the audit journal must leave, in log segments. With 64 MiB segments this is
+/// 4 GiB: enough for the next snapshot of a million conversations plus the data archived between
+/// two sweeps.
+const JOURNAL_RESERVED_SEGMENTS: u64 = 64;
+
+/// A handle to a running node. Dropping the handle does not stop the node.
+#[derive(Clone)]
+pub struct Node {
+    running: Arc<RunningNode>,
+}
+
+/// The components of a running node that are needed to inspect it and shut it down.
+pub(crate) struct RunningNode {
+    pub(crate) identity: NodeIdentity,
+    pub(crate) addresses: ListenAddresses,
+    pub(crate) cluster: Arc<ClusterView>,
+    pub(crate) readiness_state: ReadinessState,
+    pub(crate) failure: watch::Sender<Option<Arc<NodeError>>>,
+    pub(crate) health: Health,
+    pub(crate) api: Server,
+    pub(crate) peer: Server,
+    /// The admin HTTP server. It runs until shutdown completes, so that shutdown can be monitored.
+    pub(crate) admin: Option<Server>,
+    pub(crate) streams: StreamRegistry,
+    pub(crate) control: GroupHandle<ControlMachine>,
+    pub(crate) cells: CellManager,
+    pub(crate) host: Host,
+    pub(crate) wal: Wal,
+    pub(crate) stop: CancellationSource,
+    pub(crate) forwarder: Forwarder,
+    #[cfg(test)]
+    pub(crate) telemetry: Telemetry,
+    pub(crate) node_admin: LocalNodeAdmin,
+    pub(crate) spool: Spool,
+    pub(crate) live: LiveConfig,
+    /// Holds the data directory lock until shutdown completes.
+    pub(crate) data: parking_lot::Mutex<Option<DataDir>>,
+}
+
+/// The addresses on which a node listens.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ListenAddresses {
+    /// The address of the client API.
+    pub api: SocketAddr,
+    /// The address for traffic between nodes.
+    pub peer: SocketAddr,
+    /// The address of the admin HTTP server, if it is enabled.
+    pub admin: Option<SocketAddr>,
+}
+
+impl Node {
+    /// Returns the bound addresses, including any ports assigned by the operating system.
+    #[must_use]
+    pub fn addresses(&self) -> ListenAddresses {
+        self.running.addresses
+    }
+
+    /// Returns the node's identity: its cluster, ID, name and site.
+    #[must_use]
+    pub fn identity(&self) -> &NodeIdentity {
+        &self.running.identity
+    }
+
+    /// Returns a watch on whether the node accepts client requests. It first becomes true after
+    /// leaders are elected, and becomes false when the node drains.
+    #[must_use]
+    pub fn ready(&self) -> watch::Receiver<bool> {
+        self.running.readiness_state.is_ready.subscribe()
+    }
+
+    /// Returns a watch on the local control state.
+    pub(crate) fn control(&self) -> ControlStateWatch {
+        self.running.cluster.watch_control()
+    }
+
+    /// Returns true if this node believes that it leads at least one cell.
+    #[must_use]
+    pub fn leads_a_cell(&self) -> bool {
+        let cells = self.running.cells.all();
+        cells
+            .iter()
+            .any(|cell| cell.group.leadership().borrow().is_self)
+    }
+
+    /// Returns an inspector for this node's replicas, for harnesses that run several nodes in one
+    /// process and check invariants.
+    #[must_use]
+    pub fn inspector(&self) -> crate::introspect::NodeInspector {
+        crate::introspect::NodeInspector::new(self.running.clone())
+    }
+
+    /// Returns the manager of this node's cell replicas.
+    #[cfg(test)]
+    pub(crate) fn cells(&self) -> &crate::cells::CellManager {
+        &self.running.cells
+    }
+
+    /// Waits until the node fails fatally and returns the error.
+    pub async fn failure(&self) -> Arc<NodeError> {
+        let mut failure = self.running.failure.subscribe();
+        match failure
+            .wait_for(Option::is_some)
+            .await
+            .map(|failure| failure.clone())
+        {
+            Ok(Some(error)) => error,
+            _ => std::future::pending().await,
+        }
+    }
+
+    /// Reloads the configuration on behalf of `by` and applies the keys that can change at runtime.
+    /// Logs which changes were applied and which require a restart.
+    ///
+    /// # Errors
+    /// Returns all validation errors if the configuration is invalid. In that case nothing is
+    /// changed.
+    pub fn reload(&self, by: &str) -> Result<ReloadResult, Vec<ConfigError>> {
+        self.running.node_admin.reload(by)
+    }
+
+    /// Shuts the node down gracefully. Returns within `drain.deadline_ms` plus one second. Later
+    /// calls return immediately.
+    pub async fn shutdown(&self) {
+        let deadline_ms = self.running.live.subscribe().borrow().drain.deadline_ms;
+        let deadline = Duration::from_millis(deadline_ms);
+        self.running.drain(deadline).await;
+    }
+
+    #[cfg(test)]
+    pub(crate) fn wal(&self) -> &Wal {
+        &self.running.wal
+    }
+
+    #[cfg(test)]
+    pub(crate) fn telemetry(&self) -> &Telemetry {
+        &self.running.telemetry
+    }
+
+    /// Stops the node immediately without notifying clients or peers, to simulate a crash in tests.
+    pub async fn kill(&self) {
+        self.running.api.abort();
+        self.running.close().await;
+    }
+}
+
+/// Creates the production environment, for a process that runs nodes on this machine or reads their
+/// data directories.
+///
+/// # Errors
+/// Fails if the operating system cannot create the threads.
+pub fn production(threads: Threads) -> std::io::Result<Production> {
+    Env::production(threads, Arc::new(SledIndexes))
+}
+
+/// Listeners that are bound but not yet serving.
+pub(crate) struct BoundListeners {
+    pub(crate) api: Box<dyn Listener>,
+    pub(crate) peer: Box<dyn Listener>,
+    pub(crate) admin: Option<Box<dyn Listener>>,
+    pub(crate) addresses: ListenAddresses,
+    pub(crate) advertised: AdvertisedAddresses,
+}
+
+/// The opened contents of the data directory.
+pub(crate) struct NodeStorage {
+    pub(crate) dir: PathBuf,
+    pub(crate) data: DataDir,
+    pub(crate) identity: NodeIdentity,
+    pub(crate) seeds: Vec<NodeView>,
+    pub(crate) wal: Wal,
+    pub(crate) snapshots: SnapshotStore,
+    pub(crate) archive: Archive,
+    pub(crate) spool_store: Arc<SpoolStore>,
+    pub(crate) archive_options: ArchiveOptions,
+    pub(crate) group_options: GroupOptions,
+}
+
+/// Starts a node. If the data directory does not belong to a cluster yet, the node first joins one
+/// through `cluster.join`.
+///
+/// # Errors
+/// See [`NodeError`]. No tasks are left running after an error.
+pub async fn run(config: Config, env: Env) -> Result<Node, NodeError> {
+    run_in_process(
+        LayeredConfig::from_program(config),
+        env,
+        ProcessHandles::default(),
+    )
+    .await
+}
+
+/// Starts a node like [`run`], and also lets operators change the log filter and reload the
+/// configuration at runtime.
+///
+/// # Errors
+/// See [`NodeError`]. No tasks are left running after an error.
+pub async fn run_in_process(
+    layered: LayeredConfig,
+    env: Env,
+    process: ProcessHandles,
+) -> Result<Node, NodeError> {
+    let archive = archive_options(&layered.config);
+    run_with_archive_options(layered, env, process, archive).await
+}
+
+/// Starts a node with explicit archive limits. The configuration can express them only in days and
+/// whole GiB.
+pub(crate) async fn run_with_archive_options(
+    layered: LayeredConfig,
+    env: Env,
+    process: ProcessHandles,
+    archive: ArchiveOptions,
+) -> Result<Node, NodeError> {
+    let config = layered.config.clone();
+    let problems = config.problems();
+    if !problems.is_empty() {
+        return Err(NodeError::Config(problems));
+    }
+    let stop = CancellationSource::new();
+    let isolation = NetworkIsolation::new(&env);
+    let env = isolation.wrap_env(env);
+    let deps = NodeDeps {
+        hook: IntakeHookClient::new(&config.intake, &env).await?,
+        live: LiveConfig::new(layered, process.settings),
+        logs: process.logs,
+        started: Instant::now(),
+        isolation,
+    };
+    let (telemetry, env) = Telemetry::start(&config, env, stop.token()).await?;
+    let started = start((&config, &env), archive, telemetry, deps, stop.clone()).await;
+    if started.is_err() {
+        stop.cancel();
+    }
+    started
+}
+
+async fn start(
+    (config, env): (&Config, &Env),
+    archive: ArchiveOptions,
+    telemetry: Telemetry,
+    deps: NodeDeps,
+    stop: CancellationSource,
+) -> Result<Node, NodeError> {
+    let listeners = bind(config, env).await?;
+    let storage = open(config, env, &listeners.advertised, archive).await?;
+    let dir = storage.dir.clone();
+    let running = build_node((config, env), (listeners, storage), telemetry, deps, stop).await?;
+    replace::spawn_tasks(env, dir, &running);
+    Ok(Node { running })
+}
+
+async fn bind(config: &Config, env: &Env) -> Result<BoundListeners, NodeError> {
+    let listen = |key, address| async move {
+        let listened = env.network.listen(address).await;
+        let listener = listened.map_err(|source| NodeError::Listen {
+            key,
+            address,
+            source,
+        })?;
+        let address = listener.local_addr()?;
+        Ok::<_, NodeError>((listener, address))
+    };
+    let (api, api_address) = listen("listen.api", config.listen.api).await?;
+    let (peer, peer_address) = listen("listen.peer", config.listen.peer).await?;
+    let admin = match config.listen.admin() {
+        Ok(Some(address)) => Some(listen("listen.admin", address).await?),
+        // An invalid address was already rejected by configuration validation.
+        Ok(None) | Err(_) => None,
+    };
+    let (admin, admin_address) = admin.unzip();
+    let or_bound = |set: &str, own: SocketAddr| {
+        if set.is_empty() {
+            own.to_string()
+        } else {
+            set.to_owned()
+        }
+    };
+    let advertised = AdvertisedAddresses {
+        api: or_bound(&config.listen.advertise_api, api_address),
+        peer: or_bound(&config.listen.advertise_peer, peer_address),
+    };
+    let listened = [
+        ("listen.api", Some(api_address)),
+        ("listen.peer", Some(peer_address)),
+        ("listen.admin", admin_address),
+    ];
+    for (key, address) in listened {
+        if let Some(address) = address
+            && !address.ip().is_loopback()
+        {
+            tracing::warn!(key, %address, "UNAUTHENTICATED PORT IS REACHABLE FROM OTHER MACHINES: anyone who can connect to it \
+             has full access");
+        }
+    }
+    Ok(BoundListeners {
+        api,
+        peer,
+        addresses: ListenAddresses {
+            api: api_address,
+            peer: peer_address,
+            admin: admin_address,
+        },
+        admin,
+        advertised,
+    })
+}
+
+async fn open(
+    config: &Config,
+    env: &Env,
+    advertised: &AdvertisedAddresses,
+    archive_options: ArchiveOptions,
+) -> Result<NodeStorage, NodeError> {
+    let dir = PathBuf::from(&config.node.data_dir);
+    let mut data = DataDir::open(env, &dir).await?;
+    let mut seeds = Vec::new();
+    let mut identity = match data.identity().cloned() {
+        Some(identity) => {
+            join::check_same_cluster(config, env, &identity).await?;
+            identity
+        }
+        None if config.cluster.join.is_empty() => {
+            return Err(NodeError::NoCluster {
+                dir: config.node.data_dir.clone(),
+            });
+        }
+        None => {
+            let (identity, members) = join::join(config, env, &dir, advertised).await?;
+            data.claim(identity.clone()).await?;
+            seeds = members;
+            identity
+        }
+    };
+    check_identity(config, &identity)?;
+    replace::move_former_data_aside(env, &data).await?;
+    let (wal, snapshots) = match open_log_and_snapshots(config, env, &data).await {
+        Err(damage) if config.node.replace_damaged && replace::is_corruption(&damage) => {
+            let context = (config, env);
+            let joined =
+                replace::rejoin_with_new_id(context, &mut data, identity, advertised, damage)
+                    .await?;
+            (identity, seeds) = joined;
+            open_log_and_snapshots(config, env, &data).await?
+        }
+        opened => opened?,
+    };
+    let archive = crate::archive::open(env, &dir, archive_options).await?;
+    let spool_store = Arc::new(SpoolStore::open(env, &dir).await?);
+    Ok(NodeStorage {
+        dir,
+        data,
+        identity,
+        seeds,
+        wal,
+        snapshots,
+        archive,
+        spool_store,
+        archive_options,
+        group_options: group_options(&config.raft),
+    })
+}
+
+/// Opens the write-ahead log and the snapshot store. If `node.replace_damaged` is set, also
+/// verifies every snapshot before any replica starts.
+async fn open_log_and_snapshots(
+    config: &Config,
+    env: &Env,
+    data: &DataDir,
+) -> Result<(Wal, SnapshotStore), NodeError> {
+    let snapshots = SnapshotStore::open(env, &data.snapshot_dir()).await?;
+    if config.node.replace_damaged {
+        snapshots.verify_all().await?;
+    }
+    let (wal, notices) = Wal::open(env, &data.log_dir(), wal_options(config)).await?;
+    // A truncated torn write is normal after a crash. It is logged but needs no operator action.
+    for notice in &notices {
+        tracing::warn!(
+            at_node = config.node_name(),
+            %notice,
+            "repaired the write-ahead log at startup"
+        );
+    }
+    Ok((wal, snapshots))
+}
+
+fn group_options(config: &RaftConfig) -> GroupOptions {
+    GroupOptions {
+        snapshot_log_bytes: u64::from(config.snapshot_threshold_mib) << 20,
+        trailing_entries: u64::from(config.trailing_entries),
+        ..GroupOptions::default()
+    }
+}
+
+/// Returns the archive's retention limits from the configuration.
+pub(crate) fn archive_options(config: &Config) -> ArchiveOptions {
+    ArchiveOptions {
+        archive_days: config.storage.archive_retention_days,
+        archive_max_bytes: u64::from(config.storage.archive_max_gib) << 30,
+        ..ArchiveOptions::default()
+    }
+}
+
+pub(crate) fn wal_options(config: &Config) -> WalOptions {
+    let mib = config.limits.log_segment_mib;
+    let base = if mib < SMALL_SEGMENT_MIB {
+        WalOptions::small()
+    } else {
+        WalOptions::default()
+    };
+    let segment_bytes = config.limits.log_segment_bytes();
+    WalOptions {
+        segment_bytes,
+        journal: Some(JournalOptions {
+            days: config.storage.journal_retention_days,
+            max_bytes: u64::from(config.storage.journal_max_gib) << 30,
+            free_bytes_min: JOURNAL_RESERVED_SEGMENTS * segment_bytes,
+        }),
+        ..base
+    }
+}

@@ -1,0 +1,325 @@
+//! Tests for fault tolerance calculations and status diagnostics.
+
+use proto_api::v1::{
+    ArchiveView, GetStatusResponse, GroupView, Health, MemberView, NodeView, RealtimeStats,
+    SiteState, SiteView, VoterSet,
+};
+
+use super::diagnostics::diagnose;
+use super::fault_tolerance::{FaultTolerance, Voter, fault_tolerance};
+
+fn voters(of: &[(&str, bool)]) -> Vec<Voter> {
+    of.iter()
+        .map(|(site, alive)| Voter {
+            site: (*site).to_owned(),
+            alive: *alive,
+        })
+        .collect()
+}
+
+fn outcome(nodes: u32, sites: u32, has_quorum: bool) -> FaultTolerance {
+    FaultTolerance {
+        nodes,
+        sites,
+        has_quorum,
+    }
+}
+
+#[test]
+fn three_voters_at_three_sites_survive_one_node_and_one_site() {
+    let all = [("sha", true), ("fra", true), ("iad", true)];
+    assert_eq!(fault_tolerance(&voters(&all)), outcome(1, 1, true));
+    let one_lost = [("sha", true), ("fra", false), ("iad", true)];
+    assert_eq!(fault_tolerance(&voters(&one_lost)), outcome(0, 0, true));
+    let two_lost = [("sha", true), ("fra", false), ("iad", false)];
+    assert_eq!(fault_tolerance(&voters(&two_lost)), outcome(0, 0, false));
+}
+
+#[test]
+fn five_voters_at_three_sites_survive_two_nodes_but_one_site() {
+    let all = [
+        ("sha", true),
+        ("sha", true),
+        ("fra", true),
+        ("fra", true),
+        ("iad", true),
+    ];
+    assert_eq!(fault_tolerance(&voters(&all)), outcome(2, 1, true));
+    let far_lost = [
+        ("sha", true),
+        ("sha", true),
+        ("fra", true),
+        ("fra", true),
+        ("iad", false),
+    ];
+    assert_eq!(fault_tolerance(&voters(&far_lost)), outcome(1, 0, true));
+}
+
+#[test]
+fn joint_consensus_tolerates_the_minimum_of_both_voter_sets() {
+    let all = ["sha-n1", "fra-n1", "iad-n1", "sha-n2", "fra-n2"];
+    let set = |names: &[&str]| VoterSet {
+        nodes: names.iter().map(ToString::to_string).collect(),
+    };
+    let mut status = three_node_status([true; 3]);
+    status
+        .nodes
+        .extend([node("sha-n2", true), node("fra-n2", true)]);
+    status.groups[1] = group("main", "sha-n1", &all);
+    let mut tolerance = |changing| {
+        status.groups[1].joint_voters = changing;
+        diagnose(&mut status);
+        let main = &status.groups[1];
+        (main.tolerated_node_failures, main.tolerated_site_failures)
+    };
+    assert_eq!(tolerance(Vec::new()), (2, 1));
+    assert_eq!(tolerance(vec![set(&THREE), set(&all)]), (1, 1));
+}
+
+#[test]
+fn five_sites_survive_two() {
+    let all = [
+        ("a", true),
+        ("b", true),
+        ("c", true),
+        ("d", true),
+        ("e", true),
+    ];
+    assert_eq!(fault_tolerance(&voters(&all)), outcome(2, 2, true));
+}
+
+#[test]
+fn one_or_zero_voters_tolerate_no_failures() {
+    assert_eq!(
+        fault_tolerance(&voters(&[("sha", true)])),
+        outcome(0, 0, true)
+    );
+    assert_eq!(fault_tolerance(&[]), outcome(0, 0, false));
+}
+
+fn node(name: &str, reachable: bool) -> NodeView {
+    let site = name.split('-').next().unwrap_or_default().to_owned();
+    let peer_address = "127.0.0.1:7401".to_owned();
+    NodeView {
+        node: name.to_owned(),
+        site,
+        reachable,
+        peer_address,
+        ..NodeView::default()
+    }
+}
+
+fn group(name: &str, leader: &str, members: &[&str]) -> GroupView {
+    let member = |name: &&str| MemberView {
+        halted: None,
+        node: (*name).to_owned(),
+        voter: true,
+        lag: None,
+        reachable: true,
+    };
+    GroupView {
+        group: name.to_owned(),
+        leader: leader.to_owned(),
+        members: members.iter().map(member).collect(),
+        ..GroupView::default()
+    }
+}
+
+const THREE: [&str; 3] = ["sha-n1", "fra-n1", "iad-n1"];
+
+fn three_node_status(reachable: [bool; 3]) -> GetStatusResponse {
+    let nodes = THREE
+        .iter()
+        .zip(reachable)
+        .map(|(name, reachable)| node(name, reachable))
+        .collect();
+    let groups = vec![
+        group("control", "sha-n1", &THREE),
+        group("main", "sha-n1", &THREE),
+    ];
+    GetStatusResponse {
+        nodes,
+        groups,
+        routing_config_version: 1,
+        ..GetStatusResponse::default()
+    }
+}
+
+#[test]
+fn healthy_cluster_has_no_problems_or_suggestions() {
+    let mut status = three_node_status([true; 3]);
+    diagnose(&mut status);
+    assert_eq!(status.health(), Health::Ok);
+    assert_eq!(status.problems, Vec::<String>::new());
+    assert_eq!(status.next_steps, Vec::<String>::new());
+    assert_eq!(
+        (
+            status.groups[1].tolerated_node_failures,
+            status.groups[1].tolerated_site_failures
+        ),
+        (1, 1)
+    );
+}
+
+#[test]
+fn one_lost_node_degrades_the_cluster_and_two_take_it_down() {
+    let mut status = three_node_status([true, false, true]);
+    diagnose(&mut status);
+    assert_eq!(status.health(), Health::Degraded);
+    assert_eq!(status.problems[0], "node fra-n1 at site fra is unreachable");
+    assert_eq!(
+        status.problems[2],
+        "group main would lose its quorum if one more site failed"
+    );
+    let mut status = three_node_status([true, false, false]);
+    diagnose(&mut status);
+    assert_eq!(status.health(), Health::Down);
+    assert!(
+        status
+            .problems
+            .contains(&"group main has lost its quorum and cannot commit writes".to_owned())
+    );
+}
+
+#[test]
+fn two_site_cluster_is_reported_with_a_join_suggestion() {
+    let mut status = GetStatusResponse {
+        nodes: vec![node("sha-n1", true), node("fra-n1", true)],
+        groups: vec![group("control", "sha-n1", &["sha-n1"])],
+        routing_config_version: 1,
+        ..GetStatusResponse::default()
+    };
+    diagnose(&mut status);
+    assert_eq!(
+        status.problems,
+        ["the cluster has only two sites (sha, fra) and cannot survive the loss of either; add a third site".to_owned()]
+            .map(|sentence| sentence.replace("sha, fra", "fra, sha"))
+    );
+    assert!(
+        status.next_steps[0].starts_with("antiphon join 127.0.0.1:7401 "),
+        "{:?}",
+        status.next_steps
+    );
+}
+
+#[test]
+fn clock_skew_over_500_ms_is_reported() {
+    let mut status = three_node_status([true; 3]);
+    status.nodes[2].clock_offset_ms = -501;
+    diagnose(&mut status);
+    assert_eq!(
+        status.problems,
+        [
+            "the wall clock of node iad-n1 differs from the reporting node's by -501 ms; check time \
+         synchronization (NTP)"
+        ]
+    );
+}
+
+fn problems_with(change: impl FnOnce(&mut GetStatusResponse)) -> Vec<String> {
+    let mut status = three_node_status([true; 3]);
+    change(&mut status);
+    diagnose(&mut status);
+    status.problems
+}
+
+#[test]
+fn archive_backlog_is_reported_before_new_conversations_are_refused() {
+    let quiet = problems_with(|status| {
+        status.groups[1].archive_backlog = 7_999;
+        status.groups[1].archive_backlog_bytes = 53_687_091;
+    });
+    assert_eq!(quiet, Vec::<String>::new());
+    let many = problems_with(|status| status.groups[1].archive_backlog = 8_000);
+    assert_eq!(
+        many,
+        [
+            "archive backlog: 8000 ended conversations in cell main (0 MiB) are waiting to be \
+             archived; new conversations are refused at 10000 conversations or 64 MiB"
+        ]
+    );
+    let large = problems_with(|status| status.groups[1].archive_backlog_bytes = 53_687_092);
+    assert!(large[0].contains("(51 MiB) are waiting"), "{large:?}");
+}
+
+#[test]
+fn conversations_lost_from_every_archive_are_reported_once() {
+    let lost = |named: &[&str], lost_count| {
+        let named = named.iter().map(ToString::to_string).collect::<Vec<_>>();
+        problems_with(|status| {
+            for node in &mut status.nodes[..2] {
+                node.archive = Some(ArchiveView {
+                    lost: named.clone(),
+                    lost_count,
+                    ..ArchiveView::default()
+                });
+            }
+        })
+    };
+    assert_eq!(lost(&[], 0), Vec::<String>::new());
+    let one = lost(&["c1-7"], 1);
+    assert_eq!(one.len(), 1);
+    let expected = "1 archived conversation is lost (corrupt in every node's archive): c1-7; ";
+    assert!(one[0].starts_with(expected), "{one:?}");
+    let many = lost(&["c1-7", "c1-9"], 5);
+    assert!(many[0].contains(": c1-7, c1-9 and 3 more; "), "{many:?}");
+}
+
+#[test]
+fn archive_over_its_size_limit_is_reported_for_that_node() {
+    let over = problems_with(|status| {
+        status.nodes[1].archive = Some(ArchiveView {
+            max_gib: 2,
+            over_limit_bytes: 3 << 29,
+            ..ArchiveView::default()
+        });
+    });
+    assert_eq!(over.len(), 1);
+    let expected =
+        "the archive of node fra-n1 is 1.5 GiB over its 2 GiB limit because the newest day of data";
+    assert!(over[0].starts_with(expected), "{over:?}");
+}
+
+#[test]
+fn site_replacement_is_suggested_only_while_the_site_is_unreachable() {
+    let expected = |is_back| {
+        let mut status = three_node_status([true, is_back, true]);
+        let mut fra = SiteView {
+            site: "fra".to_owned(),
+            ..SiteView::default()
+        };
+        fra.set_state(SiteState::Down);
+        status.stats = Some(RealtimeStats {
+            sites: vec![fra],
+            ..RealtimeStats::default()
+        });
+        diagnose(&mut status);
+        let mut next = status.next_steps.into_iter();
+        next.any(|line| line.starts_with("antiphon site replace fra "))
+    };
+    assert_eq!([false, true].map(expected), [true, false]);
+}
+
+#[test]
+fn abandoning_a_cell_without_quorum_is_suggested_while_other_groups_work() {
+    let five = ["sha-n1", "fra-n1", "iad-n1", "gru-n1", "mex-n1"];
+    let lost = ["iad-n1", "gru-n1"];
+    let nodes = five.iter().map(|name| node(name, !lost.contains(name)));
+    let mut status = GetStatusResponse {
+        nodes: nodes.collect(),
+        groups: vec![
+            group("control", "sha-n1", &five),
+            group("gru-c1", "", &["gru-n1", "iad-n1", "sha-n1"]),
+            group("sha-c1", "sha-n1", &THREE),
+        ],
+        routing_config_version: 1,
+        ..GetStatusResponse::default()
+    };
+    diagnose(&mut status);
+    let wanted = "antiphon cell abandon gru-c1 --accept-data-loss ";
+    let named = status
+        .next_steps
+        .iter()
+        .filter(|line| line.starts_with(wanted));
+    assert_eq!(named.count(), 1, "{:?}", status.next_steps);
+}

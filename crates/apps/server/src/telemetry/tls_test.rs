@@ -1,0 +1,206 @@
+//! Tests trace export over TLS.
+//!
+//! The collector's certificate and the CAs are in `certificates`. They were generated once with
+//! openssl and are valid from 2020 to 2120. Their keys are test data, not secrets.
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::TraceServiceServer;
+use platform::trace::SpanKind;
+use platform::{BoxConn, CancellationSource, CreateMode, DiskQueue, OpenFileOptions, memory};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tonic::transport::server::Connected;
+use tonic::transport::{Identity, Server, ServerTlsConfig};
+
+use super::telemetry_test::{Collector, WAIT};
+use super::*;
+use crate::log::{LogContext, LogHandles, subscriber};
+
+const CA: &[u8] = include_bytes!("certificates/ca.pem");
+const OTHER_CA: &[u8] = include_bytes!("certificates/other-ca.pem");
+const CERTIFICATE: &[u8] = include_bytes!("certificates/collector.pem");
+const KEY: &[u8] = include_bytes!("certificates/collector.key");
+const CA_FILE: &str = "/etc/antiphon/ca.pem";
+const ADDRESS: &str = "127.0.0.1:4317";
+
+/// Wraps an accepted connection for tonic's server.
+struct AcceptedConn(BoxConn);
+
+impl Connected for AcceptedConn {
+    type ConnectInfo = ();
+
+    fn connect_info(&self) {}
+}
+
+impl AsyncRead for AcceptedConn {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_read(context, into)
+    }
+}
+
+impl AsyncWrite for AcceptedConn {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(context)
+    }
+}
+
+/// Starts a TLS-only collector on the network of `env`.
+async fn start_collector(env: &Env) -> Collector {
+    let collector = Collector::default();
+    let listener = env.network.listen(ADDRESS.parse().unwrap()).await;
+    let accepted = futures::stream::unfold(listener.unwrap(), |mut listener| async move {
+        let accepted = listener.accept().await;
+        Some((
+            accepted.map(|(connection, _)| AcceptedConn(connection)),
+            listener,
+        ))
+    });
+    let tls = ServerTlsConfig::new().identity(Identity::from_pem(CERTIFICATE, KEY));
+    let serving = Server::builder()
+        .tls_config(tls)
+        .unwrap()
+        .add_service(TraceServiceServer::new(collector.clone()))
+        .serve_with_incoming(accepted);
+    let serving = async move { serving.await.unwrap() };
+    env.edge.spawn("collector with TLS", serving).detach();
+    collector
+}
+
+async fn write_ca_file(env: &Env, content: &[u8]) {
+    let open = OpenFileOptions {
+        create: CreateMode::New,
+        queue: DiskQueue::Bulk,
+    };
+    let path = std::path::Path::new(CA_FILE);
+    let dir = path.parent().unwrap();
+    env.disk.create_dir_all(dir).await.unwrap();
+    let file = env.disk.open(path, open).await.unwrap();
+    file.write_at(0, Bytes::copy_from_slice(content))
+        .await
+        .unwrap();
+}
+
+fn config() -> Config {
+    let mut config = Config::default();
+    config.site.name = "fra".to_owned();
+    config.telemetry.otlp = format!("https://{ADDRESS}");
+    config.telemetry.otlp_ca_file = CA_FILE.to_owned();
+    config.telemetry.sample_ratio = 1.0.try_into().unwrap();
+    assert_eq!(config.problems(), []);
+    config
+}
+
+/// Starts capturing this thread's log output.
+fn capture_logs() -> (LogHandles, tracing::subscriber::DefaultGuard) {
+    let config = Config::default();
+    let (subscriber, logs) = subscriber(&config, LogContext::default(), false, io::sink).unwrap();
+    (logs, tracing::subscriber::set_default(subscriber))
+}
+
+/// Creates a span and waits until it is exported or dropped. Returns the (sent, dropped) counts.
+async fn export_one_span(telemetry: &Telemetry, env: &Env) -> (u64, u64) {
+    let before = telemetry.counts();
+    drop(env.tracer.start_span(None, "work", SpanKind::Server));
+    let counted = async {
+        while telemetry.counts() == before {
+            sleep(BATCH_WAIT).await;
+        }
+    };
+    timeout(WAIT, counted)
+        .await
+        .expect("the exporter attempts an export");
+    telemetry.counts()
+}
+
+#[tokio::test(start_paused = true)]
+async fn collector_signed_by_configured_ca_receives_spans() {
+    let env = memory::env(71);
+    let collector = start_collector(&env).await;
+    write_ca_file(&env, CA).await;
+    let (logs, _guard) = capture_logs();
+    let stop = CancellationSource::new();
+    let started = Telemetry::start(&config(), env, stop.token()).await;
+    let (telemetry, env) = started.unwrap();
+    assert_eq!(
+        export_one_span(&telemetry, &env).await,
+        (1, 0),
+        "{}",
+        logs.ring.text().0
+    );
+    assert_eq!(collector.names(), ["work"]);
+    stop.cancel();
+}
+
+#[tokio::test(start_paused = true)]
+async fn untrusted_collector_is_logged_once_with_advice() {
+    let env = memory::env(72);
+    let collector = start_collector(&env).await;
+    write_ca_file(&env, OTHER_CA).await;
+    let (logs, _guard) = capture_logs();
+    let stop = CancellationSource::new();
+    let started = Telemetry::start(&config(), env, stop.token()).await;
+    let (telemetry, env) = started.unwrap();
+    for dropped in 1..=3 {
+        assert_eq!(export_one_span(&telemetry, &env).await, (0, dropped));
+    }
+    assert_eq!(collector.names(), Vec::<String>::new());
+    let (output, _) = logs.ring.text();
+    let warnings = output
+        .lines()
+        .filter(|line| line.contains("trace export failed"));
+    let warnings: Vec<&str> = warnings.collect();
+    assert_eq!(warnings.len(), 1, "{output}");
+    assert!(warnings[0].contains("certificate"), "{output}");
+    assert!(warnings[0].contains("UnknownIssuer"), "{output}");
+    assert!(warnings[0].contains("telemetry.otlp_ca_file"), "{output}");
+    stop.cancel();
+}
+
+#[tokio::test(start_paused = true)]
+async fn unreadable_ca_file_fails_startup() {
+    for (file, expected) in [
+        (None, "file not found"),
+        (Some("none"), "no PEM certificate"),
+    ] {
+        for ca_file in ["", CA_FILE] {
+            let env = memory::env(73);
+            let mut config = config();
+            config.telemetry.otlp_ca_file = ca_file.to_owned();
+            if let Some(content) = file {
+                write_ca_file(&env, content.as_bytes()).await;
+            }
+            let started = Telemetry::start(&config, env, CancellationSource::new().token()).await;
+            let refused = started
+                .map(drop)
+                .expect_err("startup must fail without a usable CA");
+            let output = refused.to_string();
+            assert!(output.contains("telemetry.otlp_ca_file"), "{output}");
+            match ca_file.is_empty() {
+                true => assert!(output.contains("ca-certificates.crt"), "{output}"),
+                false => assert!(
+                    output.contains(CA_FILE) && output.contains(expected),
+                    "{output}"
+                ),
+            }
+        }
+    }
+}

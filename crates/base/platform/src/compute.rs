@@ -1,0 +1,134 @@
+//! A thread pool for CPU-bound work, separate from the async executors.
+//!
+//! At most [`QUEUED_JOBS_MAX`] jobs are queued. If a job panics, the panic resumes in the task that
+//! awaits it. Jobs should not wait for disks, peers or timers.
+
+use std::future::Future;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::{Arc, mpsc};
+use std::{io, thread};
+
+use parking_lot::Mutex;
+use tokio::sync::{Semaphore, oneshot};
+
+/// Maximum number of queued or running jobs per pool, enough for one snapshot and tens of small
+/// jobs. Callers wait when the pool is full.
+const QUEUED_JOBS_MAX: usize = 64;
+
+type Job = Box<dyn FnOnce() + Send>;
+
+/// Runs long computations without blocking an async executor. Cheap to clone.
+#[derive(Clone)]
+pub struct Compute {
+    pool: Option<Arc<Pool>>,
+}
+
+struct Pool {
+    jobs: mpsc::SyncSender<Job>,
+    capacity: Arc<Semaphore>,
+}
+
+impl Compute {
+    /// Starts a pool of `threads` threads (at least one). They exit when the last clone is dropped.
+    #[allow(clippy::disallowed_methods, reason = "the pool owns its threads")]
+    pub fn threads(threads: usize) -> io::Result<Self> {
+        let (jobs, queue) = mpsc::sync_channel::<Job>(QUEUED_JOBS_MAX);
+        let queue = Arc::new(Mutex::new(queue));
+        for number in 0..threads.max(1) {
+            let queue = queue.clone();
+            thread::Builder::new()
+                .name(format!("compute-{number}"))
+                .spawn(move || worker_loop(&queue))?;
+        }
+        let capacity = Arc::new(Semaphore::new(QUEUED_JOBS_MAX));
+        Ok(Self {
+            pool: Some(Arc::new(Pool { jobs, capacity })),
+        })
+    }
+
+    /// Creates a `Compute` that runs each job in the awaiting task. Used by tests and the
+    /// simulation, which must control every thread.
+    pub fn inline() -> Self {
+        Self { pool: None }
+    }
+
+    /// Runs `job` and returns its result. If the job panics, the panic resumes in the caller. Once
+    /// queued, a job runs even if its future is dropped.
+    pub fn run<T, F>(&self, job: F) -> impl Future<Output = T> + Send + 'static
+    where
+        T: Send + 'static,
+        F: FnOnce() -> T + Send + 'static,
+    {
+        let pool = self.pool.clone();
+        async move {
+            match pool {
+                None => job(),
+                Some(pool) => pool.run(job).await,
+            }
+        }
+    }
+}
+
+impl Pool {
+    async fn run<T, F>(&self, job: F) -> T
+    where
+        T: Send + 'static,
+        F: FnOnce() -> T + Send + 'static,
+    {
+        let capacity = self
+            .capacity
+            .clone()
+            .acquire_owned()
+            .await
+            .expect("the semaphore is never closed");
+        let (reply, result) = oneshot::channel();
+        let guarded = Box::new(move || {
+            // If the caller has stopped waiting, the result is dropped.
+            let _ = reply.send(catch_unwind(AssertUnwindSafe(job)));
+            drop(capacity);
+        });
+        // This never blocks, because the semaphore admits no more jobs than the channel can hold.
+        self.jobs
+            .send(guarded)
+            .expect("worker threads live as long as the pool");
+        match result
+            .await
+            .expect("a job always sends a result, even if it panics")
+        {
+            Ok(value) => value,
+            Err(panic) => resume_unwind(panic),
+        }
+    }
+}
+
+fn worker_loop(queue: &Mutex<mpsc::Receiver<Job>>) {
+    loop {
+        // Blocking while holding the lock is intentional: one idle thread waits on the queue and
+        // the others wait on the lock.
+        let job = queue.lock().recv();
+        match job {
+            Ok(job) => job(),
+            Err(mpsc::RecvError) => return,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn pool_and_inline_compute_return_the_same_result() {
+        assert_eq!(Compute::inline().run(|| 6 * 7).await, 42);
+        assert_eq!(Compute::threads(2).unwrap().run(|| 6 * 7).await, 42);
+    }
+
+    #[tokio::test]
+    async fn pool_survives_a_panicking_job() {
+        let compute = Compute::threads(1).unwrap();
+        let job = AssertUnwindSafe(compute.run(|| panic!("bad job")));
+        let ended: Result<(), _> = futures::FutureExt::catch_unwind(job).await;
+        assert!(ended.is_err());
+        assert_eq!(compute.run(|| 1).await, 1);
+    }
+}

@@ -1,0 +1,83 @@
+//! A node's interface to the platform: clock, randomness, tasks, network and disk.
+//!
+//! A node reaches the outside world only through an [`Env`], so the same code runs in production,
+//! in tests and in the simulation. The `real` module provides the production implementations, and
+//! `memory` provides deterministic in-memory ones.
+//!
+//! The crate also contains small utilities that the other crates share, such as bounded mailboxes,
+//! cancellation, metrics and tracing. Protocols and file formats are in `grpc`, `raft` and
+//! `storage`.
+
+mod cancel;
+mod clock;
+mod compute;
+pub mod day;
+mod disk;
+mod executor;
+pub mod index;
+pub mod mailbox;
+pub mod metrics;
+mod network;
+pub mod panics;
+mod preamble;
+mod random;
+mod supervise;
+mod throttle;
+pub mod trace;
+mod usage;
+mod watched;
+
+pub mod memory;
+pub mod real;
+
+use std::sync::Arc;
+
+pub use cancel::{CancellationSource, CancellationToken};
+pub use clock::WallClock;
+pub use compute::Compute;
+pub use disk::{Commit, CreateMode, Disk, DiskFile, DiskLock, DiskQueue, OpenFileOptions};
+pub use executor::{AbortOnDrop, Executor, Task, TaskError};
+pub use network::{BoxConn, Conn, Listener, Network};
+pub use preamble::{ConnPurpose, PREAMBLE_BYTES, PreambleError};
+pub use random::Random;
+pub use supervise::supervise;
+pub use throttle::Throttle;
+pub use trace::Tracer;
+pub use usage::ResourceUsage;
+pub use watched::changed;
+
+/// All platform services available to a node. Cheap to clone, and passed to each component at
+/// startup.
+#[derive(Clone)]
+pub struct Env {
+    /// The wall clock, used only for display and calendars. Durations come from `tokio::time`.
+    pub clock: Arc<dyn WallClock>,
+    /// The node's only random number generator.
+    pub random: Random,
+    /// The executor for consensus, log and peer tasks. Client load cannot starve it.
+    pub raft: Executor,
+    /// The executor for clients, conversations and all other tasks.
+    pub edge: Executor,
+    /// The thread pool for CPU-bound work such as serialization, hashing and compression.
+    pub compute: Compute,
+    /// The network, for listening and dialing.
+    pub network: Arc<dyn Network>,
+    /// The file system.
+    pub disk: Arc<dyn Disk>,
+    /// Opens the indexes over the node's files.
+    pub indexes: Arc<dyn index::IndexFactory>,
+    /// The process's resource usage, for reporting.
+    pub usage: Arc<dyn ResourceUsage>,
+    /// Creates spans for traced requests. Disabled unless the node exports traces.
+    pub tracer: Tracer,
+}
+
+impl Env {
+    /// Makes tasks on both executors log within `span`, to distinguish nodes that share a process.
+    #[must_use]
+    pub fn with_span(mut self, span: &tracing::Span) -> Self {
+        self.raft = self.raft.with_span(span.clone());
+        self.edge = self.edge.with_span(span.clone());
+        self
+    }
+}

@@ -1,0 +1,32 @@
+//! Traits that separate application logic from consensus, storage and networking.
+//!
+//! The actors, the router and the API depend only on these traits, never on Raft, a log or a
+//! socket. The `raft` crate and the node's own crates provide the implementations.
+//!
+//! - `StateMachine` applies committed entries, and `Group` proposes them.
+//! - `LeaderClient` forwards client calls and streams to a group's leader.
+//! - `Archive` reads archived conversations, and `IntakeHook` calls an external routing service.
+//! - `ClusterInfo`, `ClusterAdmin` and `NodeAdmin` expose topology and administration.
+
+mod archive;
+mod forward;
+mod group;
+mod hook;
+mod state_machine;
+
+pub use archive::{
+    ARCHIVE_PAGE_MAX, Archive, ArchiveCursor, ArchiveError, ArchiveFilter, ArchivePage,
+    ArchiveQuery, GetReportResponse, NoArchive, ReportDimension, ReportQuery, ReportRow,
+};
+pub use forward::{
+    CallResult, ClientStream, ClusterAdmin, ClusterInfo, LeaderClient, NodeAdmin, OpenedStream,
+    RequestStream, ResponseStream, StreamRequest, StreamResponse, TracedRequest,
+};
+pub use group::{
+    Committed, FollowerStatus, Group, GroupStatus, Leadership, ProposeError, ReadError,
+    TransferLeadershipError,
+};
+pub use hook::IntakeHook;
+pub use state_machine::{
+    Halt, HaltRemedy, HaltRequest, LogChain, LogPosition, RestoreError, SnapshotView, StateMachine,
+};

@@ -1,0 +1,638 @@
+//! A Raft group running on this node: startup, membership, proposals, reads, status and shutdown.
+//!
+//! This module implements `ports::Group`. Each proposal is fenced by the term in which the caller
+//! believes this node to be the leader. The outcome is unknown only if openraft accepted the entry
+//! and never responded.
+//!
+//! Networking is in `transport`, storage is in `log` and `replica`, and snapshots and stall
+//! recovery are in `maintenance`.
+
+mod handle;
+mod progress;
+mod read;
+mod skip_marker;
+mod transfer_targets;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use mutants::{Mutant, mutant_enabled};
+use openraft::errors::{
+    ChangeMembershipError, ClientWriteError, Fatal, InitializeError, LinearizableReadError,
+    RaftError,
+};
+use openraft::{ChangeMembers, Instant as _, RaftMetrics, ReadPolicy};
+use platform::AbortOnDrop;
+use ports::{
+    Committed, FollowerStatus, Group, GroupStatus, Halt, Leadership, ProposeError, ReadError,
+    StateMachine, TransferLeadershipError,
+};
+use storage::{GroupId, GroupLog, SnapshotStore, Wal};
+use tokio::sync::{Semaphore, watch};
+use tokio::time::Instant;
+
+use crate::election_priority;
+use crate::erased::{AnyMachine, AnyReply, ErasedMachine};
+use crate::error::{MembershipError, StartError};
+use crate::host::Host;
+use crate::log::Log;
+use crate::maintenance::{self, GroupMaintenance};
+use crate::replica::{Replica, ReplicaContext, ReplicaShared, snapshot_header};
+use crate::serve::{GroupRpcHandler, RaftInstance};
+use crate::skip;
+use crate::transport::PeerClientFactory;
+use crate::types::{Command, LeaderId, Member, ProposalResponder, Types};
+
+pub use handle::GroupHandle;
+pub use progress::ReplicaProgress;
+pub use skip_marker::SkipMarker;
+
+/// Maximum command size: 1 MiB of payload plus its envelope.
+pub(crate) const COMMAND_BYTES_MAX: usize = 1024 * 1024 + 64 * 1024;
+
+/// Resource limits for a group.
+#[derive(Debug, Clone)]
+pub struct GroupOptions {
+    /// Maximum number of proposals in flight; further ones fail with `Busy`. Defaults to 4,096,
+    /// which is 4 MiB at 1 KiB each.
+    pub proposals_max: usize,
+    /// Bytes logged since the last snapshot that trigger a new one, provided they also exceed twice
+    /// the size of that snapshot. Defaults to 256 MiB.
+    pub snapshot_log_bytes: u64,
+    /// Number of entries retained after compaction, so that slightly lagging followers do not need
+    /// a snapshot. Defaults to 10,000.
+    pub trailing_entries: u64,
+    /// Number of segments of the node's shared log that this group may pin before it must take a
+    /// snapshot. Defaults to 16, which is 1 GiB.
+    pub segments_max: u64,
+}
+
+impl Default for GroupOptions {
+    fn default() -> Self {
+        Self {
+            proposals_max: 4_096,
+            snapshot_log_bytes: 256 * 1024 * 1024,
+            trailing_entries: 10_000,
+            segments_max: 16,
+        }
+    }
+}
+
+/// The identity, storage and options needed to start a group.
+pub struct GroupSpec {
+    /// The group's ID, which is the same on every node.
+    pub group: GroupId,
+    /// A human-readable name for log messages.
+    pub name: Arc<str>,
+    /// The node's write-ahead log, shared by all groups.
+    pub wal: Wal,
+    /// The node's snapshot store.
+    pub snapshots: SnapshotStore,
+    /// The group's resource limits.
+    pub options: GroupOptions,
+}
+
+/// A group running on this node. The state machine type is erased, so this code is compiled only
+/// once.
+pub struct RunningGroup {
+    host: Host,
+    group: GroupId,
+    node: u64,
+    raft: RaftInstance,
+    shared: Arc<ReplicaShared>,
+    log: GroupLog,
+    proposals: Arc<Semaphore>,
+    leadership: watch::Receiver<Leadership>,
+    maintenance: GroupMaintenance,
+    _tasks: [AbortOnDrop<()>; 3],
+}
+
+impl Host {
+    /// Starts a group from its state on disk.
+    ///
+    /// The replica participates in elections immediately. Wait for `wait_for_recovery` on the
+    /// returned handle before serving requests from it.
+    ///
+    /// # Errors
+    /// Fails if the log or the snapshot cannot be read.
+    pub async fn start_group<M: StateMachine>(
+        &self,
+        spec: GroupSpec,
+        machine: M,
+    ) -> Result<GroupHandle<M>, StartError> {
+        let machine = Box::new(ErasedMachine(machine));
+        let running = self.start_untyped(spec, machine).await?;
+        Ok(GroupHandle::new(running))
+    }
+
+    /// Returns a boxed future, so that openraft is instantiated in this crate instead of in each
+    /// caller.
+    fn start_untyped(
+        &self,
+        spec: GroupSpec,
+        machine: AnyMachine,
+    ) -> BoxFuture<'_, Result<Arc<RunningGroup>, StartError>> {
+        let group = spec.group;
+        let starting = start(self.clone(), spec, machine);
+        // openraft spawns its tasks on the runtime that starts it, which must be the `raft`
+        // executor.
+        let spawned = self.transport.env.raft.spawn("raft-start", starting);
+        Box::pin(async move {
+            let started = spawned.await.unwrap_or_else(|end| Err(end.to_string()));
+            started.map_err(|reason| StartError::Storage { group, reason })
+        })
+    }
+}
+
+async fn start(
+    host: Host,
+    spec: GroupSpec,
+    machine: AnyMachine,
+) -> Result<Arc<RunningGroup>, String> {
+    let identity = Arc::clone(&host.transport.identity);
+    let shared = ReplicaShared::new();
+    let log = spec.wal.group(spec.group);
+    let place = ReplicaContext {
+        group: spec.group,
+        name: spec.name,
+        span: host.transport.env.raft.span().clone(),
+        store: spec.snapshots,
+        log: log.clone(),
+        compute: host.transport.env.compute.clone(),
+    };
+    check_purged(&place).await?;
+    let config = identity
+        .profile
+        .config(&identity.cluster_id, spec.options.trailing_entries);
+    let config = Arc::new(config.validate().map_err(|error| error.to_string())?);
+    let peers =
+        PeerClientFactory::new(host.transport.clone(), spec.group.0).with_log(log.clone(), &shared);
+    *shared.skipped.lock() = skip::committed_skips(&log)
+        .await
+        .map_err(|error| error.to_string())?;
+    let replica = Replica::new(machine, place.clone(), Arc::clone(&shared));
+    let log = Log::new(log, Arc::clone(&shared));
+    let starting = RaftInstance::new(identity.node_id, config, peers, log, replica);
+    let starting = host
+        .tick_schedule
+        .scope(Arc::clone(&shared.tick_pause), starting);
+    let raft = starting.await.map_err(|error| error.to_string())?;
+    // This cannot fail, because a replica is started only once.
+    let _ = shared.raft_metrics.set(raft.metrics());
+    host.transport.register_group(
+        spec.group.0,
+        GroupRpcHandler::new(
+            raft.clone(),
+            place.clone(),
+            Arc::clone(&shared),
+            identity.profile,
+        ),
+    );
+    let group_log = place.log.clone();
+    let maintenance = GroupMaintenance::new(&host, &raft, &shared, place, spec.wal, &spec.options);
+    let (leadership_tx, leadership) = watch::channel(Leadership::default());
+    let leadership_task = maintenance::publish_leadership(
+        raft.clone(),
+        Arc::clone(&shared),
+        identity.node_id,
+        leadership_tx,
+    );
+    let election_task =
+        election_priority::run(raft.clone(), Arc::clone(&shared), host.transport.clone());
+    let executor = host.transport.env.raft.clone();
+    Ok(Arc::new(RunningGroup {
+        group: spec.group,
+        node: identity.node_id,
+        proposals: Arc::new(Semaphore::new(spec.options.proposals_max)),
+        leadership,
+        _tasks: [
+            executor
+                .spawn("raft-leadership", leadership_task)
+                .abort_on_drop(),
+            executor
+                .spawn("raft-succession", election_task)
+                .abort_on_drop(),
+            executor
+                .spawn("raft-upkeep", maintenance.clone().run())
+                .abort_on_drop(),
+        ],
+        maintenance,
+        raft,
+        shared,
+        log: group_log,
+        host,
+    }))
+}
+
+/// Verifies that a snapshot covers the purged part of the log. Without one, openraft would start
+/// from an empty state machine.
+async fn check_purged(place: &ReplicaContext) -> Result<(), String> {
+    let Some(purged) = place.log.purged() else {
+        return Ok(());
+    };
+    let current = place.store.current(place.group).await;
+    let current = current.map_err(|error| error.to_string())?;
+    let header = current.as_ref().map(snapshot_header).transpose();
+    let header = header.map_err(|error| error.to_string())?;
+    let snapshot_index = header
+        .and_then(|header| header.last_log_id)
+        .map(|id| id.index);
+    if snapshot_index < Some(purged.index) {
+        return Err(format!(
+            "the log was purged up to index {} but no snapshot covers that index; replace this node",
+            purged.index
+        ));
+    }
+    Ok(())
+}
+
+impl RunningGroup {
+    /// Returns the group's ID.
+    #[must_use]
+    pub fn id(&self) -> GroupId {
+        self.group
+    }
+
+    /// Sets the initial members of a new group. Call this once, on one of the members.
+    ///
+    /// The caller must ensure that the group is really new, and not an existing group whose log
+    /// this node has lost.
+    ///
+    /// # Errors
+    /// Returns [`MembershipError::AlreadyInitialized`] if this node already has a log for the
+    /// group.
+    pub async fn initialize(&self, members: BTreeMap<u64, Member>) -> Result<(), MembershipError> {
+        match self.raft.initialize(members).await {
+            Ok(()) => Ok(()),
+            Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {
+                Err(MembershipError::AlreadyInitialized)
+            }
+            Err(RaftError::APIError(InitializeError::NotInMembers(error))) => {
+                Err(MembershipError::Refused {
+                    reason: error.to_string(),
+                })
+            }
+            Err(RaftError::Fatal(error)) => Err(MembershipError::Stopped {
+                reason: error.to_string(),
+            }),
+        }
+    }
+
+    /// Returns true if this node's log contains a membership for the group.
+    pub async fn is_initialized(&self) -> bool {
+        self.raft.is_initialized().await.unwrap_or(false)
+    }
+
+    /// Adds a learner and waits until it has nearly caught up.
+    ///
+    /// # Errors
+    /// See [`MembershipError`].
+    pub async fn add_learner(&self, node: u64, member: Member) -> Result<(), MembershipError> {
+        let added = self.raft.add_learner(node, member, true).await;
+        added.map(drop).map_err(|error| membership_error(&error))
+    }
+
+    /// Replaces the voter set with `voters`, which must already be members. Former voters become
+    /// learners.
+    ///
+    /// # Errors
+    /// See [`MembershipError`].
+    pub async fn set_voters(&self, voters: BTreeSet<u64>) -> Result<(), MembershipError> {
+        let changed = self.raft.change_membership(voters, true).await;
+        changed.map(drop).map_err(|error| membership_error(&error))
+    }
+
+    /// Removes learners from the group.
+    ///
+    /// # Errors
+    /// See [`MembershipError`].
+    pub async fn remove_learners(&self, nodes: BTreeSet<u64>) -> Result<(), MembershipError> {
+        let removal = ChangeMembers::RemoveNodes(nodes);
+        let changed = self.raft.change_membership(removal, false).await;
+        changed.map(drop).map_err(|error| membership_error(&error))
+    }
+
+    /// Returns all voters and learners, keyed by node ID.
+    #[must_use]
+    pub fn members(&self) -> BTreeMap<u64, Member> {
+        let metrics = self.raft_metrics();
+        metrics
+            .membership_config
+            .nodes()
+            .map(|(node, member)| (*node, member.clone()))
+            .collect()
+    }
+
+    /// Waits until this replica has applied everything that was committed when it started, so that
+    /// reads do not go back in time after a restart.
+    ///
+    /// # Errors
+    /// Fails if recovery takes longer than `within`, for example because the group has no leader.
+    pub async fn wait_for_recovery(&self, within: Duration) -> Result<(), ReadError> {
+        match self.raft.wait_for_recovery(Some(within)).await {
+            Ok(_) => Ok(()),
+            Err(openraft::metrics::WaitError::Timeout(..)) => Err(ReadError::QuorumLost),
+            Err(openraft::metrics::WaitError::ShuttingDown) => Err(ReadError::Stopped {
+                reason: "shutting down".to_owned(),
+            }),
+        }
+    }
+
+    /// Returns the highest index known to be committed.
+    #[must_use]
+    pub fn committed(&self) -> u64 {
+        self.progress().committed
+    }
+
+    /// Subscribes to the replica's halt status. A replica halts when its state machine panics. It
+    /// then serves no requests, but still replicates the log and votes.
+    #[must_use]
+    pub fn halted(&self) -> watch::Receiver<Option<Arc<Halt>>> {
+        self.shared.halted.subscribe()
+    }
+
+    /// Returns the disk's error message while the replica's reads are failing, otherwise `None`.
+    #[must_use]
+    pub fn disk_read_error(&self) -> Option<Arc<str>> {
+        self.shared.disk_read_error()
+    }
+
+    /// Returns the replica's metrics.
+    #[must_use]
+    pub fn replica_metrics(&self) -> &crate::metrics::Metrics {
+        &self.shared.metrics
+    }
+
+    /// Returns true if the replica was in contact with a working quorum during the last `within`.
+    ///
+    /// A leader needs a response from a quorum, and a follower needs a heartbeat from a leader that
+    /// has one. A leader that loses its quorum does not step down, so this distinguishes it from a
+    /// leader that can serve requests.
+    #[must_use]
+    pub fn has_quorum_contact(&self, within: Duration) -> bool {
+        let last_contact = *self.shared.last_quorum_contact.lock();
+        // A newly elected leader was just a follower, so its last contact with the old leader still
+        // counts.
+        self.with_metrics(is_sole_voter)
+            || self.shared.was_acked_within(within)
+            || last_contact.is_some_and(|at| at.elapsed() <= within)
+    }
+
+    /// Returns true if the replica learned the commit index during the last `within` and has
+    /// applied all entries up to it. It then reflects every write acknowledged before that period.
+    #[must_use]
+    pub fn is_up_to_date(&self, within: Duration) -> bool {
+        let committed = self
+            .with_metrics(|metrics| metrics.cluster_committed.as_ref().map_or(0, |id| id.index));
+        self.has_quorum_contact(within) && *self.shared.applied.borrow() >= committed
+    }
+
+    /// Starts a leadership transfer to the voter `to`.
+    ///
+    /// # Errors
+    /// Returns `NoTarget` if the voter has not responded within an election timeout, because a
+    /// transfer to an unresponsive voter would force an election.
+    pub async fn transfer_leadership_to(&self, to: u64) -> Result<(), TransferLeadershipError> {
+        let metrics = self.raft_metrics();
+        if metrics.current_leader != Some(self.node) {
+            return Err(TransferLeadershipError::NotLeader {
+                leader: metrics.current_leader,
+            });
+        }
+        let lease = self.host.transport.identity.profile.election_max();
+        if !maintenance::can_lead(&metrics, &self.shared, to, lease) {
+            return Err(TransferLeadershipError::NoTarget);
+        }
+        let result = self.raft.trigger().transfer_leader(to).await;
+        result.map_err(|error| TransferLeadershipError::Stopped {
+            reason: error.to_string(),
+        })
+    }
+
+    /// Takes a snapshot immediately and compacts the log.
+    ///
+    /// # Errors
+    /// Fails if the snapshot cannot be written to disk.
+    pub async fn snapshot(&self) -> std::io::Result<()> {
+        self.maintenance.snapshot().await
+    }
+
+    /// Stops the replica. It no longer responds to peers or appends entries.
+    pub async fn shutdown(&self) {
+        self.host.transport.unregister_group(self.group.0);
+        self.shared.begin_shutdown();
+        // A join error only means that openraft's core task had already exited.
+        let _ = self.raft.shutdown().await;
+    }
+
+    fn raft_metrics(&self) -> RaftMetrics<Types> {
+        self.with_metrics(RaftMetrics::clone)
+    }
+
+    fn halt_reason(&self) -> Option<String> {
+        self.shared.halted().map(|halt| halt.reason.to_string())
+    }
+}
+
+fn membership_error(error: &RaftError<Types, ClientWriteError<Types>>) -> MembershipError {
+    match error {
+        RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
+            MembershipError::NotLeader {
+                leader: forward.leader_id,
+            }
+        }
+        RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) => {
+            MembershipError::OutcomeUnknown
+        }
+        RaftError::APIError(ClientWriteError::ChangeMembershipError(
+            ChangeMembershipError::InProgress(_),
+        )) => MembershipError::InProgress,
+        RaftError::APIError(error) => MembershipError::Refused {
+            reason: error.to_string(),
+        },
+        RaftError::Fatal(error) => MembershipError::Stopped {
+            reason: error.to_string(),
+        },
+    }
+}
+
+fn read_stopped(error: &Fatal<Types>) -> ReadError {
+    ReadError::Stopped {
+        reason: error.to_string(),
+    }
+}
+
+#[async_trait]
+impl Group<AnyReply> for RunningGroup {
+    async fn propose(
+        &self,
+        term: u64,
+        payload: Bytes,
+    ) -> Result<Committed<AnyReply>, ProposeError> {
+        if let Some(reason) = self.halt_reason() {
+            return Err(ProposeError::Stopped { reason });
+        }
+        if payload.len() > COMMAND_BYTES_MAX {
+            return Err(ProposeError::TooLarge {
+                bytes: payload.len() as u64,
+                limit: COMMAND_BYTES_MAX as u64,
+            });
+        }
+        if self.maintenance.is_blocked_by_full_disk() {
+            return Err(ProposeError::DiskFull);
+        }
+        let place = Arc::clone(&self.proposals).try_acquire_owned();
+        let place = place.map_err(|_| ProposeError::Busy)?;
+        let (responder, receiver) = ProposalResponder::new(place);
+        let leader = LeaderId {
+            term,
+            node_id: self.node,
+        };
+        let started_at = Instant::now();
+        let write = self.raft.write(Command::Machine(payload));
+        let write = match mutant_enabled(Mutant::ProposeWithoutLeader) {
+            true => write.responder(responder),
+            false => write.responder(responder).with_leader(leader),
+        };
+        if let Err(error) = write.await {
+            return Err(ProposeError::Stopped {
+                reason: error.to_string(),
+            });
+        }
+        match receiver.await {
+            Ok(Ok(written)) => match written.data {
+                Some(reply) => {
+                    self.shared.metrics.append.observe(started_at.elapsed());
+                    Ok(Committed {
+                        index: written.log_id.index,
+                        reply,
+                    })
+                }
+                None => Err(ProposeError::OutcomeUnknown),
+            },
+            Ok(Err(ClientWriteError::ForwardToLeader(forward))) => Err(ProposeError::NotLeader {
+                leader: forward.leader_id,
+            }),
+            Ok(Err(_)) | Err(_) if mutant_enabled(Mutant::RefuseAppended) => {
+                let (bytes, limit) = (0, 0);
+                Err(ProposeError::TooLarge { bytes, limit })
+            }
+            Ok(Err(_)) | Err(_) => Err(ProposeError::OutcomeUnknown),
+        }
+    }
+
+    async fn linearize(&self) -> Result<u64, ReadError> {
+        if mutant_enabled(Mutant::ReadWithoutQuorum) {
+            return Ok(*self.shared.applied.borrow());
+        }
+        let raft = &self.raft;
+        let confirm = || raft.get_read_linearizer(ReadPolicy::ReadIndex);
+        let confirmed = read::confirm_leadership(&self.shared.synthesized_acks, confirm).await;
+        let linearizer = confirmed.map_err(|error| match error {
+            RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)) => {
+                ReadError::NotLeader {
+                    leader: forward.leader_id,
+                }
+            }
+            RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)) => ReadError::QuorumLost,
+            RaftError::Fatal(error) => read_stopped(&error),
+        })?;
+        linearizer
+            .await_ready(raft)
+            .await
+            .map_err(|error| read_stopped(&error))?;
+        match self.halt_reason() {
+            Some(reason) => Err(ReadError::Stopped { reason }),
+            None => Ok(*self.shared.applied.borrow()),
+        }
+    }
+
+    fn leadership(&self) -> watch::Receiver<Leadership> {
+        self.leadership.clone()
+    }
+
+    fn applied(&self) -> watch::Receiver<u64> {
+        self.shared.applied.subscribe()
+    }
+
+    fn chain(&self, index: u64) -> Option<[u8; 16]> {
+        self.log.chain(index).map(|chain| chain.0)
+    }
+
+    fn status(&self) -> GroupStatus {
+        let metrics = self.raft_metrics();
+        let membership = metrics.membership_config.membership();
+        let sets = membership.get_joint_config().iter();
+        let lease = self.host.transport.identity.profile.election_max();
+        let quorum_ok = progress::is_quorum_confirmed(&metrics, lease);
+        GroupStatus {
+            term: metrics.current_term,
+            leader: metrics.current_leader,
+            committed: metrics.local_committed.map_or(0, |id| id.index),
+            applied: *self.shared.applied.borrow(),
+            last_log: metrics.last_log_index.unwrap_or(0),
+            snapshot: metrics.snapshot.map_or(0, |id| id.index),
+            voters: membership.voter_ids().collect(),
+            is_joint: membership.get_joint_config().len() > 1,
+            voter_sets: sets.map(|set| set.iter().copied().collect()).collect(),
+            learners: membership.learner_ids().collect(),
+            followers: followers(&metrics, &self.shared, self.node),
+            quorum_ok,
+        }
+    }
+
+    fn has_quorum(&self) -> bool {
+        let lease = self.host.transport.identity.profile.election_max();
+        self.with_metrics(|metrics| progress::is_quorum_confirmed(metrics, lease))
+    }
+
+    async fn transfer_leadership(&self) -> Result<(), TransferLeadershipError> {
+        let metrics = self.raft_metrics();
+        let lease = self.host.transport.identity.profile.election_max();
+        match maintenance::best_transfer_target(&metrics, &self.shared, lease) {
+            Some(next) => self.transfer_leadership_to(next).await,
+            None if metrics.current_leader == Some(self.node) => {
+                Err(TransferLeadershipError::NoTarget)
+            }
+            None => Err(TransferLeadershipError::NotLeader {
+                leader: metrics.current_leader,
+            }),
+        }
+    }
+}
+
+/// Returns true if this replica is the leader and the only voter, so it needs no acknowledgments.
+fn is_sole_voter(metrics: &RaftMetrics<Types>) -> bool {
+    let voters = || metrics.membership_config.membership().voter_ids();
+    metrics.state.is_leader() && voters().all(|voter| voter == metrics.id)
+}
+
+fn followers(
+    metrics: &RaftMetrics<Types>,
+    shared: &ReplicaShared,
+    local_id: u64,
+) -> Vec<FollowerStatus> {
+    let Some(replication) = &metrics.replication else {
+        return Vec::new();
+    };
+    let acks = metrics.heartbeat.as_ref();
+    let ack_ms = |node: &u64| {
+        let at = acks
+            .and_then(|acks| acks.get(node))
+            .and_then(Option::as_ref)?;
+        u64::try_from(shared.unavailable_for(*node, at.elapsed()).as_millis()).ok()
+    };
+    replication
+        .iter()
+        .filter(|(node, _)| **node != local_id)
+        .map(|(node, matched)| FollowerStatus {
+            node: *node,
+            matched: matched.as_ref().map_or(0, |id| id.index),
+            last_ack_ms: ack_ms(node),
+        })
+        .collect()
+}

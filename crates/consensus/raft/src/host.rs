@@ -1,0 +1,79 @@
+//! State shared by all Raft groups on a node: its identity, peer connections and gRPC service.
+//!
+//! All groups share three connections per peer, and only one group serializes a snapshot at a time.
+//! Individual groups are in `group`. The node owns the listening socket.
+
+use std::sync::Arc;
+
+use grpc::raft::v1::raft_service_server::RaftServiceServer;
+use platform::{CancellationSource, Env};
+use storage::{GroupId, Wal};
+use tokio::sync::Semaphore;
+
+use crate::directory::Directory;
+use crate::error::StartError;
+use crate::log::write_initial_vote;
+use crate::ticks::TickSchedule;
+use crate::transport::{Identity, Inbox, RECEIVE_BYTES_MAX, Transport};
+
+/// Hosts the Raft groups of one node. Cheap to clone.
+#[derive(Clone)]
+pub struct Host {
+    pub(crate) transport: Transport,
+    /// A single permit that a group holds while it serializes a snapshot.
+    pub(crate) snapshot_permit: Arc<Semaphore>,
+    /// The tick schedule shared by this node's replicas.
+    pub(crate) tick_schedule: TickSchedule,
+    stop: Arc<CancellationSource>,
+}
+
+impl Host {
+    /// Creates a host with no groups. Peer addresses come from `directory`, which may change at any
+    /// time.
+    #[must_use]
+    pub fn new(env: Env, identity: Identity, directory: Directory) -> Self {
+        let stop = Arc::new(CancellationSource::new());
+        let tick_schedule = TickSchedule::with_random_phase(&env.random);
+        let transport = Transport::new(env, identity, directory, stop.token());
+        Self {
+            transport,
+            snapshot_permit: Arc::new(Semaphore::new(1)),
+            tick_schedule,
+            stop,
+        }
+    }
+
+    /// Returns the gRPC service to mount on the peer listener. Configure the server with
+    /// [`crate::configure_server`].
+    #[must_use]
+    pub fn service(&self) -> RaftServiceServer<Inbox> {
+        RaftServiceServer::new(Inbox::new(self.transport.clone()))
+            .max_decoding_message_size(RECEIVE_BYTES_MAX)
+            .max_encoding_message_size(RECEIVE_BYTES_MAX)
+    }
+
+    /// Durably initializes the log of a group that has never run on this node.
+    ///
+    /// This writes a vote for term 0, which is what openraft assumes when no vote is stored. A log
+    /// that already has a vote or entries is unchanged. Afterward, an empty log indicates data
+    /// loss.
+    ///
+    /// # Errors
+    /// Fails if the vote cannot be written.
+    pub async fn initialize_log(&self, wal: &Wal, group: GroupId) -> Result<(), StartError> {
+        let log = wal.group(group);
+        if log.vote().is_some() || log.last().is_some() {
+            return Ok(());
+        }
+        let written = write_initial_vote(&log, self.transport.identity.node_id).await;
+        written.map_err(|error| StartError::Storage {
+            group,
+            reason: error.to_string(),
+        })
+    }
+
+    /// Closes all connections to and from peers. Shut down each group before calling this.
+    pub fn stop(&self) {
+        self.stop.cancel();
+    }
+}

@@ -1,0 +1,52 @@
+//! Raft consensus for Antiphon's replicated groups. This is the only crate that depends on
+//! openraft.
+//!
+//! Each node creates one `Host`, which owns the peer connections that all of its groups share.
+//! `Host::start_group` starts a replica over the node's write-ahead log and snapshot store, and
+//! returns a `GroupHandle` that implements `ports::Group`. The `Directory` supplies peer addresses,
+//! and a `Profile` sets the timeouts.
+//!
+//! Invariant: an acknowledged entry is durable on a majority of voters. Entry payloads are opaque
+//! here and are interpreted by a `ports::StateMachine`. Other crates decide which nodes host which
+//! groups.
+
+#[cfg(test)]
+mod cluster_test;
+mod directory;
+mod election_priority;
+mod erased;
+mod error;
+mod force_new_cluster;
+mod group;
+mod host;
+mod log;
+mod maintenance;
+pub mod metrics;
+mod profile;
+#[cfg(test)]
+mod quorum_test;
+mod read_retry;
+mod replica;
+mod serve;
+mod skip;
+mod stall;
+#[cfg(test)]
+mod suite_test;
+#[cfg(test)]
+mod testing;
+mod ticks;
+mod transport;
+mod types;
+pub mod wire;
+
+pub use directory::{Directory, Members};
+pub use error::{MembershipError, StartError};
+pub use force_new_cluster::force_new_cluster;
+pub use group::{GroupHandle, GroupOptions, GroupSpec, ReplicaProgress, RunningGroup, SkipMarker};
+pub use host::Host;
+pub use profile::Profile;
+pub use transport::{
+    Identity, Inbox, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, RECEIVE_BYTES_MAX, configure_server,
+    http2_over,
+};
+pub use types::{Member, decode_command};

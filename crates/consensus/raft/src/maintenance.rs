@@ -1,0 +1,559 @@
+//! Background tasks for a group: publishing leadership, taking snapshots and recovering from
+//! stalls.
+//!
+//! A node reports itself as leader only after it has applied an entry of its own term. Only one
+//! group per node serializes a snapshot at a time. A failed snapshot is retried and never stops the
+//! group. The state machine serializes snapshots, and `storage` writes the files.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::{Instant as _, RaftMetrics};
+use platform::{AbortOnDrop, Executor};
+use ports::Leadership;
+use storage::{Wal, WalHealth};
+use tokio::sync::{Semaphore, watch};
+use tokio::time::Instant;
+
+use crate::group::GroupOptions;
+use crate::host::Host;
+use crate::replica::{ReplicaContext, ReplicaShared};
+use crate::serve::RaftInstance;
+use crate::stall::{CommitSample, StallDetector, StallRemedy};
+use crate::transport::Transport;
+use crate::types::{LeaderId, Types};
+
+/// The delay before retrying a failed snapshot, for example after the disk was full.
+const SNAPSHOT_RETRY: Duration = Duration::from_secs(10);
+/// Minimum interval between leadership transfers by a halted leader. If every voter is halted,
+/// leadership would otherwise move at each check and a skip marker could never commit.
+const HALTED_TRANSFER_INTERVAL: Duration = Duration::from_secs(10);
+/// Maximum size of a log tail that is rewritten to a newer segment, because other groups' writes
+/// wait behind it.
+const RELOCATED_BYTES_MAX: usize = 4 << 20;
+/// How long to wait for openraft to register a snapshot that has been written.
+const SNAPSHOT_REGISTER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Publishes every leadership change until the group stops.
+pub(crate) async fn publish_leadership(
+    raft: RaftInstance,
+    shared: Arc<ReplicaShared>,
+    local_id: u64,
+    leadership_tx: watch::Sender<Leadership>,
+) {
+    let mut server = raft.server_metrics();
+    let mut applied_leader = shared.applied_leader.subscribe();
+    let mut halted = shared.halted.subscribe();
+    let mut elected = None;
+    let mut failovers = FailoverDetector::default();
+    loop {
+        let observed = {
+            let server = server.borrow_watched();
+            if server.state.is_leader() {
+                shared.tick_pause.end();
+            }
+            let term = server.vote.leader_id.term;
+            let ours = server.state.is_leader() && server.current_leader == Some(local_id);
+            let has_applied_own_entry = *applied_leader.borrow_and_update()
+                == Some(LeaderId {
+                    term,
+                    node_id: local_id,
+                });
+            let healthy = halted.borrow_and_update().is_none();
+            Leadership {
+                term,
+                leader: server.current_leader,
+                is_self: ours && has_applied_own_entry && healthy,
+            }
+        };
+        let leader = observed.leader.map(|leader| (observed.term, leader));
+        if leader.is_some() && leader != elected {
+            elected = leader;
+            shared.metrics.elections.increment();
+        }
+        let last_contact = *shared.last_leader_contact.lock();
+        if let Some(last) = failovers.step(observed.is_self, last_contact) {
+            shared.metrics.failover.observe(last.elapsed());
+        }
+        leadership_tx
+            .send_if_modified(|published| std::mem::replace(published, observed) != observed);
+        tokio::select! {
+            biased;
+            changed = server.changed() => if changed.is_err() { break },
+            changed = applied_leader.changed() => if changed.is_err() { break },
+            changed = halted.changed() => if changed.is_err() { break },
+        }
+    }
+    leadership_tx.send_modify(|published| {
+        *published = Leadership {
+            leader: None,
+            is_self: false,
+            ..*published
+        }
+    });
+}
+
+/// Detects when this replica takes over leadership from a leader that it was following.
+#[derive(Debug, Default)]
+struct FailoverDetector {
+    leads: bool,
+    /// The last leader contact that was already counted. Reelection without following another
+    /// leader in between is not a failover.
+    counted: Option<Instant>,
+}
+
+impl FailoverDetector {
+    /// Returns the time of the last contact with the previous leader if this replica has just taken
+    /// over.
+    fn step(&mut self, leads: bool, last_contact: Option<Instant>) -> Option<Instant> {
+        let led = std::mem::replace(&mut self.leads, leads);
+        let begins = leads && !led;
+        let last =
+            last_contact.filter(|last_contact| begins && self.counted != Some(*last_contact))?;
+        self.counted = Some(last);
+        Some(last)
+    }
+}
+
+/// Returns the most up-to-date other voter that responded to a heartbeat within `lease`. A transfer
+/// to an unresponsive voter would force an election.
+pub(crate) fn best_transfer_target(
+    metrics: &RaftMetrics<Types>,
+    shared: &ReplicaShared,
+    lease: Duration,
+) -> Option<u64> {
+    most_up_to_date(transfer_targets(metrics, shared).into_iter(), lease)
+}
+
+/// Returns true if `node` is another voter that responded to a heartbeat within `lease`.
+pub(crate) fn can_lead(
+    metrics: &RaftMetrics<Types>,
+    shared: &ReplicaShared,
+    node: u64,
+    lease: Duration,
+) -> bool {
+    let heirs = transfer_targets(metrics, shared);
+    let known = heirs.iter().find(|target| target.node == node);
+    known.is_some_and(|target| target.unavailable_for <= lease)
+}
+
+/// Returns the replication progress of the voters other than the leader.
+pub(crate) fn transfer_targets(
+    metrics: &RaftMetrics<Types>,
+    shared: &ReplicaShared,
+) -> Vec<TransferTarget> {
+    let (Some(replication), Some(acks)) = (&metrics.replication, &metrics.heartbeat) else {
+        return Vec::new();
+    };
+    let target = |node: u64| {
+        Some(TransferTarget {
+            node,
+            matched: replication.get(&node)?.as_ref()?.index,
+            unavailable_for: shared.unavailable_for(node, acks.get(&node)?.as_ref()?.elapsed()),
+        })
+    };
+    let voters = metrics.membership_config.membership().voter_ids();
+    let others = voters.filter(|voter| *voter != metrics.id);
+    others.filter_map(target).collect()
+}
+
+/// Returns true if a majority of voters can store entries, so that a different leader could commit.
+/// This node counts only if its disk has space.
+fn others_could_commit(
+    metrics: &RaftMetrics<Types>,
+    shared: &ReplicaShared,
+    (lease, has_space): (Duration, bool),
+) -> bool {
+    let heirs = transfer_targets(metrics, shared);
+    let fresh = heirs
+        .iter()
+        .filter(|target| target.unavailable_for <= lease);
+    let fresh: Vec<u64> = fresh
+        .map(|target| target.node)
+        .chain(has_space.then_some(metrics.id))
+        .collect();
+    let configs = metrics.membership_config.membership().get_joint_config();
+    configs.iter().all(|voters| {
+        let available = fresh.iter().filter(|node| voters.contains(node)).count();
+        available > voters.len() / 2
+    })
+}
+
+/// A voter that could receive leadership.
+pub(crate) struct TransferTarget {
+    pub(crate) node: u64,
+    pub(crate) matched: u64,
+    pub(crate) unavailable_for: Duration,
+}
+
+fn most_up_to_date(
+    transfer_targets: impl Iterator<Item = TransferTarget>,
+    lease: Duration,
+) -> Option<u64> {
+    transfer_targets
+        .filter(|target| target.unavailable_for <= lease)
+        .max_by_key(|target| (target.matched, target.node))
+        .map(|target| target.node)
+}
+
+/// Periodic maintenance for one group. Cheap to clone.
+pub(crate) struct GroupMaintenance {
+    raft: RaftInstance,
+    shared: Arc<ReplicaShared>,
+    context: ReplicaContext,
+    wal: Wal,
+    transport: Transport,
+    snapshot_permit: Arc<Semaphore>,
+    executor: Executor,
+    snapshot_log_bytes: u64,
+    segments_max: u64,
+}
+
+impl Clone for GroupMaintenance {
+    fn clone(&self) -> Self {
+        Self {
+            raft: self.raft.clone(),
+            shared: Arc::clone(&self.shared),
+            context: self.context.clone(),
+            wal: self.wal.clone(),
+            transport: self.transport.clone(),
+            snapshot_permit: Arc::clone(&self.snapshot_permit),
+            executor: self.executor.clone(),
+            snapshot_log_bytes: self.snapshot_log_bytes,
+            segments_max: self.segments_max,
+        }
+    }
+}
+
+impl GroupMaintenance {
+    pub(crate) fn new(
+        host: &Host,
+        raft: &RaftInstance,
+        shared: &Arc<ReplicaShared>,
+        context: ReplicaContext,
+        wal: Wal,
+        options: &GroupOptions,
+    ) -> Self {
+        Self {
+            raft: raft.clone(),
+            shared: Arc::clone(shared),
+            context,
+            wal,
+            transport: host.transport.clone(),
+            snapshot_permit: Arc::clone(&host.snapshot_permit),
+            executor: host.transport.env.raft.clone(),
+            snapshot_log_bytes: options.snapshot_log_bytes,
+            segments_max: options.segments_max,
+        }
+    }
+
+    /// Runs the maintenance checks once per election timeout until the group stops.
+    pub(crate) async fn run(self) {
+        let interval = self.transport.identity.profile.election_max();
+        let mut stall = StallDetector::new(interval * 2);
+        let mut snapshots = SnapshotTask::default();
+        let mut abandoned_at = None;
+        let stop = self.transport.stop.clone();
+        loop {
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => return,
+                () = tokio::time::sleep(interval) => {}
+            }
+            let metrics = self.raft.metrics().borrow_watched().clone();
+            if metrics.running_state.is_err() {
+                return;
+            }
+            self.check_for_stall(&metrics, &mut stall, interval).await;
+            self.transfer_if_halted(&metrics, &mut abandoned_at).await;
+            self.snapshot_if_due(&mut snapshots);
+            self.relocate_log_tails(&mut snapshots);
+        }
+    }
+
+    /// Rewrites the log tails of groups that this node has left or that have no leader, so that
+    /// they do not pin shared log segments forever.
+    fn relocate_log_tails(&self, snapshots: &mut SnapshotTask) {
+        let now = Instant::now();
+        let long_due = 2 * self.segments_max;
+        // On a full disk, this would consume the space reserved for small writes.
+        let has_space = *self.wal.health().borrow() == WalHealth::Healthy;
+        if snapshots.busy(now) || !has_space || self.wal.lagging_groups(long_due).is_empty() {
+            return;
+        }
+        // Only one group on the node does this, and not during a snapshot, which may free the
+        // segments anyway.
+        let Ok(permit) = Arc::clone(&self.snapshot_permit).try_acquire_owned() else {
+            return;
+        };
+        snapshots.not_before = Some(now + SNAPSHOT_RETRY);
+        let wal = self.wal.clone();
+        let relocation = async move {
+            if let Err(error) = wal
+                .relocate_lagging_groups(long_due, RELOCATED_BYTES_MAX)
+                .await
+            {
+                tracing::warn!(%error, "failed to move an old log tail to a newer segment");
+            }
+            drop(permit);
+        };
+        snapshots.running = Some(
+            self.executor
+                .spawn("raft-carry", relocation)
+                .abort_on_drop(),
+        );
+    }
+
+    async fn check_for_stall(
+        &self,
+        metrics: &RaftMetrics<Types>,
+        stall: &mut StallDetector,
+        lease: Duration,
+    ) {
+        let acked = metrics.last_quorum_acked.as_ref();
+        let observed = CommitSample {
+            leads_with_quorum: metrics.state.is_leader()
+                && acked.is_some_and(|at| at.elapsed() <= lease),
+            last_log: metrics.last_log_index,
+            committed: metrics.cluster_committed.as_ref().map(|id| id.index),
+        };
+        let remedy = stall.step(Instant::now(), observed);
+        let has_space = !self.is_disk_full();
+        let could_commit = |here| others_could_commit(metrics, &self.shared, (lease, here));
+        // All groups share the log, so an idle group can detect full disks before its first entry
+        // gets stuck.
+        let is_stuck =
+            observed.leads_with_quorum && !has_space && !could_commit(!self.context.log.is_full());
+        let waits = &self.shared.blocked_by_full_disk;
+        waits.store(
+            is_stuck || (stall.reconnected && !has_space),
+            Ordering::Relaxed,
+        );
+        match remedy {
+            StallRemedy::None => {}
+            StallRemedy::ReconnectAppends => {
+                let group = &*self.context.name;
+                tracing::warn!(group, "commits have stalled; reconnecting append streams");
+                self.transport.reconnect_appends();
+            }
+            StallRemedy::TransferLeadership if could_commit(has_space) => {
+                self.transfer_leadership(metrics, "commits have stalled")
+                    .await;
+            }
+            StallRemedy::TransferLeadership => {}
+        }
+    }
+
+    /// Returns true if a new proposal would block until disk space is freed. If only the leader's
+    /// disk is full, the other voters can still commit.
+    pub(crate) fn is_blocked_by_full_disk(&self) -> bool {
+        self.shared.blocked_by_full_disk.load(Ordering::Relaxed) && self.is_disk_full()
+    }
+
+    fn is_disk_full(&self) -> bool {
+        matches!(*self.wal.health().borrow(), WalHealth::NoSpace { .. })
+    }
+
+    /// Transfers leadership if the state machine is halted or blocked on its disk.
+    async fn transfer_if_halted(
+        &self,
+        metrics: &RaftMetrics<Types>,
+        abandoned_at: &mut Option<Instant>,
+    ) {
+        let leave = metrics.state.is_leader() && self.shared.is_apply_blocked();
+        let transferred_recently =
+            abandoned_at.is_some_and(|at| at.elapsed() < HALTED_TRANSFER_INTERVAL);
+        if leave
+            && !transferred_recently
+            && self
+                .transfer_leadership(metrics, "the leader cannot apply entries")
+                .await
+        {
+            *abandoned_at = Some(Instant::now());
+        }
+    }
+
+    /// Transfers leadership to the best available voter. Returns false if there is none.
+    async fn transfer_leadership(&self, metrics: &RaftMetrics<Types>, reason: &str) -> bool {
+        let lease = self.transport.identity.profile.election_max();
+        let Some(to) = best_transfer_target(metrics, &self.shared, lease) else {
+            return false;
+        };
+        let group = &*self.context.name;
+        tracing::warn!(group, to, reason, "transferring leadership");
+        // An error means that openraft has stopped, so this node is no longer the leader anyway.
+        let _ = self.raft.trigger().transfer_leader(to).await;
+        true
+    }
+
+    fn snapshot_if_due(&self, snapshots: &mut SnapshotTask) {
+        let now = Instant::now();
+        if snapshots.busy(now) || !self.snapshot_due() {
+            return;
+        }
+        snapshots.not_before = Some(now + SNAPSHOT_RETRY);
+        let maintenance = self.clone();
+        let taking = async move {
+            if let Err(error) = maintenance.snapshot().await {
+                let group = &*maintenance.context.name;
+                tracing::warn!(group, reason = %error, "failed to take a snapshot; will retry");
+            }
+        };
+        snapshots.running = Some(self.executor.spawn("raft-snapshot", taking).abort_on_drop());
+    }
+
+    fn snapshot_due(&self) -> bool {
+        let since = self.shared.bytes_since_snapshot.load(Ordering::Relaxed);
+        let last = self.shared.snapshot_bytes.load(Ordering::Relaxed);
+        let due = since > self.snapshot_log_bytes.max(2 * last);
+        due || self.pins_old_segments()
+    }
+
+    fn pins_old_segments(&self) -> bool {
+        let laggards = self.wal.lagging_groups(self.segments_max);
+        let applied = *self.shared.applied.borrow();
+        // A snapshot helps only if the entries that pin the segments have been applied.
+        laggards
+            .iter()
+            .any(|laggard| laggard.group == self.context.group && laggard.purge_to <= applied)
+    }
+
+    /// Captures and serializes the state, registers the snapshot with openraft and compacts the
+    /// log. If this fails, the snapshot remains due.
+    pub(crate) async fn snapshot(&self) -> io::Result<()> {
+        let due = self.shared.bytes_since_snapshot.load(Ordering::Relaxed);
+        let taken = self.take_snapshot().await;
+        if taken.is_err() {
+            self.shared
+                .bytes_since_snapshot
+                .fetch_max(due, Ordering::Relaxed);
+        }
+        taken
+    }
+
+    async fn take_snapshot(&self) -> io::Result<()> {
+        let _permit = self
+            .snapshot_permit
+            .acquire()
+            .await
+            .map_err(io::Error::other)?;
+        let laggard = self.pins_old_segments();
+        let alive = Arc::new(());
+        let has_pending_request = Arc::downgrade(&alive);
+        let freezing = self.raft.with_state_machine(move |replica| {
+            // Skip the capture if the caller has already stopped waiting.
+            let frozen = has_pending_request.upgrade().and_then(|_| replica.freeze());
+            Box::pin(async move { frozen })
+        });
+        let frozen = self.shared.unless_blocked_on_disk(freezing).await?;
+        let Some(frozen) = frozen.map_err(io::Error::other)? else {
+            return Err(io::Error::other("the replica is halted"));
+        };
+        if frozen.chain.is_none() {
+            return Err(io::Error::other(
+                "the local log has not yet written the applied entries",
+            ));
+        }
+        let Some(index) = frozen.meta.last_log_id.map(|id| id.index) else {
+            return Ok(());
+        };
+        let written = self.context.write_snapshot(frozen).await?;
+        let bytes = written.file.content_bytes();
+        self.shared.snapshot_bytes.store(bytes, Ordering::Relaxed);
+        *self.shared.pending_snapshot.lock() = Some(written);
+        self.raft
+            .trigger()
+            .snapshot()
+            .await
+            .map_err(io::Error::other)?;
+        let wait = self.raft.wait(Some(SNAPSHOT_REGISTER_TIMEOUT));
+        let registered = wait.metrics(
+            |metrics| {
+                metrics
+                    .snapshot
+                    .as_ref()
+                    .is_some_and(|id| id.index >= index)
+            },
+            "the snapshot is registered",
+        );
+        registered.await.map_err(io::Error::other)?;
+        if laggard {
+            self.raft
+                .trigger()
+                .purge_log(index)
+                .await
+                .map_err(io::Error::other)?;
+        }
+        Ok(())
+    }
+}
+
+/// Tracks a group's background snapshot task, of which at most one runs at a time.
+#[derive(Default)]
+struct SnapshotTask {
+    running: Option<AbortOnDrop<()>>,
+    not_before: Option<Instant>,
+}
+
+impl SnapshotTask {
+    fn busy(&mut self, now: Instant) -> bool {
+        use futures::FutureExt;
+        if let Some(task) = &mut self.running
+            && task.now_or_never().is_some()
+        {
+            self.running = None;
+        }
+        self.running.is_some() || self.not_before.is_some_and(|at| now < at)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn most_up_to_date_responsive_voter_is_chosen() {
+        let lease = Duration::from_millis(300);
+        let target = |(node, matched, silent_ms)| TransferTarget {
+            node,
+            matched,
+            unavailable_for: Duration::from_millis(silent_ms),
+        };
+        let choose = |transfer_targets: &[(u64, u64, u64)]| {
+            most_up_to_date(transfer_targets.iter().copied().map(target), lease)
+        };
+        assert_eq!(choose(&[(2, 90, 10), (3, 100, 40)]), Some(3));
+        assert_eq!(
+            choose(&[(2, 90, 10), (3, 100, 301)]),
+            Some(2),
+            "node 3 is unresponsive"
+        );
+        assert_eq!(choose(&[(2, 90, 400), (3, 100, 301)]), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn failover_is_counted_once_and_only_after_following_a_leader() {
+        let mut failovers = FailoverDetector::default();
+        let first = Instant::now();
+        assert_eq!(
+            failovers.step(true, None),
+            None,
+            "the first election is not a failover"
+        );
+        assert_eq!(failovers.step(false, Some(first)), None);
+        assert_eq!(failovers.step(true, Some(first)), Some(first));
+        assert_eq!(failovers.step(true, Some(first)), None);
+        assert_eq!(failovers.step(false, Some(first)), None);
+        assert_eq!(
+            failovers.step(true, Some(first)),
+            None,
+            "reelection is not a failover"
+        );
+        let second = first + Duration::from_millis(5);
+        failovers.step(false, Some(second));
+        assert_eq!(failovers.step(true, Some(second)), Some(second));
+    }
+}

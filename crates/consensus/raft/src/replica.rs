@@ -1,0 +1,640 @@
+//! Adapts a group's state machine to openraft's `RaftStateMachine` trait.
+//!
+//! Each committed command reaches the state machine once and in order, and the reply goes to its
+//! proposer. A batch ends with a flush, after which the applied index advances. If the state
+//! machine panics, the replica halts and reports the reason, but continues to replicate the log and
+//! vote. The `maintenance` module schedules snapshots.
+//!
+//! If `apply` returns an error, openraft stops its core task and the replica no longer votes. A
+//! halted replica therefore accepts entries without applying them and reports no error. openraft
+//! counts those entries as applied, so other code must not trust openraft's applied index. While
+//! halted, `ReplicaShared::applied` does not advance, replies are dropped and snapshots are
+//! refused. The state is rebuilt from the snapshot and log after a restart, or when a skip marker
+//! for the entry commits (see `skip`).
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{Stream, TryStreamExt};
+use mutants::{Mutant, mutant_enabled};
+use openraft::async_runtime::WatchReceiver;
+use openraft::async_runtime::watch::Watch;
+use openraft::storage::{
+    ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot,
+};
+use openraft::{AsyncRuntime, Instant as _, OptionalSend, RaftMetrics};
+use parking_lot::Mutex;
+use platform::Compute;
+use ports::{Halt, HaltRemedy, HaltRequest, LogChain, LogPosition, SnapshotView};
+use prost::Message;
+use proto_internal::raft::v1 as pb;
+use storage::{ChainHash, GroupId, GroupLog, SnapshotStore, SnapshotWriter};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::erased::{AnyMachine, AnyReply};
+use crate::metrics::Metrics;
+use crate::read_retry::{ReadConsumer, ReadFailure};
+use crate::ticks::{AlignedTickRuntime, TickPause};
+use crate::types::{Entry, LeaderId, LogId, SnapshotMeta, StoredMembership, Types};
+use crate::wire;
+
+/// A watch receiver for openraft's metrics of one replica.
+pub(crate) type RaftMetricsReceiver =
+    <<AlignedTickRuntime as AsyncRuntime>::Watch as Watch>::Receiver<RaftMetrics<Types>>;
+
+/// Maximum number of entries between flushes, so that a long batch publishes its output promptly.
+const FLUSH_ENTRIES_MAX: usize = 1_024;
+
+/// Exposes a group's log hash chain to its state machine.
+struct GroupLogChain(GroupLog);
+
+impl LogChain for GroupLogChain {
+    fn chain(&self, index: u64) -> Option<[u8; 16]> {
+        self.0.chain(index).map(|chain| chain.0)
+    }
+}
+
+/// State shared between a replica and the other tasks of its group.
+pub(crate) struct ReplicaShared {
+    /// The highest index that the state machine has applied.
+    pub(crate) applied: watch::Sender<u64>,
+    /// The leader that wrote the last applied entry, which shows that it has committed in its term.
+    pub(crate) applied_leader: watch::Sender<Option<LeaderId>>,
+    /// Why the replica is halted, if it is.
+    pub(crate) halted: watch::Sender<Option<Arc<Halt>>>,
+    /// Bytes of entries applied since the last snapshot.
+    pub(crate) bytes_since_snapshot: AtomicU64,
+    /// The size of the last snapshot in bytes.
+    pub(crate) snapshot_bytes: AtomicU64,
+    /// The last index and hash chain value of the most recently installed snapshot, used by the
+    /// purge that follows.
+    pub(crate) installed: Mutex<Option<(u64, ChainHash)>>,
+    /// A snapshot that has been written but not yet handed to openraft.
+    pub(crate) pending_snapshot: Mutex<Option<WrittenSnapshot>>,
+    /// When this replica last accepted a heartbeat or append from a leader.
+    pub(crate) last_leader_contact: Mutex<Option<Instant>>,
+    /// When this replica last received a heartbeat from a leader that had a quorum.
+    pub(crate) last_quorum_contact: Mutex<Option<Instant>>,
+    /// Suppresses ticks while the replica is an idle follower.
+    pub(crate) tick_pause: Arc<TickPause>,
+    /// The last candidate whose pre-vote this replica rejected because its log was behind.
+    pub(crate) rejected_candidate: watch::Sender<Option<u64>>,
+    /// The followers whose disks are delaying this leader's appends, and when each stall began.
+    pub(crate) stalled_followers: Mutex<BTreeMap<u64, Instant>>,
+    /// openraft's metrics for this replica, set once it has started.
+    pub(crate) raft_metrics: OnceLock<RaftMetricsReceiver>,
+    /// The number of appends acknowledged locally for a voter that already had the entries.
+    /// openraft treats these as real responses from the voter.
+    pub(crate) synthesized_acks: Arc<AtomicU64>,
+    /// Whether, at the last check, full disks were blocking commits or would have blocked them.
+    pub(crate) blocked_by_full_disk: AtomicBool,
+    /// The most recent failed disk read for each kind of reader.
+    pub(crate) read_failures: Mutex<BTreeMap<ReadConsumer, ReadFailure>>,
+    /// Whether the replica is shutting down.
+    pub(crate) is_shutting_down: AtomicBool,
+    /// Maps the index of each skipped entry to the index of its skip marker.
+    pub(crate) skipped: Mutex<BTreeMap<u64, u64>>,
+    /// The replica's metrics.
+    pub(crate) metrics: Metrics,
+}
+
+impl ReplicaShared {
+    pub(crate) fn new() -> Arc<Self> {
+        Arc::new(Self {
+            applied: watch::Sender::new(0),
+            applied_leader: watch::Sender::new(None),
+            halted: watch::Sender::new(None),
+            bytes_since_snapshot: AtomicU64::new(0),
+            snapshot_bytes: AtomicU64::new(0),
+            installed: Mutex::new(None),
+            pending_snapshot: Mutex::new(None),
+            last_leader_contact: Mutex::new(None),
+            last_quorum_contact: Mutex::new(None),
+            tick_pause: Arc::default(),
+            rejected_candidate: watch::Sender::new(None),
+            stalled_followers: Mutex::default(),
+            raft_metrics: OnceLock::new(),
+            synthesized_acks: Arc::default(),
+            blocked_by_full_disk: AtomicBool::new(false),
+            read_failures: Mutex::default(),
+            is_shutting_down: AtomicBool::new(false),
+            skipped: Mutex::new(BTreeMap::new()),
+            metrics: Metrics::default(),
+        })
+    }
+
+    /// Records whether a follower's disk is delaying appends.
+    pub(crate) fn record_disk_stall(&self, node: u64, is_stalled: bool) {
+        let mut stalled_followers = self.stalled_followers.lock();
+        if is_stalled {
+            stalled_followers.entry(node).or_insert_with(Instant::now);
+        } else {
+            stalled_followers.remove(&node);
+        }
+    }
+
+    /// Returns how long a follower has been unable to contribute to a quorum, because it is
+    /// unresponsive or its disk is stalled. A follower with a stalled disk cannot persist a vote
+    /// either.
+    pub(crate) fn unavailable_for(&self, node: u64, since_last_ack: Duration) -> Duration {
+        let stalled_followers = self.stalled_followers.lock();
+        stalled_followers
+            .get(&node)
+            .map_or(since_last_ack, |since| since.elapsed().max(since_last_ack))
+    }
+
+    /// Returns true if a quorum acknowledged this leader during the last `within`. Always false on
+    /// a follower.
+    pub(crate) fn was_acked_within(&self, within: Duration) -> bool {
+        let raft = self.raft_metrics.get();
+        let acked = raft.and_then(|raft| raft.borrow_watched().last_quorum_acked);
+        acked.is_some_and(|at| at.elapsed() <= within)
+    }
+
+    /// Returns the reason for the halt, or `None` if the replica is not halted.
+    pub(crate) fn halted(&self) -> Option<Arc<Halt>> {
+        self.halted.borrow().clone()
+    }
+}
+
+/// A reply to send after the next flush: the responder, whether the entry was a command, and the
+/// state machine's reply.
+type PendingReply = (Option<ApplyResponder<Types>>, bool, Option<AnyReply>);
+
+/// The storage, compute pool and logging context that a replica uses.
+#[derive(Clone)]
+pub(crate) struct ReplicaContext {
+    pub(crate) group: GroupId,
+    /// The group's human-readable name.
+    pub(crate) name: Arc<str>,
+    /// The node's tracing span. Needed because openraft spawns its tasks without using the
+    /// executor.
+    pub(crate) span: tracing::Span,
+    pub(crate) store: SnapshotStore,
+    pub(crate) log: GroupLog,
+    pub(crate) compute: Compute,
+}
+
+/// A point-in-time view of the state machine, with its snapshot metadata.
+pub(crate) struct CapturedState {
+    pub(crate) state: Box<dyn SnapshotView>,
+    pub(crate) meta: SnapshotMeta,
+    /// The log's hash chain value at the view's last index, or `None` if the local log has not yet
+    /// written that committed entry.
+    pub(crate) chain: Option<ChainHash>,
+}
+
+/// A snapshot that has been written to the store, with its metadata.
+pub(crate) struct WrittenSnapshot {
+    pub(crate) file: storage::Snapshot,
+    pub(crate) meta: SnapshotMeta,
+}
+
+impl ReplicaContext {
+    /// Makes `file` the store's current snapshot, copying it unless it already is.
+    async fn make_current(&self, file: storage::Snapshot) -> io::Result<storage::Snapshot> {
+        let current = self
+            .store
+            .current(self.group)
+            .await
+            .map_err(io::Error::other)?;
+        if current.is_some_and(|current| current.digest() == file.digest()) {
+            return Ok(file);
+        }
+        let begun = self.store.begin(self.group, file.meta().clone()).await;
+        let mut writer = begun.map_err(io::Error::other)?;
+        let mut reader = file.reader();
+        while let Some(chunk) = reader.next_chunk().await.map_err(io::Error::other)? {
+            writer.write(chunk).await.map_err(io::Error::other)?;
+        }
+        writer.finish().await.map_err(io::Error::other)
+    }
+
+    /// Serializes `frozen` on the compute pool and makes it the group's current snapshot.
+    pub(crate) async fn write_snapshot(
+        &self,
+        frozen: CapturedState,
+    ) -> io::Result<WrittenSnapshot> {
+        let mut header = wire::meta_to_proto(&frozen.meta);
+        let chain = frozen.chain.map(|chain| Bytes::copy_from_slice(&chain.0));
+        header.chain = chain.unwrap_or_default();
+        let begun = self
+            .store
+            .begin(self.group, header.encode_to_vec().into())
+            .await;
+        let mut writer = begun.map_err(io::Error::other)?;
+        let mut state = frozen.state;
+        loop {
+            let encoding = self.compute.run(move || {
+                let chunk = state.next_chunk();
+                (state, chunk)
+            });
+            let (rest, chunk) = encoding.await;
+            let Some(chunk) = chunk else { break };
+            writer.write(chunk.into()).await.map_err(io::Error::other)?;
+            state = rest;
+        }
+        // The leader may have sent a newer snapshot during serialization. The log is then purged up
+        // to that snapshot, so it must not be replaced.
+        let index = frozen.meta.last_log_id.map(|id| id.index);
+        let is_newer = |stored: &Bytes| {
+            let stored = pb::SnapshotMeta::decode(stored.clone());
+            stored.is_ok_and(|stored| stored.last_log_id.map(|id| id.index) > index)
+        };
+        let finished = writer.finish_unless(is_newer).await;
+        let file = finished.map_err(io::Error::other)?;
+        let meta = snapshot_meta(&file)?;
+        Ok(WrittenSnapshot { file, meta })
+    }
+}
+
+/// The snapshot data type passed through openraft.
+pub(crate) enum SnapshotBody {
+    /// This node's current snapshot.
+    Stored(storage::Snapshot),
+    /// A snapshot received from the leader that is not yet current.
+    Received(Box<SnapshotWriter>),
+}
+
+/// One replica of one group.
+pub(crate) struct Replica {
+    /// The state machine, which is `None` only during a restore. The lock is never contended and
+    /// exists only because openraft requires `Sync`.
+    machine: Mutex<Option<AnyMachine>>,
+    pub(crate) applied: Option<LogId>,
+    membership: StoredMembership,
+    /// The last known current snapshot.
+    current: Option<storage::Snapshot>,
+    pub(crate) context: ReplicaContext,
+    pub(crate) shared: Arc<ReplicaShared>,
+}
+
+impl Replica {
+    /// Creates a replica with the state machine in its initial state. On startup, openraft installs
+    /// the current snapshot and replays the committed log.
+    pub(crate) fn new(
+        mut machine: AnyMachine,
+        context: ReplicaContext,
+        shared: Arc<ReplicaShared>,
+    ) -> Self {
+        machine.set_log_chain(Arc::new(GroupLogChain(context.log.clone())));
+        Self {
+            machine: Mutex::new(Some(machine)),
+            applied: None,
+            membership: StoredMembership::default(),
+            current: None,
+            context,
+            shared,
+        }
+    }
+
+    async fn apply_one(&mut self, entry: &Entry) -> Option<AnyReply> {
+        if let Some(skip) = entry.payload.skip() {
+            self.apply_skip_marker(&skip, entry.log_id.index).await;
+        }
+        self.applied = Some(entry.log_id);
+        if let Some(membership) = openraft::entry::RaftEntry::get_membership(entry) {
+            self.membership = StoredMembership::new(Some(entry.log_id), membership);
+        }
+        self.shared.bytes_since_snapshot.fetch_add(
+            entry.payload.encoded().len() as u64 + store_overhead(),
+            Ordering::Relaxed,
+        );
+        let command = entry.payload.command()?;
+        let again =
+            mutant_enabled(Mutant::ApplyTwice) && self.shared.installed.lock().take().is_some();
+        let at = LogPosition {
+            index: entry.log_id.index,
+            term: entry.log_id.leader_id.term,
+        };
+        if self.is_skipped(at.index) {
+            self.call_unless_halted("on_skipped", at.index, |machine| {
+                machine.on_skipped(at, command)
+            });
+            return None;
+        }
+        if again {
+            self.call_unless_halted("apply", at.index, |machine| machine.apply(at, command));
+        }
+        self.call_unless_halted("apply", at.index, |machine| machine.apply(at, command))
+    }
+
+    /// Captures a view of the state for a snapshot. Returns `None` if the replica is halted.
+    pub(crate) fn freeze(&mut self) -> Option<CapturedState> {
+        let claimed = match mutant_enabled(Mutant::SnapshotMissesLastEntry) {
+            true => self.context.log.last().map(crate::log::to_log_id),
+            false => self.applied,
+        };
+        let index = claimed.map(|id| id.index);
+        let chain = index.and_then(|index| self.context.log.chain(index));
+        let state =
+            self.call_unless_halted("freeze", index.unwrap_or(0), |machine| machine.freeze())?;
+        let last_membership = self.membership.clone();
+        let meta = SnapshotMeta {
+            last_log_id: claimed,
+            last_membership,
+        };
+        self.shared.bytes_since_snapshot.store(0, Ordering::Relaxed);
+        Some(CapturedState { state, meta, chain })
+    }
+
+    /// Calls the state machine unless the replica is halted. A panic halts the replica.
+    pub(crate) fn call_unless_halted<T>(
+        &mut self,
+        what: &'static str,
+        index: u64,
+        call: impl FnOnce(&mut AnyMachine) -> T,
+    ) -> Option<T> {
+        if self.shared.halted.borrow().is_some() {
+            return None;
+        }
+        self.call(what, index, call)
+    }
+
+    /// Calls the state machine even if the replica is halted. A panic halts the replica, replacing
+    /// any earlier halt.
+    pub(crate) fn call<T>(
+        &mut self,
+        what: &'static str,
+        index: u64,
+        call: impl FnOnce(&mut AnyMachine) -> T,
+    ) -> Option<T> {
+        let machine = self.machine.get_mut().as_mut()?;
+        // Enter the node's span so that a panic is logged under this node. openraft's tasks do not
+        // inherit the executor's span.
+        let caught = self
+            .context
+            .span
+            .in_scope(|| catch_unwind(AssertUnwindSafe(|| call(machine))));
+        match caught {
+            Ok(value) => Some(value),
+            Err(panic) => {
+                self.halt(what, index, panic);
+                None
+            }
+        }
+    }
+
+    fn halt(&self, what: &'static str, index: u64, panic: Box<dyn Any + Send>) {
+        let (reason, remedy) = match panic.downcast::<HaltRequest>() {
+            Ok(stop) => (stop.reason, stop.remedy),
+            // Discard the panic message: it may contain customer data, and the halt reason is
+            // displayed and logged.
+            Err(_payload) => {
+                let reason = format!(
+                    "the state machine panicked in {what} at index {index}; see the log for the \
+                     source location"
+                );
+                (reason, HaltRemedy::Skip)
+            }
+        };
+        let group = &*self.context.name;
+        tracing::error!(parent: &self.context.span, group, reason, "the replica is halted");
+        let reason = reason.into();
+        let halt = Halt {
+            index,
+            reason,
+            remedy,
+        };
+        self.shared.halted.send_replace(Some(Arc::new(halt)));
+    }
+
+    /// Ends a batch: flushes the state machine, advances the applied index, and then replies to
+    /// proposers.
+    fn end_batch(&mut self, replies: &mut Vec<PendingReply>) {
+        self.publish();
+        for (responder, is_command, reply) in replies.drain(..) {
+            Self::send_reply(responder, is_command, reply);
+        }
+    }
+
+    fn publish(&mut self) {
+        let Some(applied) = self.applied else { return };
+        self.call_unless_halted("flush", applied.index, |machine| machine.flush());
+        if self.shared.halted.borrow().is_some() {
+            return;
+        }
+        self.shared.applied.send_replace(applied.index);
+        self.shared.applied_leader.send_if_modified(|leader| {
+            let changed = *leader != Some(applied.leader_id);
+            *leader = Some(applied.leader_id);
+            changed
+        });
+    }
+
+    fn send_reply(
+        responder: Option<ApplyResponder<Types>>,
+        is_command: bool,
+        reply: Option<AnyReply>,
+    ) {
+        // A command without a reply was not applied. Dropping the responder reports an unknown
+        // outcome to its proposer.
+        if let Some(responder) = responder
+            && (reply.is_some() || !is_command)
+        {
+            responder.send(reply);
+        }
+    }
+
+    /// Replaces the state machine's state with the snapshot in `file`.
+    pub(crate) async fn restore(&mut self, file: &storage::Snapshot) -> io::Result<()> {
+        let chunks = loop {
+            match read_chunks(file).await {
+                Ok(chunks) => break chunks,
+                Err(error) => {
+                    self.shared
+                        .wait_for_disk(ReadConsumer::StateMachine, error)
+                        .await?
+                }
+            }
+        };
+        self.shared.clear_apply_read_failure();
+        let Some(mut machine) = self.machine.get_mut().take() else {
+            return Err(io::Error::other(
+                "the state machine is unavailable because an earlier restore was interrupted",
+            ));
+        };
+        let restoring = self.context.compute.run(move || {
+            let result = catch_unwind(AssertUnwindSafe(|| machine.restore(chunks)));
+            (machine, result)
+        });
+        let (machine, result) = restoring.await;
+        *self.machine.get_mut() = Some(machine);
+        match result {
+            Ok(Ok(())) => Ok(()),
+            Ok(Err(error)) => Err(io::Error::other(error)),
+            Err(_payload) => Err(io::Error::other(
+                "the state machine panicked in restore; see the log for the source location",
+            )),
+        }
+    }
+}
+
+/// Returns the approximate number of bytes that the log stores per entry in addition to its body.
+const fn store_overhead() -> u64 {
+    64
+}
+
+/// Reads all chunks of a stored snapshot.
+async fn read_chunks(file: &storage::Snapshot) -> io::Result<Vec<Bytes>> {
+    let mut reader = file.reader();
+    let mut chunks = Vec::new();
+    while let Some(chunk) = reader.next_chunk().await.map_err(io::Error::other)? {
+        chunks.push(chunk);
+    }
+    Ok(chunks)
+}
+
+/// Decodes the header of a stored snapshot.
+pub(crate) fn snapshot_header(file: &storage::Snapshot) -> io::Result<pb::SnapshotMeta> {
+    pb::SnapshotMeta::decode(file.meta().clone()).map_err(io::Error::other)
+}
+
+fn snapshot_meta(file: &storage::Snapshot) -> io::Result<SnapshotMeta> {
+    wire::meta_from_proto(snapshot_header(file)?).map_err(io::Error::other)
+}
+
+/// Returns a snapshot's last index and the log's hash chain value at that index.
+fn snapshot_chain(file: &storage::Snapshot) -> io::Result<Option<(u64, ChainHash)>> {
+    let header = snapshot_header(file)?;
+    let chain = <[u8; 16]>::try_from(header.chain.as_ref())
+        .ok()
+        .map(ChainHash);
+    Ok(header.last_log_id.map(|id| id.index).zip(chain))
+}
+
+type Stored = Snapshot<
+    LeaderId,
+    u64,
+    crate::types::Member,
+    <Replica as RaftStateMachine<Types>>::SnapshotData,
+>;
+
+impl RaftStateMachine<Types> for Replica {
+    type SnapshotData = SnapshotBody;
+    type SnapshotBuilder = ReplicaSnapshotBuilder;
+
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
+        Ok((self.applied, self.membership.clone()))
+    }
+
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
+    where
+        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
+    {
+        // Reply only after the flush, so that a task waiting for both an entry's events and its
+        // reply wakes once and finds both.
+        let mut replies = Vec::new();
+        while let Some((entry, responder)) = entries.try_next().await? {
+            let reply = self.apply_one(&entry).await;
+            replies.push((responder, entry.payload.command().is_some(), reply));
+            if replies.len() == FLUSH_ENTRIES_MAX {
+                self.end_batch(&mut replies);
+            }
+        }
+        self.end_batch(&mut replies);
+        Ok(())
+    }
+
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<ReplicaSnapshotBuilder> {
+        let written = self.shared.pending_snapshot.lock().take();
+        let source = match written {
+            Some(written) => {
+                self.current = Some(written.file.clone());
+                SnapshotSource::Written(written)
+            }
+            // openraft itself never forces a build. If no snapshot has been written yet, the
+            // request came too early.
+            None if force => SnapshotSource::Frozen(self.freeze()?, self.context.clone()),
+            None => return None,
+        };
+        Some(ReplicaSnapshotBuilder {
+            source: Mutex::new(Some(source)),
+        })
+    }
+
+    async fn get_snapshot_builder(&mut self) -> ReplicaSnapshotBuilder {
+        unreachable!("openraft builds snapshots through try_create_snapshot_builder")
+    }
+
+    async fn install_snapshot(
+        &mut self,
+        meta: &SnapshotMeta,
+        snapshot: SnapshotBody,
+    ) -> io::Result<()> {
+        let file = match snapshot {
+            SnapshotBody::Stored(file) => self.context.make_current(file).await?,
+            SnapshotBody::Received(writer) => writer.finish().await.map_err(io::Error::other)?,
+        };
+        if !mutant_enabled(Mutant::SnapshotWithoutState) {
+            self.restore(&file).await?;
+        }
+        self.current = Some(file.clone());
+        *self.shared.installed.lock() = snapshot_chain(&file)?;
+        self.shared
+            .snapshot_bytes
+            .store(file.content_bytes(), Ordering::Relaxed);
+        self.shared.bytes_since_snapshot.store(0, Ordering::Relaxed);
+        self.applied = meta.last_log_id;
+        self.membership = meta.last_membership.clone();
+        // Installing a snapshot clears a halt, because it replaces all of the broken state.
+        self.shared.halted.send_replace(None);
+        self.publish();
+        Ok(())
+    }
+
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Stored>> {
+        match self.context.store.current(self.context.group).await {
+            Ok(current) => self.current = current,
+            // Fall back to the last known snapshot. Any read error will surface when its chunks are
+            // read.
+            Err(error) if self.current.is_some() => {
+                tracing::warn!(parent: &self.context.span, %error, "failed to read the snapshot on disk");
+            }
+            Err(error) => return Err(io::Error::other(error)),
+        }
+        let Some(file) = self.current.clone() else {
+            return Ok(None);
+        };
+        let meta = snapshot_meta(&file)?;
+        Ok(Some(Snapshot {
+            meta,
+            snapshot: SnapshotBody::Stored(file),
+        }))
+    }
+}
+
+/// Provides a snapshot to openraft. Usually the snapshot has already been written.
+pub(crate) struct ReplicaSnapshotBuilder {
+    source: Mutex<Option<SnapshotSource>>,
+}
+
+/// The source of a snapshot: already written, or a view that still needs to be serialized.
+enum SnapshotSource {
+    Written(WrittenSnapshot),
+    Frozen(CapturedState, ReplicaContext),
+}
+
+impl RaftSnapshotBuilder<Types> for ReplicaSnapshotBuilder {
+    type SnapshotData = SnapshotBody;
+
+    async fn build_snapshot(&mut self) -> io::Result<Stored> {
+        let source = self.source.get_mut().take();
+        let written = match source {
+            Some(SnapshotSource::Written(written)) => written,
+            Some(SnapshotSource::Frozen(frozen, context)) => context.write_snapshot(frozen).await?,
+            None => return Err(io::Error::other("the snapshot builder was already used")),
+        };
+        Ok(Snapshot {
+            meta: written.meta,
+            snapshot: SnapshotBody::Stored(written.file),
+        })
+    }
+}

@@ -1,0 +1,113 @@
+//! Detects a commit index that stops advancing although the leader has a quorum.
+//!
+//! The first remedy is to reconnect the append streams. The leader transfers leadership only if
+//! that does not help. The `maintenance` module samples the group and applies the remedies.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// A sample of the group's commit progress.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct CommitSample {
+    pub(crate) leads_with_quorum: bool,
+    pub(crate) last_log: Option<u64>,
+    pub(crate) committed: Option<u64>,
+}
+
+/// The action to take about stalled commits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StallRemedy {
+    None,
+    ReconnectAppends,
+    TransferLeadership,
+}
+
+/// Detects when a leader with a quorum stops committing entries.
+#[derive(Debug)]
+pub(crate) struct StallDetector {
+    timeout: Duration,
+    committed: Option<u64>,
+    since: Option<Instant>,
+    /// Whether the append streams have already been reconnected during the current stall.
+    pub(crate) reconnected: bool,
+}
+
+impl StallDetector {
+    pub(crate) fn new(timeout: Duration) -> Self {
+        Self {
+            timeout,
+            committed: None,
+            since: None,
+            reconnected: false,
+        }
+    }
+
+    pub(crate) fn step(&mut self, now: Instant, sample: CommitSample) -> StallRemedy {
+        let pending = sample.leads_with_quorum && sample.last_log > sample.committed;
+        if !pending || sample.committed != self.committed {
+            self.committed = sample.committed;
+            self.since = pending.then_some(now);
+            self.reconnected = false;
+            return StallRemedy::None;
+        }
+        let since = *self.since.get_or_insert(now);
+        if now - since < self.timeout {
+            return StallRemedy::None;
+        }
+        self.since = Some(now);
+        if std::mem::replace(&mut self.reconnected, true) {
+            StallRemedy::TransferLeadership
+        } else {
+            StallRemedy::ReconnectAppends
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn stuck() -> CommitSample {
+        CommitSample {
+            leads_with_quorum: true,
+            last_log: Some(9),
+            committed: Some(7),
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stalled_leader_reconnects_streams_then_transfers_leadership() {
+        let start = Instant::now();
+        let mut stall = StallDetector::new(Duration::from_millis(600));
+        let at = |ms| start + Duration::from_millis(ms);
+        assert_eq!(stall.step(at(0), stuck()), StallRemedy::None);
+        assert_eq!(stall.step(at(300), stuck()), StallRemedy::None);
+        assert_eq!(stall.step(at(600), stuck()), StallRemedy::ReconnectAppends);
+        assert_eq!(stall.step(at(900), stuck()), StallRemedy::None);
+        assert_eq!(
+            stall.step(at(1_200), stuck()),
+            StallRemedy::TransferLeadership
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn no_action_if_leader_commits_or_has_no_quorum() {
+        let start = Instant::now();
+        let mut stall = StallDetector::new(Duration::from_millis(600));
+        let at = |ms| start + Duration::from_millis(ms);
+        let without_quorum = CommitSample {
+            leads_with_quorum: false,
+            ..stuck()
+        };
+        let moved = CommitSample {
+            committed: Some(8),
+            ..stuck()
+        };
+        assert_eq!(stall.step(at(0), stuck()), StallRemedy::None);
+        assert_eq!(stall.step(at(700), without_quorum), StallRemedy::None);
+        assert_eq!(stall.step(at(800), stuck()), StallRemedy::None);
+        assert_eq!(stall.step(at(1_300), moved), StallRemedy::None);
+        assert_eq!(stall.step(at(1_600), moved), StallRemedy::None);
+    }
+}

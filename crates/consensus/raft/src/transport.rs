@@ -1,0 +1,173 @@
+//! The transport between replicas.
+//!
+//! Each peer has three channels: signals (heartbeats and votes), appends and snapshots. Each
+//! channel is one gRPC stream on its own TCP connection and is shared by all groups. A heartbeat
+//! therefore never waits behind an append, nor an append behind a snapshot.
+//!
+//! A stream carries no calls until both sides have identified themselves, and every call has a
+//! deadline. The node provides TLS and the listening socket.
+
+#[cfg(test)]
+mod cancellation_test;
+mod connect;
+mod inbox;
+mod link;
+mod log_hint;
+mod peer;
+mod sessions;
+#[cfg(test)]
+mod transport_test;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::{Mutex, RwLock};
+use platform::{CancellationToken, Env};
+use proto_internal::raft::v1 as pb;
+
+pub use connect::http2_over;
+pub use inbox::Inbox;
+pub(crate) use inbox::{InboundHandler, SnapshotPart, failure};
+pub(crate) use link::{Link, PeerResponse};
+pub(crate) use peer::PeerClientFactory;
+
+use crate::directory::Directory;
+use crate::profile::Profile;
+
+/// Maximum size of a received message: twice the append batch limit, so that a batch always fits.
+pub const RECEIVE_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// The interval between keepalive pings on connections between nodes.
+pub const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(500);
+/// How long to wait for the response to a keepalive ping.
+pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_millis(700);
+/// The keepalive timeout for the append and snapshot channels.
+///
+/// A ping queues behind earlier data, which can take seconds to drain on a new WAN connection. Call
+/// deadlines detect the failure of these channels instead.
+pub(crate) const BULK_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
+/// The HTTP/2 flow control window, sized for one full window of appends on a link with a 250 ms
+/// round-trip time.
+const STREAM_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
+/// Maximum number of unacknowledged appends per session. openraft queues the same number on the
+/// receiver.
+pub(crate) const APPENDS_IN_FLIGHT_MAX: usize = 64;
+/// Maximum bytes of unacknowledged appends per session: four full batches.
+pub(crate) const APPEND_BYTES_IN_FLIGHT_MAX: usize = 8 * 1024 * 1024;
+
+/// Maximum number of concurrent HTTP/2 streams per connection. A peer needs three, plus as many
+/// that are closing.
+const STREAMS_MAX: u32 = 1_024;
+
+/// Configures keepalives, flow control windows and stream limits on the server for peer traffic.
+#[must_use]
+pub fn configure_server(server: tonic::transport::Server) -> tonic::transport::Server {
+    server
+        .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
+        .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(STREAM_WINDOW_BYTES)
+        .max_concurrent_streams(STREAMS_MAX)
+}
+
+/// The identity that this node presents to its peers.
+#[derive(Debug, Clone)]
+pub struct Identity {
+    /// The ID of the cluster that this node belongs to.
+    pub cluster_id: String,
+    /// This node's ID.
+    pub node_id: u64,
+    /// The cluster's timing profile.
+    pub profile: Profile,
+}
+
+/// The kind of traffic that a peer connection carries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum PeerChannel {
+    Signal,
+    Append,
+    Snapshot,
+}
+
+impl PeerChannel {
+    /// Returns the keepalive timeout for this channel.
+    pub(crate) fn keepalive_timeout(self) -> Duration {
+        match self {
+            Self::Signal => KEEPALIVE_TIMEOUT,
+            Self::Append | Self::Snapshot => BULK_KEEPALIVE_TIMEOUT,
+        }
+    }
+
+    pub(crate) fn to_wire(self) -> pb::ChannelKind {
+        match self {
+            Self::Signal => pb::ChannelKind::Control,
+            Self::Append => pb::ChannelKind::Append,
+            Self::Snapshot => pb::ChannelKind::Snapshot,
+        }
+    }
+}
+
+/// A node's outbound links, keyed by peer ID and channel.
+type Links = BTreeMap<(u64, PeerChannel), Arc<Link>>;
+
+/// A node's peer transport: its outbound links and the handlers for inbound calls.
+#[derive(Clone)]
+pub(crate) struct Transport {
+    pub(crate) env: Env,
+    pub(crate) identity: Arc<Identity>,
+    pub(crate) directory: Directory,
+    pub(crate) stop: CancellationToken,
+    groups: Arc<RwLock<BTreeMap<u32, Arc<dyn InboundHandler>>>>,
+    links: Arc<Mutex<Links>>,
+}
+
+impl Transport {
+    pub(crate) fn new(
+        env: Env,
+        identity: Identity,
+        directory: Directory,
+        stop: CancellationToken,
+    ) -> Self {
+        Self {
+            env,
+            identity: Arc::new(identity),
+            directory,
+            stop,
+            groups: Arc::default(),
+            links: Arc::default(),
+        }
+    }
+
+    /// Registers the handler for peer calls to `group`.
+    pub(crate) fn register_group(&self, group: u32, inbound: Arc<dyn InboundHandler>) {
+        self.groups.write().insert(group, inbound);
+    }
+
+    /// Removes the handler for `group`.
+    pub(crate) fn unregister_group(&self, group: u32) {
+        self.groups.write().remove(&group);
+    }
+
+    pub(crate) fn group(&self, group: u32) -> Option<Arc<dyn InboundHandler>> {
+        self.groups.read().get(&group).cloned()
+    }
+
+    /// Returns the link to `peer` for `channel`, creating it if necessary. It connects on first
+    /// use.
+    pub(crate) fn link(&self, peer: u64, channel: PeerChannel) -> Arc<Link> {
+        let mut links = self.links.lock();
+        let link = links
+            .entry((peer, channel))
+            .or_insert_with(|| Link::start(self, peer, channel));
+        Arc::clone(link)
+    }
+
+    /// Closes every append connection, so that the next append reconnects.
+    pub(crate) fn reconnect_appends(&self) {
+        for ((_, channel), link) in self.links.lock().iter() {
+            if *channel == PeerChannel::Append {
+                link.disconnect("the commit index is not advancing");
+            }
+        }
+    }
+}

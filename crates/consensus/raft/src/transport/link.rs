@@ -1,0 +1,328 @@
+//! Maintains one channel's connection to one peer, connecting on demand.
+//!
+//! Every call either receives responses or sees its response channel close. When a connection
+//! breaks, all of its calls close immediately and the next use reconnects. When a call is dropped,
+//! the peer receives a `Farewell` so that it releases the call's state. Per-call deadlines are in
+//! `peer` and `sessions`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use pb::exchange_request::Body;
+use proto_internal::raft::v1 as pb;
+use tokio::sync::{Notify, mpsc, watch};
+use tokio::time::Instant;
+use tonic::Streaming;
+
+use super::connect::{self, ConnectError};
+use super::{PeerChannel, Transport};
+
+/// Initial interval between connection attempts. It is short so that a restarted peer is reached
+/// quickly, and a refused connection costs little.
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+/// Maximum interval between connection attempts, reached after repeated failures.
+const BACKOFF_MAX: Duration = Duration::from_millis(200);
+
+/// The body of a response from a peer.
+pub(crate) type PeerResponse = pb::exchange_response::Body;
+
+/// The connection state of a link.
+#[derive(Clone)]
+enum State {
+    /// No attempt has been made yet, or one is in progress.
+    Connecting,
+    Up(Arc<Conn>),
+    Down(Arc<ConnectError>),
+}
+
+/// The outbound link to one peer for one channel.
+pub(crate) struct Link {
+    peer: u64,
+    state: watch::Receiver<State>,
+    connect_requested: Arc<Notify>,
+    /// Held while a snapshot's chunks are in flight. Concurrent snapshots would queue behind each
+    /// other and, on a slow link, exceed their stall timeout.
+    pub(crate) snapshot_lock: tokio::sync::Mutex<()>,
+}
+
+/// An open connection and its pending calls.
+pub(crate) struct Conn {
+    out: mpsc::Sender<pb::ExchangeRequest>,
+    calls: Mutex<BTreeMap<u64, mpsc::Sender<PeerResponse>>>,
+    last_call: AtomicU64,
+    last_received: Mutex<Instant>,
+    disconnect: Notify,
+    /// Dropped calls whose `Farewell` has not been sent yet. Each one had a frame in `out`, so this
+    /// list grows no faster than that queue drains.
+    farewells: Mutex<Vec<(u64, u32)>>,
+    has_farewells: Notify,
+}
+
+impl Link {
+    /// Creates a link that connects on first use.
+    pub(crate) fn start(transport: &Transport, peer: u64, channel: PeerChannel) -> Arc<Self> {
+        let (state_tx, state) = watch::channel(State::Connecting);
+        let connect_requested = Arc::new(Notify::new());
+        let task = LinkTask {
+            transport: transport.clone(),
+            peer,
+            channel,
+            state_tx,
+            connect_requested: Arc::clone(&connect_requested),
+        };
+        transport.env.raft.spawn("raft-link", task.run()).detach();
+        Arc::new(Self {
+            peer,
+            state,
+            connect_requested,
+            snapshot_lock: tokio::sync::Mutex::default(),
+        })
+    }
+
+    /// Returns the open connection, waiting until `deadline` for one to be established.
+    pub(crate) async fn conn(&self, deadline: Instant) -> Result<Arc<Conn>, Arc<ConnectError>> {
+        let mut state = self.state.clone();
+        if let State::Up(conn) = &*state.borrow_and_update()
+            && !conn.out.is_closed()
+        {
+            return Ok(Arc::clone(conn));
+        }
+        self.connect_requested.notify_one();
+        let connected = tokio::time::timeout_at(deadline, async {
+            while state.changed().await.is_ok() {
+                match &*state.borrow_and_update() {
+                    State::Up(conn) => return Ok(Arc::clone(conn)),
+                    State::Down(error) => return Err(Arc::clone(error)),
+                    State::Connecting => {}
+                }
+            }
+            Err(self.unreachable_error("this node is shutting down, or the peer was removed"))
+        });
+        match connected.await {
+            Ok(result) => result,
+            Err(_) => match &*self.state.borrow() {
+                State::Down(error) => Err(Arc::clone(error)),
+                State::Up(_) | State::Connecting => Err(self.unreachable_error("still connecting")),
+            },
+        }
+    }
+
+    /// Starts connecting in the background if necessary, so that the next call does not have to
+    /// wait.
+    pub(crate) fn preconnect(&self) {
+        let is_up = matches!(&*self.state.borrow(), State::Up(conn) if !conn.out.is_closed());
+        if !is_up {
+            self.connect_requested.notify_one();
+        }
+    }
+
+    fn unreachable_error(&self, reason: &str) -> Arc<ConnectError> {
+        Arc::new(ConnectError::Unreachable {
+            node: self.peer,
+            address: String::new(),
+            reason: reason.to_owned(),
+        })
+    }
+
+    /// Closes the current connection, if any.
+    pub(crate) fn disconnect(&self, reason: &'static str) {
+        if let State::Up(conn) = &*self.state.borrow() {
+            tracing::warn!(peer = self.peer, reason, "closing a peer connection");
+            conn.disconnect.notify_one();
+        }
+    }
+}
+
+impl Conn {
+    /// Starts a call that buffers at most `responses_max` responses.
+    pub(crate) fn call(self: &Arc<Self>, group: u32, responses_max: usize) -> Call {
+        let id = self.last_call.fetch_add(1, Ordering::Relaxed) + 1;
+        let (answer, responses) = mpsc::channel(responses_max);
+        self.calls.lock().insert(id, answer);
+        Call {
+            id,
+            group,
+            responses,
+            has_remote_state: false,
+            conn: Arc::clone(self),
+        }
+    }
+
+    /// Sends a `Farewell` for each dropped call until the connection closes. It waits if the queue
+    /// is full, because a lost `Farewell` would leak one of the peer's limited session or snapshot
+    /// slots.
+    async fn send_farewells(&self) {
+        loop {
+            self.has_farewells.notified().await;
+            let due = std::mem::take(&mut *self.farewells.lock());
+            for (call, group) in due {
+                let body = Some(Body::Cancel(pb::CancelCall {}));
+                let frame = pb::ExchangeRequest { call, group, body };
+                if self.out.send(frame).await.is_err() {
+                    return;
+                }
+            }
+        }
+    }
+
+    fn deliver(&self, response: pb::ExchangeResponse) {
+        *self.last_received.lock() = Instant::now();
+        let Some(body) = response.body else { return };
+        let call = self.calls.lock().get(&response.call).cloned();
+        // An abandoned call has no entry. A call whose buffer overflows is closed, because it has
+        // lost a response.
+        if let Some(call) = call
+            && call.try_send(body).is_err()
+        {
+            self.calls.lock().remove(&response.call);
+        }
+    }
+}
+
+/// A call in progress. Dropping it discards any remaining responses.
+pub(crate) struct Call {
+    id: u64,
+    group: u32,
+    responses: mpsc::Receiver<PeerResponse>,
+    /// Whether the peer keeps state for this call between frames.
+    has_remote_state: bool,
+    conn: Arc<Conn>,
+}
+
+/// The connection has closed.
+#[derive(Debug)]
+pub(crate) struct ConnectionClosed;
+
+impl Call {
+    /// Sends a frame, waiting while the connection's send queue is full.
+    pub(crate) async fn send(&mut self, body: Body) -> Result<(), ConnectionClosed> {
+        let has_remote_state = matches!(
+            body,
+            Body::Append(_) | Body::SnapshotBegin(_) | Body::SnapshotChunk(_)
+        );
+        let frame = pb::ExchangeRequest {
+            call: self.id,
+            group: self.group,
+            body: Some(body),
+        };
+        self.conn
+            .out
+            .send(frame)
+            .await
+            .map_err(|_| ConnectionClosed)?;
+        self.has_remote_state = has_remote_state;
+        Ok(())
+    }
+
+    /// Returns the next response, or `None` if the connection has closed.
+    pub(crate) async fn next_response(&mut self) -> Option<PeerResponse> {
+        self.responses.recv().await
+    }
+
+    /// Closes the connection if it has received nothing for any call since `sent`.
+    pub(crate) fn disconnect_if_silent_since(&self, sent: Instant) {
+        if *self.conn.last_received.lock() < sent {
+            self.conn.disconnect.notify_one();
+        }
+    }
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        self.conn.calls.lock().remove(&self.id);
+        if self.has_remote_state {
+            self.conn.farewells.lock().push((self.id, self.group));
+            self.conn.has_farewells.notify_one();
+        }
+    }
+}
+
+/// The background task that connects a link on demand.
+struct LinkTask {
+    transport: Transport,
+    peer: u64,
+    channel: PeerChannel,
+    state_tx: watch::Sender<State>,
+    connect_requested: Arc<Notify>,
+}
+
+impl LinkTask {
+    async fn run(self) {
+        let stop = self.transport.stop.clone();
+        tokio::select! {
+            biased;
+            () = stop.cancelled() => {}
+            // Node IDs are never reused, so this link will not be needed again.
+            () = self.transport.directory.wait_until_removed(self.peer) => {}
+            () = self.connect_loop() => {}
+        }
+        if let State::Up(conn) = self.state_tx.send_replace(State::Connecting) {
+            conn.calls.lock().clear();
+        }
+    }
+
+    async fn connect_loop(&self) {
+        let mut backoff = BACKOFF_MIN;
+        let mut last_logged = None;
+        loop {
+            self.connect_requested.notified().await;
+            let began = Instant::now();
+            match connect::open(&self.transport, self.peer, self.channel).await {
+                Ok(opened) => {
+                    backoff = BACKOFF_MIN;
+                    last_logged = None;
+                    self.serve(opened).await;
+                }
+                Err(error) => {
+                    self.log_if_changed(&mut last_logged, &error);
+                    self.state_tx.send_replace(State::Down(Arc::new(error)));
+                    // Measure the backoff from the start of the attempt. After a timeout it has
+                    // already elapsed, and the peer may return at any moment.
+                    let delay = self.transport.env.random.jitter(backoff, 0.5);
+                    tokio::time::sleep_until(began + delay).await;
+                    backoff = (backoff * 2).min(BACKOFF_MAX);
+                }
+            }
+        }
+    }
+
+    /// Logs a connection failure unless it is the same as the previous one.
+    fn log_if_changed(&self, last_logged: &mut Option<String>, error: &ConnectError) {
+        let text = error.to_string();
+        if last_logged.as_ref() != Some(&text) {
+            tracing::warn!(peer = self.peer, channel = ?self.channel, reason = text, "failed to connect to a peer");
+            *last_logged = Some(text);
+        }
+    }
+
+    /// Dispatches responses to their calls until the connection closes.
+    async fn serve(&self, opened: connect::PeerStream) {
+        let conn = Arc::new(Conn {
+            out: opened.out,
+            calls: Mutex::default(),
+            last_call: AtomicU64::new(0),
+            last_received: Mutex::new(Instant::now()),
+            disconnect: Notify::new(),
+            farewells: Mutex::default(),
+            has_farewells: Notify::new(),
+        });
+        self.state_tx.send_replace(State::Up(Arc::clone(&conn)));
+        tokio::select! {
+            biased;
+            () = conn.disconnect.notified() => {}
+            () = receive(&conn, opened.incoming) => {}
+            () = conn.send_farewells() => {}
+        }
+        self.state_tx.send_replace(State::Connecting);
+        conn.calls.lock().clear();
+    }
+}
+
+async fn receive(conn: &Conn, mut incoming: Streaming<pb::ExchangeResponse>) {
+    while let Ok(Some(response)) = incoming.message().await {
+        conn.deliver(response);
+    }
+}

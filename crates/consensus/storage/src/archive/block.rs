@@ -1,0 +1,297 @@
+//! Blocks: groups of records that are compressed together and stored as the body of one segment
+//! frame.
+//!
+//! Decoding returns a record only if its blob matches the hash stored with it, and a block never
+//! decompresses to more than [`BLOCK_BYTES_MAX`]. Frames and files are handled in `segment`.
+//!
+//! The block layout is `uncompressed length u32 | compression u8 | record count u8 | 2 zeros |
+//! bytes`. The uncompressed bytes hold the records back to back, with numbers in LEB128 and strings
+//! and bytes prefixed by their length.
+
+use bytes::{Buf, BufMut, Bytes};
+
+use super::totals::{Dimension, LABELS_MAX, ReportLabel};
+use super::types::{
+    AGENTS_MAX, ArchiveRecord, BLOB_BYTES_MAX, CUSTOMER_BYTES_MAX, Hash16, NAME_BYTES_MAX,
+    ReportFacts, hash16,
+};
+
+/// Maximum number of records in a block. Larger blocks compress better, but a lookup must
+/// decompress more. With ten 100-byte messages, a record takes 1,482 bytes alone, 1,156 in a block
+/// of 8, 1,102 in a block of 16 and 1,070 in a block of 32.
+pub const BLOCK_RECORDS_MAX: usize = 16;
+/// Uncompressed size in bytes at which a block stops accepting records.
+const BLOCK_TARGET_BYTES: usize = 64 << 10;
+/// Maximum size of a record without its blob: all names at their limits, plus 128 bytes of numbers
+/// and lengths.
+const RECORD_OVERHEAD_BYTES_MAX: usize =
+    CUSTOMER_BYTES_MAX + (AGENTS_MAX + LABELS_MAX) * (NAME_BYTES_MAX + 13) + 128;
+/// Maximum uncompressed size of a block: a nearly full block plus the largest possible record.
+pub const BLOCK_BYTES_MAX: usize = BLOCK_TARGET_BYTES + BLOB_BYTES_MAX + RECORD_OVERHEAD_BYTES_MAX;
+const HEADER_BYTES: usize = 8;
+const COMPRESSION_NONE: u8 = 0;
+const COMPRESSION_LZ4: u8 = 1;
+
+const ANSWERED: u8 = 1;
+const ABANDONED: u8 = 2;
+const RATED: u8 = 4;
+const SHORT: u8 = 8;
+
+/// A record decoded from a block, with the verified hash of its blob.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HashedRecord {
+    pub record: ArchiveRecord,
+    pub blob_hash: Hash16,
+}
+
+/// Returns how many records from the start of `records` fit into the next block.
+pub fn records_for_next_block(records: &[ArchiveRecord]) -> usize {
+    let mut bytes = 0;
+    let fitting = records.iter().take(BLOCK_RECORDS_MAX).take_while(|record| {
+        let fits = bytes < BLOCK_TARGET_BYTES;
+        bytes += record.blob.len();
+        fits
+    });
+    fitting.count()
+}
+
+/// Encodes `records` as one block and appends it to `out`. Use [`records_for_next_block`] to choose
+/// how many records to pass.
+pub fn encode(out: &mut Vec<u8>, records: &[ArchiveRecord]) {
+    let mut uncompressed = Vec::new();
+    records
+        .iter()
+        .for_each(|record| put_record(&mut uncompressed, record));
+    let compressed = lz4_flex::block::compress(&uncompressed);
+    let (compression, bytes) = match compressed.len() < uncompressed.len() {
+        true => (COMPRESSION_LZ4, &compressed),
+        false => (COMPRESSION_NONE, &uncompressed),
+    };
+    out.put_u32_le(uncompressed.len() as u32);
+    out.put_slice(&[compression, records.len() as u8, 0, 0]);
+    out.put_slice(bytes);
+}
+
+/// Decodes a block of records of `cell`. Returns `None` if the block is malformed or a blob does
+/// not match its hash.
+pub fn decode(cell: u32, mut block: Bytes) -> Option<Vec<HashedRecord>> {
+    if block.len() < HEADER_BYTES {
+        return None;
+    }
+    let (uncompressed_len, compression) = (block.get_u32_le() as usize, block.get_u8());
+    let count = usize::from(block.get_u8());
+    block.advance(2);
+    if uncompressed_len > BLOCK_BYTES_MAX {
+        return None;
+    }
+    let mut uncompressed: Bytes = match compression {
+        COMPRESSION_NONE => block,
+        COMPRESSION_LZ4 => lz4_flex::block::decompress(&block, uncompressed_len)
+            .ok()?
+            .into(),
+        _ => return None,
+    };
+    let length_matches = uncompressed.len() == uncompressed_len;
+    let records: Option<Vec<HashedRecord>> = (0..count)
+        .map(|_| get_record(cell, &mut uncompressed))
+        .collect();
+    records.filter(|_| length_matches && uncompressed.is_empty())
+}
+
+fn put_record(out: &mut Vec<u8>, record: &ArchiveRecord) {
+    let ReportFacts {
+        answered,
+        abandoned,
+        abandoned_short,
+        wait_ms,
+        rating,
+    } = record.facts;
+    let flag = |set: bool, flag: u8| if set { flag } else { 0 };
+    let abandon_flags = flag(abandoned, ABANDONED) | flag(abandoned_short, SHORT);
+    out.push(flag(answered, ANSWERED) | abandon_flags | flag(rating.is_some(), RATED));
+    put_varint(out, record.sealed);
+    put_varint(out, record.conversation);
+    put_varint(out, record.opened_wall_ms);
+    put_varint(out, record.closed_wall_ms);
+    put_varint(out, wait_ms);
+    put_varint(out, u64::from(rating.unwrap_or(0)));
+    put_bytes(out, &record.customer);
+    put_varint(out, record.labels.len() as u64);
+    for label in &record.labels {
+        out.push(label.dimension as u8);
+        put_bytes(out, label.name.as_bytes());
+        put_varint(out, label.handle_ms);
+    }
+    put_varint(out, record.agents.len() as u64);
+    for agent in &record.agents {
+        put_bytes(out, agent.as_bytes());
+    }
+    out.put_slice(&record.blob_hash());
+    put_bytes(out, &record.blob);
+}
+
+fn get_record(cell: u32, from: &mut Bytes) -> Option<HashedRecord> {
+    let flags = from.try_get_u8().ok()?;
+    let sealed = get_varint(from)?;
+    let conversation = get_varint(from)?;
+    let opened_wall_ms = get_varint(from)?;
+    let closed_wall_ms = get_varint(from)?;
+    let wait_ms = get_varint(from)?;
+    let rating = u32::try_from(get_varint(from)?).ok()?;
+    let customer = get_bytes(from)?;
+    let labels = get_varint(from)?;
+    if labels > LABELS_MAX as u64 {
+        return None;
+    }
+    let labels = (0..labels)
+        .map(|_| get_label(from))
+        .collect::<Option<_>>()?;
+    let agents = get_varint(from)?;
+    if agents > AGENTS_MAX as u64 {
+        return None;
+    }
+    let agents = (0..agents).map(|_| get_text(from)).collect::<Option<_>>()?;
+    let mut blob_hash = Hash16::default();
+    from.try_copy_to_slice(&mut blob_hash).ok()?;
+    let blob = get_bytes(from)?;
+    let facts = ReportFacts {
+        answered: flags & ANSWERED != 0,
+        abandoned: flags & ABANDONED != 0,
+        abandoned_short: flags & SHORT != 0,
+        wait_ms,
+        rating: (flags & RATED != 0).then_some(rating),
+    };
+    let record = ArchiveRecord {
+        cell,
+        sealed,
+        conversation,
+        customer,
+        agents,
+        labels,
+        opened_wall_ms,
+        closed_wall_ms,
+        facts,
+        blob,
+    };
+    (hash16(&[&record.blob]) == blob_hash).then_some(HashedRecord { record, blob_hash })
+}
+
+fn get_label(from: &mut Bytes) -> Option<ReportLabel> {
+    Some(ReportLabel {
+        dimension: get_dimension(from)?,
+        name: get_text(from)?,
+        handle_ms: get_varint(from)?,
+    })
+}
+
+pub(super) fn get_dimension(from: &mut Bytes) -> Option<Dimension> {
+    let number = from.try_get_u8().ok()?;
+    let mut all = Dimension::ALL.into_iter();
+    all.find(|dimension| *dimension as u8 == number)
+}
+
+pub(super) fn put_varint(out: &mut Vec<u8>, mut number: u64) {
+    while number >= 0x80 {
+        out.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    out.push(number as u8);
+}
+
+pub(super) fn get_varint(from: &mut Bytes) -> Option<u64> {
+    let mut number = 0_u64;
+    for shift in (0..u64::BITS).step_by(7) {
+        let byte = from.try_get_u8().ok()?;
+        let part = u64::from(byte & 0x7f);
+        number |= part
+            .checked_shl(shift)
+            .filter(|shifted| shifted >> shift == part)?;
+        if byte & 0x80 == 0 {
+            return Some(number);
+        }
+    }
+    None
+}
+
+pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+    put_varint(out, bytes.len() as u64);
+    out.put_slice(bytes);
+}
+
+pub(super) fn get_bytes(from: &mut Bytes) -> Option<Bytes> {
+    let len = usize::try_from(get_varint(from)?).ok()?;
+    (len <= from.len()).then(|| from.split_to(len))
+}
+
+pub(super) fn get_text(from: &mut Bytes) -> Option<String> {
+    String::from_utf8(get_bytes(from)?.into()).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn record(conversation: u64, blob: Vec<u8>) -> ArchiveRecord {
+        ArchiveRecord {
+            cell: 7,
+            sealed: u64::MAX,
+            conversation,
+            customer: Bytes::from_static(b"web/ana"),
+            agents: vec!["jo".into(), "li".into()],
+            labels: vec![ReportLabel::new(Dimension::Queue, "help", 12)],
+            opened_wall_ms: 1,
+            closed_wall_ms: 1 << 40,
+            facts: ReportFacts {
+                answered: true,
+                abandoned: false,
+                abandoned_short: true,
+                wait_ms: 300,
+                rating: Some(5),
+            },
+            blob: blob.into(),
+        }
+    }
+
+    #[test]
+    fn block_round_trips_with_and_without_compression() {
+        let noise: Vec<u8> = (0..500_u32)
+            .flat_map(|n| hash16(&[&n.to_le_bytes()]))
+            .collect();
+        for blob in [Vec::new(), vec![b'x'; 5_000], noise] {
+            let records = [record(1, blob.clone()), record(2, blob)];
+            let mut block = Vec::new();
+            encode(&mut block, &records);
+            let read = decode(7, block.into()).unwrap();
+            let read: Vec<ArchiveRecord> = read.into_iter().map(|kept| kept.record).collect();
+            assert_eq!(read, records);
+        }
+    }
+
+    #[test]
+    fn block_ends_at_record_or_byte_limit() {
+        let small: Vec<ArchiveRecord> = (0..40).map(|n| record(n, vec![1; 10])).collect();
+        assert_eq!(records_for_next_block(&small), BLOCK_RECORDS_MAX);
+        let large: Vec<ArchiveRecord> = (0..40).map(|n| record(n, vec![1; 40 << 10])).collect();
+        assert_eq!(records_for_next_block(&large), 2);
+        assert_eq!(
+            records_for_next_block(&[record(1, vec![0; BLOB_BYTES_MAX])]),
+            1
+        );
+    }
+
+    #[test]
+    fn malformed_block_decodes_to_none() {
+        let mut block = Vec::new();
+        encode(&mut block, &[record(1, vec![b'x'; 300])]);
+        for len in 0..block.len() {
+            assert_eq!(
+                decode(7, Bytes::copy_from_slice(&block[..len])),
+                None,
+                "{len} bytes"
+            );
+        }
+        // Claim an uncompressed length that exceeds the block size limit.
+        block[..4].copy_from_slice(&u32::MAX.to_le_bytes());
+        assert_eq!(decode(7, block.into()), None);
+    }
+}

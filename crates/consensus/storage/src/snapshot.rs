@@ -1,0 +1,619 @@
+//! Raft snapshot storage: one file per snapshot, divided into checksummed chunks.
+//!
+//! A snapshot becomes visible atomically, and a damaged chunk results in an error, never in bad
+//! data. The most recently finished snapshot of a group is its current one, and older ones are
+//! removed once it is durable. The `raft` crate decides when to take snapshots and what the chunks
+//! contain.
+//!
+//! A file consists of a header, a metadata part, the chunks and a footer. The metadata and each
+//! chunk are stored as `length u32 | crc32c u32 | bytes`. The checksum is seeded with the part's
+//! sequence number, so reordered parts are detected. All numbers are little-endian.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use mutants::{Mutant, mutant_enabled};
+use parking_lot::Mutex;
+use platform::{CreateMode, Disk, DiskFile, DiskQueue, Env, OpenFileOptions};
+
+use crate::{GroupId, WalOpenError};
+
+/// Maximum size of a chunk in bytes. It is twice what a state machine produces, which leaves space
+/// for framing.
+pub const CHUNK_BYTES_MAX: usize = 2 << 20;
+/// Maximum size of a snapshot's metadata, in bytes.
+pub const META_BYTES_MAX: usize = 1 << 20;
+/// Number of bytes written between intermediate syncs, so that one large final sync does not delay
+/// the write-ahead log's syncs.
+const SYNC_EVERY_BYTES: u64 = 16 << 20;
+const FORMAT: u8 = 1;
+const FILE_MAGIC: &[u8; 8] = b"antisnap";
+/// Size of the file header: `magic 8 | version u8 | 3 zeros | group u32`.
+const HEADER_BYTES: u64 = 16;
+const PART_HEADER_BYTES: u64 = 8;
+/// Size of the footer: `chunks u64 | content bytes u64 | digest 32 | crc32c u32 | 4 zeros`.
+const FOOTER_BYTES: u64 = 56;
+const TEMP_SUFFIX: &str = ".new";
+
+/// An error from writing or reading a snapshot.
+#[derive(Debug, thiserror::Error)]
+pub enum SnapshotError {
+    /// A disk operation failed.
+    #[error("snapshot I/O failed: {0}")]
+    Io(#[from] io::Error),
+    /// The snapshot file failed validation.
+    #[error(
+        "the snapshot {} is damaged at byte {offset}: {what}. A running node recovers by writing \
+         a new snapshot. A node that cannot start has lost the entries that were compacted from \
+         its log. {}. {}",
+        file.display(),
+        WalOpenError::MANUAL_REPLACEMENT_HELP,
+        WalOpenError::AUTO_REPLACEMENT_HELP
+    )]
+    Damaged {
+        /// The path of the snapshot file.
+        file: PathBuf,
+        /// The byte offset of the damage.
+        offset: u64,
+        /// A description of the damage.
+        what: &'static str,
+    },
+    /// The snapshot was written in a newer format version.
+    #[error(
+        "the snapshot {} uses format version {found}, but this binary supports only up to \
+         version {FORMAT}: run the version of antiphon that wrote it, or a later one",
+        file.display()
+    )]
+    NewerFormat {
+        /// The path of the snapshot file.
+        file: PathBuf,
+        /// The format version of the file.
+        found: u8,
+    },
+    /// A chunk or the metadata exceeds its size limit. This is a bug in the caller.
+    #[error("a snapshot part of {bytes} bytes exceeds the limit of {bytes_max} bytes")]
+    TooLarge {
+        /// The size of the part, in bytes.
+        bytes: usize,
+        /// The size limit, in bytes.
+        bytes_max: usize,
+    },
+}
+
+/// Stores the snapshots of all Raft groups on a node. Cheap to clone.
+#[derive(Clone)]
+pub struct SnapshotStore {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    disk: Arc<dyn Disk>,
+    dir: PathBuf,
+    /// The next sequence number, taken whenever a snapshot is started or finished. A group's
+    /// highest-numbered snapshot is its current one.
+    next_sequence: AtomicU64,
+    /// Names of the temporary files that have an active writer.
+    writing: Mutex<BTreeSet<String>>,
+    /// Held while a snapshot is being made current.
+    finish_lock: tokio::sync::Mutex<()>,
+    /// The sequence number and metadata of the newest snapshot of each group that this process has
+    /// written or read.
+    newest: Mutex<BTreeMap<GroupId, (u64, Bytes)>>,
+}
+
+impl SnapshotStore {
+    /// Opens the snapshot store in `dir`, creating the directory if needed, and removes unfinished
+    /// snapshots.
+    pub async fn open(env: &Env, dir: &Path) -> Result<Self, SnapshotError> {
+        env.disk.create_dir_all(dir).await?;
+        let newest = env
+            .disk
+            .list(dir)
+            .await?
+            .iter()
+            .filter_map(|name| parse_file_name(name))
+            .map(|(_, n)| n)
+            .max();
+        let inner = Inner {
+            disk: env.disk.clone(),
+            dir: dir.to_owned(),
+            next_sequence: AtomicU64::new(newest.unwrap_or(0) + 1),
+            writing: Mutex::default(),
+            finish_lock: tokio::sync::Mutex::default(),
+            newest: Mutex::default(),
+        };
+        inner.remove_unfinished().await?;
+        // A killed process may have renamed a snapshot without syncing the directory.
+        env.disk.sync_dir(dir).await?;
+        Ok(Self {
+            inner: Arc::new(inner),
+        })
+    }
+
+    /// Opens the snapshots in `dir` for reading only. Nothing is created, removed or synced.
+    pub fn open_read_only(disk: Arc<dyn Disk>, dir: &Path) -> Self {
+        let inner = Inner {
+            disk,
+            dir: dir.to_owned(),
+            next_sequence: AtomicU64::new(1),
+            writing: Mutex::default(),
+            finish_lock: tokio::sync::Mutex::default(),
+            newest: Mutex::default(),
+        };
+        Self {
+            inner: Arc::new(inner),
+        }
+    }
+
+    /// Starts writing a snapshot of `group`, either taken locally or received from the leader.
+    /// `meta` is opaque metadata.
+    pub async fn begin(
+        &self,
+        group: GroupId,
+        meta: Bytes,
+    ) -> Result<SnapshotWriter, SnapshotError> {
+        self.inner.remove_unfinished().await?;
+        let name = format!(
+            "{}{TEMP_SUFFIX}",
+            file_name(group, self.inner.take_sequence())
+        );
+        let guard = WriterGuard {
+            inner: self.inner.clone(),
+            name,
+        };
+        self.inner.writing.lock().insert(guard.name.clone());
+        let open = OpenFileOptions {
+            create: CreateMode::New,
+            queue: DiskQueue::Bulk,
+        };
+        let file = self
+            .inner
+            .disk
+            .open(&self.inner.dir.join(&guard.name), open)
+            .await?;
+        let mut header = BytesMut::with_capacity(HEADER_BYTES as usize);
+        header.put_slice(FILE_MAGIC);
+        header.put_slice(&[FORMAT, 0, 0, 0]);
+        header.put_u32_le(group.0);
+        file.write_at(0, header.freeze()).await?;
+        let mut writer = SnapshotWriter {
+            guard,
+            group,
+            meta: meta.clone(),
+            file,
+            offset: HEADER_BYTES,
+            synced: 0,
+            parts: 0,
+            content_bytes: 0,
+            hasher: blake3::Hasher::new(),
+        };
+        writer.hasher.update(&(meta.len() as u64).to_le_bytes());
+        writer.write_part(meta, META_BYTES_MAX).await?;
+        Ok(writer)
+    }
+
+    /// Returns the groups that have a finished snapshot. A missing directory counts as empty.
+    ///
+    /// # Errors
+    /// Fails if the directory cannot be listed.
+    pub async fn groups(&self) -> Result<BTreeSet<GroupId>, SnapshotError> {
+        let names = match self.inner.disk.list(&self.inner.dir).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            names => names?,
+        };
+        let found = names.iter().filter_map(|name| parse_file_name(name));
+        Ok(found.map(|(group, _)| group).collect())
+    }
+
+    /// Removes all snapshots of a group that is no longer needed.
+    ///
+    /// # Errors
+    /// Fails if a disk operation fails. The next call removes the remaining files.
+    pub async fn remove_group(&self, group: GroupId) -> io::Result<()> {
+        let _finish_guard = self.inner.finish_lock.lock().await;
+        self.inner.remove_older(group, u64::MAX).await
+    }
+
+    /// Verifies the current snapshot of every group by reading it completely.
+    ///
+    /// # Errors
+    /// Fails at the first damaged snapshot or disk error.
+    pub async fn verify_all(&self) -> Result<(), SnapshotError> {
+        for group in self.groups().await? {
+            if let Some(current) = self.current(group).await? {
+                let mut reader = current.reader();
+                while reader.next_chunk().await?.is_some() {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the newest finished snapshot of `group`, if any. Its chunks are verified only when
+    /// they are read.
+    pub async fn current(&self, group: GroupId) -> Result<Option<Snapshot>, SnapshotError> {
+        self.inner.current(group).await
+    }
+}
+
+impl Inner {
+    async fn current(&self, group: GroupId) -> Result<Option<Snapshot>, SnapshotError> {
+        let names = self.disk.list(&self.dir).await?;
+        let found = names
+            .iter()
+            .filter_map(|name| parse_file_name(name))
+            .filter(|(of, _)| *of == group);
+        match found.map(|(_, number)| number).max() {
+            Some(number) => Ok(Some(self.open_snapshot(group, number).await?)),
+            None => Ok(None),
+        }
+    }
+
+    fn take_sequence(&self) -> u64 {
+        self.next_sequence.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Caches the metadata of a group's current snapshot, for use when the file cannot be read.
+    fn cache_metadata(&self, group: GroupId, number: u64, meta: &Bytes) {
+        let mut newest = self.newest.lock();
+        let known = newest.entry(group).or_default();
+        if known.0 <= number {
+            *known = (number, meta.clone());
+        }
+    }
+
+    /// Removes temporary files left by writers that were dropped or were interrupted by a crash.
+    async fn remove_unfinished(&self) -> io::Result<()> {
+        for name in self.disk.list(&self.dir).await? {
+            if name.ends_with(TEMP_SUFFIX) && !self.writing.lock().contains(&name) {
+                match self.disk.remove(&self.dir.join(name)).await {
+                    // Since the directory was listed, the file was either finished or removed by a
+                    // concurrent `begin`.
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                    removed => removed?,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn remove_older(&self, group: GroupId, newest: u64) -> io::Result<()> {
+        for name in self.disk.list(&self.dir).await? {
+            if parse_file_name(&name).is_some_and(|(of, number)| of == group && number < newest) {
+                self.disk.remove(&self.dir.join(name)).await?;
+            }
+        }
+        self.disk.sync_dir(&self.dir).await
+    }
+
+    /// Opens a finished snapshot file and validates its header, metadata and footer.
+    async fn open_snapshot(&self, group: GroupId, number: u64) -> Result<Snapshot, SnapshotError> {
+        let path = self.dir.join(file_name(group, number));
+        let file = self
+            .disk
+            .open(
+                &path,
+                OpenFileOptions {
+                    create: CreateMode::Never,
+                    queue: DiskQueue::Bulk,
+                },
+            )
+            .await?;
+        let damaged = |offset, what| SnapshotError::Damaged {
+            file: path.clone(),
+            offset,
+            what,
+        };
+        let len = file.len().await?;
+        let footer_offset = len
+            .checked_sub(FOOTER_BYTES)
+            .ok_or_else(|| damaged(0, "the file is too short"))?;
+        let mut header = file.read_at(0, HEADER_BYTES as usize).await?;
+        if header.len() < HEADER_BYTES as usize || !header.starts_with(FILE_MAGIC) {
+            return Err(damaged(0, "the header is unreadable"));
+        }
+        header.advance(FILE_MAGIC.len());
+        let found = header.get_u8();
+        if found > FORMAT {
+            return Err(SnapshotError::NewerFormat {
+                file: path.clone(),
+                found,
+            });
+        }
+        header.advance(3);
+        if header.get_u32_le() != group.0 {
+            return Err(damaged(0, "the file belongs to a different group"));
+        }
+        let mut footer = file.read_at(footer_offset, FOOTER_BYTES as usize).await?;
+        let crc = crc32c::crc32c(&footer[..48]);
+        let (chunks, content_bytes) = (footer.get_u64_le(), footer.get_u64_le());
+        let mut digest = [0; 32];
+        footer.copy_to_slice(&mut digest);
+        if footer.get_u32_le() != crc {
+            return Err(damaged(footer_offset, "the footer is unreadable"));
+        }
+        let body = SnapshotFile {
+            file,
+            path: path.clone(),
+            footer_offset,
+        };
+        let meta = body.read_part(HEADER_BYTES, 0).await?;
+        self.cache_metadata(group, number, &meta);
+        Ok(Snapshot {
+            contents: Arc::new(body),
+            meta,
+            chunks,
+            content_bytes,
+            digest,
+        })
+    }
+}
+
+/// Marks a temporary file as having an active writer until this guard is dropped.
+struct WriterGuard {
+    inner: Arc<Inner>,
+    name: String,
+}
+
+impl Drop for WriterGuard {
+    fn drop(&mut self) {
+        self.inner.writing.lock().remove(&self.name);
+    }
+}
+
+/// A snapshot that is being written. If it is dropped unfinished, its file is removed when the next
+/// snapshot starts.
+pub struct SnapshotWriter {
+    guard: WriterGuard,
+    group: GroupId,
+    meta: Bytes,
+    file: Arc<dyn DiskFile>,
+    offset: u64,
+    synced: u64,
+    parts: u32,
+    content_bytes: u64,
+    hasher: blake3::Hasher,
+}
+
+impl SnapshotWriter {
+    /// Appends a chunk of at most [`CHUNK_BYTES_MAX`] bytes.
+    pub async fn write(&mut self, chunk: Bytes) -> Result<(), SnapshotError> {
+        self.content_bytes += chunk.len() as u64;
+        self.write_part(chunk, CHUNK_BYTES_MAX).await
+    }
+
+    /// Makes the snapshot durable and current, and removes the group's older snapshots.
+    pub async fn finish(self) -> Result<Snapshot, SnapshotError> {
+        self.finish_inner(None::<fn(&Bytes) -> bool>).await
+    }
+
+    /// Finishes the snapshot like `finish`, unless a more advanced one has become current in the
+    /// meantime.
+    ///
+    /// `is_ahead` is called with the current snapshot's metadata. If it returns true, that snapshot
+    /// is kept and returned instead.
+    pub async fn finish_unless(
+        self,
+        is_ahead: impl Fn(&Bytes) -> bool + Send,
+    ) -> Result<Snapshot, SnapshotError> {
+        self.finish_inner(Some(is_ahead)).await
+    }
+
+    async fn finish_inner(
+        self,
+        is_ahead: Option<impl Fn(&Bytes) -> bool + Send>,
+    ) -> Result<Snapshot, SnapshotError> {
+        let inner = &self.guard.inner;
+        let (chunks, digest) = (
+            u64::from(self.parts - 1),
+            *self.hasher.finalize().as_bytes(),
+        );
+        let mut footer = BytesMut::with_capacity(FOOTER_BYTES as usize);
+        footer.put_u64_le(chunks);
+        footer.put_u64_le(self.content_bytes);
+        footer.put_slice(&digest);
+        footer.put_u32_le(crc32c::crc32c(&footer));
+        footer.put_u32_le(0);
+        self.file.write_at(self.offset, footer.freeze()).await?;
+        if !mutant_enabled(Mutant::SnapshotNotSynced) {
+            self.file.sync().await?;
+        }
+        let _finish_guard = inner.finish_lock.lock().await;
+        if let Some(is_ahead) = is_ahead {
+            let current = match inner.current(self.group).await {
+                // The read error may be transient, and the log may already be purged up to that
+                // snapshot. Replace it only if its cached metadata shows that it is not ahead.
+                // Without that exception, a permanently unreadable snapshot would block all new
+                // ones.
+                Err(SnapshotError::Io(error)) => {
+                    let known = inner.newest.lock().get(&self.group).cloned();
+                    if known.is_none_or(|(_, meta)| is_ahead(&meta)) {
+                        return Err(error.into());
+                    }
+                    None
+                }
+                // A damaged snapshot is treated as absent.
+                current => current.ok().flatten(),
+            };
+            if let Some(current) = current.filter(|current| is_ahead(current.meta())) {
+                return Ok(current);
+            }
+        }
+        let number = inner.take_sequence();
+        let path = inner.dir.join(file_name(self.group, number));
+        inner
+            .disk
+            .rename(&inner.dir.join(&self.guard.name), &path)
+            .await?;
+        inner.disk.sync_dir(&inner.dir).await?;
+        inner.cache_metadata(self.group, number, &self.meta);
+        inner.remove_older(self.group, number).await?;
+        // Build the result without reading the file, so that finishing succeeds even when disk
+        // reads fail.
+        let contents = SnapshotFile {
+            file: self.file.clone(),
+            path,
+            footer_offset: self.offset,
+        };
+        Ok(Snapshot {
+            contents: Arc::new(contents),
+            meta: self.meta.clone(),
+            chunks,
+            content_bytes: self.content_bytes,
+            digest,
+        })
+    }
+
+    async fn write_part(&mut self, part: Bytes, bytes_max: usize) -> Result<(), SnapshotError> {
+        if part.len() > bytes_max {
+            return Err(SnapshotError::TooLarge {
+                bytes: part.len(),
+                bytes_max,
+            });
+        }
+        self.hasher.update(&part);
+        let mut framed = BytesMut::with_capacity(part.len() + PART_HEADER_BYTES as usize);
+        framed.put_u32_le(part.len() as u32);
+        framed.put_u32_le(crc32c::crc32c_append(self.parts, &part));
+        framed.put_slice(&part);
+        let bytes = framed.len() as u64;
+        self.file.write_at(self.offset, framed.freeze()).await?;
+        self.offset += bytes;
+        self.parts += 1;
+        if self.offset - self.synced >= SYNC_EVERY_BYTES {
+            self.file.sync().await?;
+            self.synced = self.offset;
+        }
+        Ok(())
+    }
+}
+
+/// A finished snapshot. It stays readable for as long as this value exists, even after a newer
+/// snapshot replaces it.
+#[derive(Clone)]
+pub struct Snapshot {
+    contents: Arc<SnapshotFile>,
+    meta: Bytes,
+    chunks: u64,
+    content_bytes: u64,
+    digest: [u8; 32],
+}
+
+impl Snapshot {
+    /// Returns the metadata that was passed to `begin`.
+    pub fn meta(&self) -> &Bytes {
+        &self.meta
+    }
+
+    /// Returns the total size of all chunks, in bytes.
+    pub fn content_bytes(&self) -> u64 {
+        self.content_bytes
+    }
+
+    /// Returns the number of chunks.
+    pub fn chunks(&self) -> u64 {
+        self.chunks
+    }
+
+    /// Returns the BLAKE3 hash of the metadata length (`u64`), the metadata and all chunks.
+    pub fn digest(&self) -> [u8; 32] {
+        self.digest
+    }
+
+    /// Returns a reader positioned at the first chunk.
+    pub fn reader(&self) -> SnapshotReader {
+        let mut hasher = blake3::Hasher::new();
+        hasher
+            .update(&(self.meta.len() as u64).to_le_bytes())
+            .update(&self.meta);
+        let offset = HEADER_BYTES + PART_HEADER_BYTES + self.meta.len() as u64;
+        SnapshotReader {
+            snapshot: self.clone(),
+            offset,
+            read: 0,
+            hasher,
+        }
+    }
+}
+
+/// Reads the chunks of a snapshot in order and verifies each checksum.
+pub struct SnapshotReader {
+    snapshot: Snapshot,
+    offset: u64,
+    read: u64,
+    hasher: blake3::Hasher,
+}
+
+impl SnapshotReader {
+    /// Returns the next chunk. After the last chunk, verifies the digest of the whole snapshot and
+    /// returns `None`.
+    pub async fn next_chunk(&mut self) -> Result<Option<Bytes>, SnapshotError> {
+        let contents = &self.snapshot.contents;
+        if self.read == self.snapshot.chunks {
+            let matches_digest = self.offset == contents.footer_offset
+                && *self.hasher.finalize().as_bytes() == self.snapshot.digest;
+            return match matches_digest {
+                true => Ok(None),
+                false => Err(contents.damaged(self.offset, "the chunks do not match the digest")),
+            };
+        }
+        let chunk = contents
+            .read_part(self.offset, self.read as u32 + 1)
+            .await?;
+        self.hasher.update(&chunk);
+        self.offset += PART_HEADER_BYTES + chunk.len() as u64;
+        self.read += 1;
+        Ok(Some(chunk))
+    }
+}
+
+struct SnapshotFile {
+    file: Arc<dyn DiskFile>,
+    path: PathBuf,
+    footer_offset: u64,
+}
+
+impl SnapshotFile {
+    async fn read_part(&self, offset: u64, number: u32) -> Result<Bytes, SnapshotError> {
+        let mut header = self
+            .file
+            .read_at(offset, PART_HEADER_BYTES as usize)
+            .await?;
+        let start = offset + PART_HEADER_BYTES;
+        if start > self.footer_offset || header.len() < PART_HEADER_BYTES as usize {
+            return Err(self.damaged(offset, "a part is missing"));
+        }
+        let (len, crc) = (header.get_u32_le(), header.get_u32_le());
+        if start + u64::from(len) > self.footer_offset {
+            return Err(self.damaged(offset, "the length of a part is unreadable"));
+        }
+        let part = self.file.read_at(start, len as usize).await?;
+        if part.len() < len as usize || crc32c::crc32c_append(number, &part) != crc {
+            return Err(self.damaged(offset, "checksum mismatch"));
+        }
+        Ok(part)
+    }
+
+    fn damaged(&self, offset: u64, what: &'static str) -> SnapshotError {
+        SnapshotError::Damaged {
+            file: self.path.clone(),
+            offset,
+            what,
+        }
+    }
+}
+
+fn file_name(group: GroupId, number: u64) -> String {
+    format!("{:010}-{number:016}.snap", group.0)
+}
+
+fn parse_file_name(name: &str) -> Option<(GroupId, u64)> {
+    let (group, number) = name.strip_suffix(".snap")?.split_once('-')?;
+    Some((GroupId(group.parse().ok()?), number.parse().ok()?))
+}
+
+#[cfg(test)]
+mod snapshot_test;

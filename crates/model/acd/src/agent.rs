@@ -1,0 +1,310 @@
+//! The agent record: session, status, presence, shift and missed-offer backoff.
+//!
+//! The record is a plain value. Capacity in use is derived from the agent's conversations and is
+//! never stored here. See `capacity` for eligibility and free capacity.
+
+use std::sync::Arc;
+
+use super::command::{AgentAssignment, AgentStatus, LeaseState};
+use super::hourly_usage::HandledMinute;
+use super::idempotency::IdempotencyRecord;
+use super::occupancy::OccupancyDay;
+use types::ids::{
+    AgentId, CellTime, ChannelId, DeviceId, LogIndex, QueueId, RoutingConfigVersion, Session,
+    SiteId, StaffId,
+};
+use types::routing_config::AgentProfile;
+
+/// Maximum number of devices in one session: enough for a desktop, a phone, a spare and a few that
+/// never signed out. The oldest device is evicted first.
+pub const DEVICES_MAX: usize = 8;
+
+/// The stored state of one agent.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Agent {
+    /// The ID of the agent.
+    pub name: AgentId,
+    /// The agent's profile from the newest routing configuration that lists them, with any
+    /// supervisor reassignment applied.
+    pub profile: Arc<AgentProfile>,
+    /// The supervisor's reassignment, if any. It lasts until the session ends or the next routing
+    /// configuration is activated.
+    pub assignment_override: Option<Box<AssignmentOverride>>,
+    /// Whether the agent was removed from the routing configuration. A retired agent gets no new
+    /// work, and the record is deleted when their current work ends.
+    pub retired: bool,
+    /// The current session, or `None` if the agent is signed out.
+    pub session: Option<Session>,
+    /// When the current session started.
+    pub session_since: CellTime,
+    /// The devices in the session, oldest first.
+    pub devices: Vec<DeviceId>,
+    /// The site of the edge that handled the last sign-in.
+    pub site: SiteId,
+    /// The agent's current status.
+    pub status: AgentStatus,
+    /// The status that takes effect when the agent's current work ends.
+    pub next_status: Option<AgentStatus>,
+    /// When the current status was set.
+    pub status_since: CellTime,
+    /// The supervisor override that set the status, or `None` if the agent chose it.
+    pub status_override: Option<Box<StatusOverride>>,
+    /// The liveness of the agent's client. `Gone` when the agent is signed out.
+    pub lease: LeaseState,
+    /// When `lease` last changed.
+    pub lease_since: CellTime,
+    /// When the client stopped responding. Only meaningful while the lease is not `Alive`.
+    pub silent_since: CellTime,
+    /// When the agent last finished handling a conversation, or their first sign-in if they have
+    /// handled none.
+    pub idle_since: CellTime,
+    /// The log index of the last offer to the agent, or 0 if there was none.
+    pub last_offer_index: LogIndex,
+    /// The number of conversations handled since the record was created.
+    pub handled: u64,
+    /// Total handle time on this cell's conversations, including wrap-up, in milliseconds. Work for
+    /// another cell is counted by that cell.
+    pub worked_ms: u64,
+    /// The agent's occupancy on the most recent days on which they were signed in to this cell,
+    /// oldest first.
+    pub occupancy_days: Vec<OccupancyDay>,
+    /// Conversations handled in the last hour, by minute, oldest first. Only tracked for outsourced
+    /// agents whose contract has an hourly limit.
+    pub hourly_usage: Vec<HandledMinute>,
+    /// Login ramp-up, which spaces out offers after sign-in. Holds the earliest time of the next
+    /// offer, or 0 if an offer is allowed now. `None` once the agent's load has caught up with that
+    /// of other agents.
+    pub ramp: Option<CellTime>,
+    /// The state of the agent's shift, according to the clocks of a majority of nodes.
+    pub shift: Shift,
+    /// Queues whose conversations would probably not finish before the shift ends. The agent still
+    /// gets work from other queues, even in the same routing class.
+    pub no_time_queues: Vec<QueueId>,
+    /// Missed-offer backoff state, for each channel on which the agent has missed an offer.
+    pub backoffs: Vec<ChannelBackoff>,
+    /// Idempotency records for the agent's requests of the last ten minutes.
+    pub requests: Vec<IdempotencyRecord>,
+    /// The time of the agent's entry in the deadline index, if any.
+    pub deadline: Option<CellTime>,
+    /// The agent's last placement in this cell, set when they move to another cell. Signing in here
+    /// again requires a newer placement.
+    pub departed_placement: Option<LogIndex>,
+}
+
+/// The state of an agent's shift.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Shift {
+    /// The agent has time for another conversation from at least one queue, or has no shift
+    /// schedule.
+    On,
+    /// The shift ends soon. Current work continues, but the agent gets no new work because it would
+    /// probably not finish in time.
+    Ending,
+    /// The shift has ended or has not started. The agent's conversations are handed over.
+    Over,
+}
+
+/// Whether a signed-in agent is available to serve queues, and if not, why.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Availability {
+    /// The agent accepts work, now or after their current work.
+    Ready,
+    /// The agent's status is not ready, now or after their current work. The agent or a supervisor
+    /// may have set it.
+    NotReady,
+    /// The agent missed too many offers on a channel (RONA) and gets none there until their next
+    /// action.
+    NotResponding,
+    /// The agent's client has stopped responding.
+    Unreachable,
+    /// The shift is over or about to end, or the agent was removed from the routing configuration.
+    OffShift,
+}
+
+/// A supervisor's temporary override of an agent's configured team, pool or skills.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AssignmentOverride {
+    /// The routing configuration version that was active when the override was made.
+    pub config_version: RoutingConfigVersion,
+    /// The overriding team, pool and skills.
+    pub assignment: AgentAssignment,
+    /// The supervisor who made the override.
+    pub supervisor: StaffId,
+    /// The supervisor's reason, at most 1 KiB.
+    pub reason: Box<str>,
+}
+
+/// A supervisor's override of an agent's status.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StatusOverride {
+    /// The supervisor who set the status.
+    pub supervisor: StaffId,
+    /// The supervisor's reason, at most 1 KiB.
+    pub reason: Box<str>,
+    /// The status that the agent chose before the override. A supervisor cannot make an agent ready
+    /// who chose not to be.
+    pub chosen: AgentStatus,
+    /// The status that the agent chose for after their current work. It replaces `chosen` when that
+    /// work ends, or becomes the agent's next status again if the supervisor lifts the override.
+    pub next_status: Option<AgentStatus>,
+}
+
+/// An agent's missed-offer backoff state on one channel.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ChannelBackoff {
+    /// The channel on which offers were missed.
+    pub channel: ChannelId,
+    /// The number of consecutive missed offers.
+    pub misses: u32,
+    /// The length of the last backoff, in milliseconds. The next one is twice as long.
+    pub backoff_ms: u64,
+    /// When the last miss was counted. Offers made before this time belong to the same absence and
+    /// are not counted again.
+    pub missed_at: CellTime,
+    /// The agent gets no offers on the channel before this time.
+    pub until: CellTime,
+    /// Whether offers on the channel are suspended until the agent's next action (RONA).
+    pub not_responding: bool,
+}
+
+impl Agent {
+    /// Returns true if the agent's shift is over. No work starts, continues or waits for them until
+    /// their next shift.
+    pub fn is_off_shift(&self) -> bool {
+        self.shift == Shift::Over
+    }
+
+    /// Creates the record for an agent who has never signed in.
+    pub fn new(name: AgentId, profile: Arc<AgentProfile>) -> Self {
+        let site = profile.site.clone();
+        Self {
+            name,
+            profile,
+            assignment_override: None,
+            retired: false,
+            session: None,
+            session_since: CellTime(0),
+            devices: Vec::new(),
+            site,
+            status: AgentStatus::NotReady {
+                reason: String::new(),
+            },
+            next_status: None,
+            status_since: CellTime(0),
+            status_override: None,
+            lease: LeaseState::Gone,
+            lease_since: CellTime(0),
+            silent_since: CellTime(0),
+            idle_since: CellTime(0),
+            last_offer_index: LogIndex(0),
+            handled: 0,
+            worked_ms: 0,
+            occupancy_days: Vec::new(),
+            hourly_usage: Vec::new(),
+            ramp: None,
+            shift: Shift::On,
+            no_time_queues: Vec::new(),
+            backoffs: Vec::new(),
+            requests: Vec::new(),
+            deadline: None,
+            departed_placement: None,
+        }
+    }
+
+    /// Sets the agent's status. `status_override` is present if a supervisor set it.
+    pub(crate) fn set_status(
+        &mut self,
+        status: AgentStatus,
+        mut status_override: Option<Box<StatusOverride>>,
+        now: CellTime,
+    ) {
+        if self.status != status {
+            self.status = status;
+            self.status_since = now;
+        }
+        self.next_status = match (&self.status, &mut status_override) {
+            (AgentStatus::Ready, Some(status_override)) => status_override.next_status.take(),
+            _ => None,
+        };
+        self.status_override = status_override;
+    }
+
+    /// Returns true if the agent has chosen a status for after their current work.
+    pub(crate) fn has_next_status(&self) -> bool {
+        let overridden = self
+            .status_override
+            .as_ref()
+            .is_some_and(|by| by.next_status.is_some());
+        self.next_status.is_some() || overridden
+    }
+
+    /// Applies the status that the agent chose for after their current work. A supervisor override
+    /// still takes precedence.
+    pub(crate) fn apply_next_status(&mut self, now: CellTime) {
+        if let Some(next) = self.next_status.take() {
+            self.set_status(next, None, now);
+        } else if let Some(status_override) = &mut self.status_override
+            && let Some(next) = status_override.next_status.take()
+        {
+            status_override.chosen = next;
+        }
+    }
+
+    /// Returns true if offers are suspended on any channel because the agent missed too many.
+    pub fn is_not_responding(&self) -> bool {
+        self.backoffs.iter().any(|backoff| backoff.not_responding)
+    }
+
+    /// Returns the agent's availability regardless of current load, or `None` if they are signed
+    /// out.
+    pub fn availability(&self) -> Option<Availability> {
+        self.session?;
+        Some(match self.lease {
+            LeaseState::Alive if self.retired || self.shift != Shift::On => Availability::OffShift,
+            LeaseState::Alive if !self.wants_work() => Availability::NotReady,
+            LeaseState::Alive if self.is_not_responding() => Availability::NotResponding,
+            LeaseState::Alive => Availability::Ready,
+            _ => Availability::Unreachable,
+        })
+    }
+
+    /// Returns true if the agent is signed in, is not retired, and has time left in their shift (or
+    /// has no shift schedule).
+    pub fn is_on_duty(&self) -> bool {
+        self.session.is_some() && !self.retired && self.shift == Shift::On
+    }
+
+    /// Returns true if the agent is on duty and their client has responded recently.
+    pub fn is_present(&self) -> bool {
+        self.is_on_duty() && matches!(self.lease, LeaseState::Alive | LeaseState::Suspect)
+    }
+
+    /// Returns true if the agent is present and ready, even if currently busy, so that
+    /// conversations may wait for them.
+    pub fn takes_work(&self) -> bool {
+        self.is_present() && self.wants_work()
+    }
+
+    /// Returns true if the agent is signed in and their client is alive.
+    pub fn is_reachable(&self) -> bool {
+        self.session.is_some() && self.lease == LeaseState::Alive
+    }
+
+    /// Returns true if the agent's status is ready, both now and after their current work.
+    pub fn wants_work(&self) -> bool {
+        self.status == AgentStatus::Ready
+            && !matches!(self.next_status, Some(AgentStatus::NotReady { .. }))
+    }
+
+    /// Returns true if a conversation from `queue` would finish before the agent's shift ends.
+    pub fn has_time_for(&self, queue: &QueueId) -> bool {
+        !self.no_time_queues.contains(queue)
+    }
+
+    /// Returns the backoff state for a channel, if the agent has missed an offer on it.
+    pub fn backoff(&self, channel: &ChannelId) -> Option<&ChannelBackoff> {
+        self.backoffs
+            .iter()
+            .find(|backoff| backoff.channel == *channel)
+    }
+}

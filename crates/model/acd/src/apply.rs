@@ -1,0 +1,431 @@
+//! Applies one log entry to a cell: runs the command in small isolated steps, then matches
+//! conversations to agents.
+//!
+//! A panic while deciding a step is caught and affects only the conversation or agent that the step
+//! concerns, identically on every replica. The business rules are in `decide`, and the state
+//! changes are in `evolve`.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use mutants::{Mutant, mutant_enabled};
+
+use super::archive::SEALS_MAX;
+use super::checkpoint::Digest;
+use super::command::{Command, Entry, Tick};
+use super::conversation::{Conversation, Phase};
+use super::deadlines::TICK_MAX;
+use super::decide::{self, subject_of};
+use super::event::{Alarm, DeadlineSubject, Event};
+use super::event_batch::EventBatch;
+use super::evolve::evolve;
+use super::matching::{CurrentConversation, MATCHES_MAX};
+use super::refusal::Refusal;
+use super::reply::{CommandResult, Reply, Ticked};
+use super::state::{ROUTING_CONFIGS_MAX, State};
+use types::ids::{AgentId, CellId, CellTime, ConversationId, LogIndex, RoutingConfigVersion};
+
+/// Retry delay in milliseconds for a command that was refused because of a defect. It is long
+/// because an operator has to investigate first.
+pub const DEFECT_RETRY_MS: u64 = 30_000;
+/// Maximum number of conversations that one entry moves to the routing classes of a new routing
+/// configuration. The same limit applies to repinning conversations from an old configuration to
+/// its successor.
+pub const RECLASS_MAX: usize = 1_024;
+
+/// The result of applying one log entry.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Applied {
+    /// The reply to the entry's command.
+    pub reply: Reply,
+    /// The events that the entry produced, in order.
+    pub events: Vec<Event>,
+}
+
+/// The ACD state machine of one cell.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Cell {
+    state: State,
+}
+
+impl Cell {
+    /// Creates a cell that has applied no entries.
+    pub fn new(cell: CellId) -> Self {
+        Self {
+            state: State::new(cell),
+        }
+    }
+
+    pub(crate) fn from_state(state: State) -> Self {
+        Self { state }
+    }
+
+    /// Returns the cell's state.
+    pub fn state(&self) -> &State {
+        &self.state
+    }
+
+    /// Replaces the state machine's hash chain after an entry has been applied. Only
+    /// `codec::cell::HashChainApplier` calls this.
+    pub fn set_chain(&mut self, chain: Digest) {
+        self.state.meta.chain = chain;
+    }
+
+    /// Returns the mutable state, so that tests can inject faults.
+    #[cfg(any(test, feature = "defects"))]
+    pub(super) fn state_mut_for_tests(&mut self) -> &mut State {
+        &mut self.state
+    }
+
+    /// Applies one committed entry. Entries must be applied in log order. This never fails; an
+    /// invalid command produces a refusal.
+    ///
+    /// Replicas and the verifier call this through `codec::cell::HashChainApplier`, which also advances the
+    /// state machine's hash chain.
+    pub fn apply(&mut self, index: LogIndex, entry: &Entry) -> Applied {
+        let mut run = ApplyContext {
+            state: &mut self.state,
+            events: Vec::new(),
+        };
+        run.advance(index, entry);
+        let reply = match &entry.command {
+            Command::Tick(tick) => Ok(CommandResult::Ticked(run.tick(tick))),
+            Command::MatchMore => Ok(CommandResult::Nothing),
+            command => run.command(command),
+        };
+        let classes_left = run.update_routing_classes();
+        let configs_left = run.repin();
+        let parking_left = run.update_parked();
+        let agent_arrived = matches!(entry.command, Command::LogIn(_) | Command::SetStatus(_));
+        let matches_left =
+            !(agent_arrived && mutant_enabled(Mutant::IdleBesideWork)) && run.run_matching();
+        run.seal_early();
+        let never = mutant_enabled(Mutant::MatchingNeverEnds);
+        run.state.meta.more_due =
+            classes_left || configs_left || parking_left || matches_left || never;
+        Applied {
+            reply,
+            events: run.events,
+        }
+    }
+}
+
+/// The context for applying one entry.
+struct ApplyContext<'a> {
+    state: &'a mut State,
+    events: Vec<Event>,
+}
+
+impl ApplyContext<'_> {
+    fn advance(&mut self, index: LogIndex, entry: &Entry) {
+        let meta = &mut self.state.meta;
+        let before = meta.now;
+        meta.applied = index;
+        meta.now = before.max(entry.at);
+        // `LeaderStarted` compares its wall clock with the stored one, so the stored one is updated
+        // later.
+        if !matches!(entry.command, Command::LeaderStarted(_)) && entry.wall_ms > 0 {
+            meta.wall_ms = entry.wall_ms;
+        }
+        let (now, wall_ms) = (meta.now, meta.wall_ms);
+        self.state.record_occupancy((before, now), wall_ms);
+    }
+
+    fn evolve(&mut self, events: Vec<Event>) {
+        for event in &events {
+            evolve(self.state, event);
+        }
+        if self.events.is_empty() {
+            self.events = events;
+        } else {
+            self.events.extend(events);
+        }
+    }
+
+    fn command(&mut self, command: &Command) -> Reply {
+        if let Command::Reserve(request) = command {
+            self.state.ensure_class_for_request(&request.criteria);
+        }
+        let state = &*self.state;
+        let outcome = catch_unwind(AssertUnwindSafe(|| {
+            let mut batch = EventBatch::new(state);
+            let done = decide::decide(&mut batch, command)?;
+            Ok((batch.finish(), done))
+        }));
+        match outcome {
+            Ok(Ok((events, done))) => {
+                self.evolve(events);
+                if let Command::LeaderStarted(started) = command {
+                    self.state.meta.wall_ms = self.state.meta.wall_ms.max(started.wall_ms);
+                }
+                Ok(done)
+            }
+            Ok(Err(refusal)) => Err(refusal),
+            Err(_) => Err(self.handle_defect(subject_of(self.state, command))),
+        }
+    }
+
+    /// Handles a caught panic: quarantines the affected conversation, or raises an alarm if there
+    /// is none.
+    fn handle_defect(&mut self, subject: Option<LogIndex>) -> Refusal {
+        let index = self.state.meta.applied;
+        let found = subject
+            .and_then(|subject| self.state.conversations.get(&subject))
+            .cloned();
+        let events = match &found {
+            Some(conversation) => self.quarantine_events(conversation),
+            None => vec![Event::Alarm(Alarm::Defect { index })],
+        };
+        self.evolve(events);
+        Refusal::MachineDefect {
+            conversation: found.map(|found| found.id),
+            index,
+            retry_after_ms: DEFECT_RETRY_MS,
+        }
+    }
+
+    /// Returns the events that quarantine a conversation. If producing them also panics, returns
+    /// only the `Quarantined` event.
+    fn quarantine_events(&self, conversation: &Conversation) -> Vec<Event> {
+        let state = &*self.state;
+        let outcome = catch_unwind(AssertUnwindSafe(|| {
+            let mut batch = EventBatch::new(state);
+            decide::quarantine(&mut batch, conversation);
+            batch.finish()
+        }));
+        outcome.unwrap_or_else(|_| {
+            vec![Event::Quarantined {
+                conversation: conversation.id,
+                index: state.meta.applied,
+            }]
+        })
+    }
+
+    /// Fires due deadlines, each in its own step.
+    fn tick(&mut self, tick: &Tick) -> Ticked {
+        let mut batch = EventBatch::new(self.state);
+        decide::clear_ended_spikes(&mut batch);
+        let over = batch.finish();
+        self.evolve(over);
+        let mut fired = 0;
+        while fired < TICK_MAX {
+            let Some(subject) = self.state.due_subject() else {
+                break;
+            };
+            fired += 1;
+            let state = &*self.state;
+            let outcome = catch_unwind(AssertUnwindSafe(|| {
+                let mut batch = EventBatch::new(state);
+                decide::fire_deadline(&mut batch, &subject, tick);
+                batch.finish()
+            }));
+            match (outcome, subject) {
+                (Ok(events), _) => self.evolve(events),
+                (Err(_), DeadlineSubject::Conversation(index)) => {
+                    drop(self.handle_defect(Some(index)))
+                }
+                (Err(_), subject @ DeadlineSubject::Agent(_)) => {
+                    drop(self.handle_defect(None));
+                    self.evolve(vec![Event::DeadlineDropped { subject }]);
+                }
+            }
+        }
+        Ticked {
+            fired: fired as u32,
+            more_due: self.state.due_subject().is_some(),
+        }
+    }
+
+    /// Seals the oldest ended conversations early while there are too many of them.
+    fn seal_early(&mut self) {
+        let (cell, index) = (self.state.meta.cell, self.state.meta.applied);
+        for _ in 0..SEALS_MAX {
+            let Some(oldest) = self.state.ended().next_to_seal_early() else {
+                return;
+            };
+            let conversation = ConversationId {
+                cell,
+                index: oldest,
+            };
+            self.evolve(vec![Event::Sealed {
+                conversation,
+                index,
+            }]);
+        }
+    }
+
+    /// Moves a batch of waiting conversations to the routing classes of the active routing
+    /// configuration. Returns true if more remain.
+    fn update_routing_classes(&mut self) -> bool {
+        let conversations = self.state.with_stale_routing_class(RECLASS_MAX);
+        if conversations.is_empty() {
+            return false;
+        }
+        let plan = self.state.meta.config_version;
+        self.evolve(vec![Event::RoutingClassesUpdated {
+            conversations,
+            config: plan,
+        }]);
+        !self.state.with_stale_routing_class(1).is_empty()
+    }
+
+    /// Repins conversations from the oldest routing configurations to their successors while more
+    /// than `ROUTING_CONFIGS_MAX` are retained. Returns true if there are still too many.
+    fn repin(&mut self) -> bool {
+        let mut budget = RECLASS_MAX;
+        while self.state.routing_configs.len() > ROUTING_CONFIGS_MAX {
+            let before = self.state.routing_configs.len();
+            if let Some((plan, conversations)) = self.state.to_repin(budget) {
+                budget -= conversations.len();
+                self.evolve(vec![Event::Repinned {
+                    conversations,
+                    config: plan,
+                }]);
+            }
+            self.state.drop_unused_configs();
+            if budget == 0 || self.state.routing_configs.len() == before {
+                return self.state.routing_configs.len() > ROUTING_CONFIGS_MAX;
+            }
+        }
+        false
+    }
+
+    /// Parks or unparks a batch of conversations in queues that a supervisor paused or resumed.
+    /// Returns true if more remain.
+    fn update_parked(&mut self) -> bool {
+        if let Some((queue, from)) = self.state.next_suspension_batch(RECLASS_MAX)
+            && !mutant_enabled(Mutant::PauseForgotten)
+        {
+            self.evolve(vec![Event::ParkingChanged { queue, from }]);
+        }
+        !self.state.indexes.queues_to_park.is_empty()
+    }
+
+    /// Makes at most 64 matches, each in its own step. Returns true if more remain.
+    fn run_matching(&mut self) -> bool {
+        let mut steps = 0;
+        while self.state.may_match() {
+            let note = CurrentConversation::new(None);
+            let state = &*self.state;
+            let outcome = catch_unwind(AssertUnwindSafe(|| {
+                let search = state.match_next(&note);
+                let mut batch = EventBatch::new(state);
+                if let Some((index, found)) = search.hit
+                    && let Some(conversation) = state.conversations.get(&index)
+                {
+                    if mutant_enabled(Mutant::TwoOffers) {
+                        batch.offer(conversation, conversation.owner_epoch, found.clone());
+                    }
+                    batch.offer(conversation, conversation.owner_epoch, found);
+                }
+                if let Some((offer, slot)) = search.reservation {
+                    batch.push(Event::ReservationAnswered {
+                        offer,
+                        released_below: 0,
+                        reservation: Some(slot),
+                    });
+                }
+                (search.closed, search.closed_personal_queues, batch.finish())
+            }));
+            match outcome {
+                Ok((_, _, events)) if steps >= MATCHES_MAX && !events.is_empty() => return true,
+                Ok((closed, closed_personal_queues, events)) => {
+                    self.state.indexes.classes.mark_clean(&closed);
+                    for agent in &closed_personal_queues {
+                        self.state.indexes.dirty_personal_queues.remove(agent);
+                    }
+                    let idle = events.is_empty();
+                    self.evolve(events);
+                    if idle {
+                        return false;
+                    }
+                }
+                Err(_) if steps >= MATCHES_MAX => return true,
+                Err(_) => drop(self.handle_defect(note.get())),
+            }
+            steps += 1;
+        }
+        false
+    }
+}
+
+impl State {
+    /// Returns the agent or conversation with the earliest deadline, if that deadline is due.
+    pub(crate) fn due_subject(&self) -> Option<DeadlineSubject> {
+        let (at, subject) = self.first_deadline()?;
+        (at <= self.meta.now).then_some(subject)
+    }
+
+    /// Returns the agents whose offers would expire if the next tick were applied at time `by`.
+    pub fn agents_with_expiring_offers(&self, by: CellTime) -> Vec<AgentId> {
+        let due = self
+            .indexes
+            .deadlines
+            .range(..=(by, LogIndex(u64::MAX)))
+            .take(TICK_MAX);
+        let found = due.filter_map(|(_, index)| self.conversations.get(index));
+        found
+            .flat_map(|conversation| match &conversation.phase {
+                Phase::Offered(offered) => &offered.to[..],
+                _ => &[],
+            })
+            .map(|offer| offer.agent.clone())
+            .collect()
+    }
+
+    /// Returns the earliest entry in the deadline indexes.
+    pub(crate) fn first_deadline(&self) -> Option<(CellTime, DeadlineSubject)> {
+        let agent = self.indexes.agent_deadlines.first();
+        let agent = agent.map(|(at, name)| (*at, DeadlineSubject::Agent(name.clone())));
+        let conversation = self.indexes.deadlines.first();
+        let conversation =
+            conversation.map(|(at, index)| (*at, DeadlineSubject::Conversation(*index)));
+        match (agent, conversation) {
+            (Some(agent), Some(conversation)) => Some(agent.min(conversation)),
+            (agent, conversation) => agent.or(conversation),
+        }
+    }
+
+    /// Returns the second-oldest routing configuration version and up to `limit` conversations
+    /// pinned to the oldest, or `None` if there are none.
+    fn to_repin(&self, limit: usize) -> Option<(RoutingConfigVersion, Vec<ConversationId>)> {
+        let mut versions = self.routing_configs.keys().copied();
+        let (oldest, next) = (versions.next()?, versions.next()?);
+        // A snapshot may contain configuration versions that are aliases of another.
+        let aliases = self.meta.aliases.iter();
+        let aliases = aliases
+            .filter(|(_, to)| **to == oldest)
+            .map(|(from, _)| *from);
+        let named = aliases.chain([oldest]).flat_map(|version| {
+            let all = (version, LogIndex(0))..=(version, LogIndex(u64::MAX));
+            self.indexes.pinned.range(all)
+        });
+        let cell = self.meta.cell;
+        let found: Vec<ConversationId> = named
+            .take(limit)
+            .map(|(_, index)| ConversationId {
+                cell,
+                index: *index,
+            })
+            .collect();
+        (!found.is_empty()).then_some((next, found))
+    }
+
+    /// Returns up to `limit` waiting conversations that are classified under older routing
+    /// configurations, oldest first.
+    ///
+    /// This includes conversations whose queue is missing from the active configuration. Such a
+    /// queue is no longer paused and keeps its last rules.
+    pub(crate) fn with_stale_routing_class(&self, limit: usize) -> Vec<ConversationId> {
+        let before = (self.meta.config_version, LogIndex(0));
+        let older = self
+            .indexes
+            .by_class_config
+            .range(..before)
+            .map(|(_, index)| *index);
+        let cell = self.meta.cell;
+        older
+            .take(limit)
+            .map(|index| ConversationId { cell, index })
+            .collect()
+    }
+}

@@ -1,0 +1,407 @@
+//! Agent capacity and ranking.
+//!
+//! Capacity is measured in whole units, which are taken when an offer is made and held until
+//! wrap-up ends. Checking whether an agent can take another conversation is therefore an integer
+//! comparison. See `matching` for how one of several available agents is chosen.
+
+use std::cmp::Ordering;
+
+use mutants::{Mutant, mutant_enabled};
+
+use super::agent::{Agent, Shift};
+use super::conversation::Conversation;
+use super::routing_classes::ClassKey;
+use super::routing_decisions::{Exclusion, RankMetric, RankedCandidate};
+use super::state::State;
+use types::ids::{
+    AccountId, AgentId, CellTime, ChannelId, LogIndex, QueueId, RoutingConfigVersion, SiteId,
+};
+use types::routing_config::{
+    AgentProfile, ChannelConfig, Requirement, Residency, RoutingConfig, Strategy,
+};
+
+/// Upper bound on the number of additional conversations counted for one agent.
+const SPARE_CAPACITY_MAX: u32 = 64;
+
+/// The capacity that an agent's conversations use. Derived from the conversations.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Load {
+    /// The number of capacity units in use.
+    pub used: u32,
+    /// The number of conversations that use capacity: offered, active or in wrap-up.
+    pub count: u32,
+    /// The number of those conversations per channel. Channels with none are omitted.
+    pub channels: Vec<(ChannelId, u32)>,
+}
+
+impl Load {
+    /// Returns the number of conversations on `channel`.
+    pub fn count_for_channel(&self, channel: &ChannelId) -> u32 {
+        self.channels
+            .iter()
+            .find(|(name, _)| name == channel)
+            .map_or(0, |(_, count)| *count)
+    }
+
+    pub(crate) fn take(&mut self, channel: &ChannelId, units: u32) {
+        self.used = self.used.saturating_add(units);
+        self.count += 1;
+        match self.channels.iter_mut().find(|(name, _)| name == channel) {
+            Some((_, count)) => *count += 1,
+            None => {
+                self.channels.push((channel.clone(), 1));
+                self.channels.sort();
+            }
+        }
+    }
+
+    pub(crate) fn free(&mut self, channel: &ChannelId, units: u32) {
+        self.used = self.used.saturating_sub(units);
+        self.count = self.count.saturating_sub(1);
+        if let Some((_, count)) = self.channels.iter_mut().find(|(name, _)| name == channel) {
+            *count = count.saturating_sub(1);
+        }
+        self.channels.retain(|(_, count)| *count > 0);
+    }
+}
+
+/// The ratio of used to total capacity, compared exactly without floating point.
+#[derive(Debug, Clone, Copy)]
+pub struct LoadRatio {
+    /// The number of capacity units in use.
+    pub used: u32,
+    /// The total number of capacity units. A capacity of 0 compares as fully loaded.
+    pub capacity: u32,
+}
+
+impl LoadRatio {
+    /// The ratio of an agent with no load.
+    pub const NONE: Self = Self {
+        used: 0,
+        capacity: 1,
+    };
+
+    fn products(self, other: Self) -> (u64, u64) {
+        let mine = if self.capacity == 0 {
+            (1, 1)
+        } else {
+            (u64::from(self.used), u64::from(self.capacity))
+        };
+        let theirs = if other.capacity == 0 {
+            (1, 1)
+        } else {
+            (u64::from(other.used), u64::from(other.capacity))
+        };
+        (mine.0 * theirs.1, theirs.0 * mine.1)
+    }
+}
+
+impl Ord for LoadRatio {
+    fn cmp(&self, other: &Self) -> Ordering {
+        let (mine, theirs) = self.products(*other);
+        mine.cmp(&theirs)
+    }
+}
+
+impl PartialOrd for LoadRatio {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for LoadRatio {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other) == Ordering::Equal
+    }
+}
+
+impl Eq for LoadRatio {}
+
+/// An agent's rank among the available agents. The lowest rank gets the next offer.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct AgentRank {
+    /// The agent's load if the strategy compares load, otherwise 0.
+    pub load: LoadRatio,
+    /// A strategy-specific score, lower first, or 0 if the strategy has none.
+    pub score: i64,
+    /// The number of current conversations if the strategy prefers idle agents, otherwise 0.
+    pub count: u32,
+    /// When the agent last finished handling a conversation. The longest idle agent ranks first.
+    pub idle_since: CellTime,
+    /// The agent ID, as the final tiebreaker.
+    pub agent: AgentId,
+}
+
+impl AgentRank {
+    /// Computes an agent's rank within a routing class.
+    pub fn new(class: &ClassKey, agent: &Agent, load: &Load) -> Self {
+        let count = match class.strategy {
+            Strategy::LongestIdle | Strategy::BestSkill | Strategy::TierOrder => load.count,
+            Strategy::LeastLoad | Strategy::RoundRobin | Strategy::Weighted => 0,
+        };
+        let load = LoadRatio {
+            used: load.used,
+            capacity: agent.profile.capacity,
+        };
+        let (load, score) = match class.strategy {
+            Strategy::LongestIdle => (LoadRatio::NONE, 0),
+            Strategy::LeastLoad => (load, 0),
+            Strategy::RoundRobin => (LoadRatio::NONE, signed(agent.last_offer_index.0)),
+            Strategy::BestSkill => (LoadRatio::NONE, -signed(level_sum(class, agent))),
+            Strategy::TierOrder => (LoadRatio::NONE, agent.profile.tier.into()),
+            Strategy::Weighted => (LoadRatio::NONE, weighted_score(class, agent, load)),
+        };
+        Self {
+            load,
+            score,
+            count,
+            idle_since: agent.idle_since,
+            agent: agent.name.clone(),
+        }
+    }
+
+    /// Returns true if two ranks are identical and not merely equal in order. A load of 0 out of
+    /// 100 units ranks the same as 0 out of 80, but is reported differently.
+    pub(crate) fn is_identical(&self, other: &Self) -> bool {
+        let units = |key: &Self| (key.load.used, key.load.capacity);
+        self == other && units(self) == units(other)
+    }
+
+    /// Converts the rank to the form that a routing decision records for `strategy`.
+    pub(crate) fn to_candidate(&self, strategy: Strategy) -> RankedCandidate {
+        let score = self.score.unsigned_abs();
+        let small = u32::try_from(score).unwrap_or(u32::MAX);
+        let metric = match strategy {
+            Strategy::LongestIdle => RankMetric::Idle,
+            Strategy::LeastLoad => RankMetric::Load {
+                used: self.load.used,
+                capacity: self.load.capacity,
+            },
+            Strategy::RoundRobin => RankMetric::LastOffer(LogIndex(score)),
+            Strategy::BestSkill => RankMetric::Levels(small),
+            Strategy::TierOrder => RankMetric::Tier(u8::try_from(small).unwrap_or(u8::MAX)),
+            Strategy::Weighted => RankMetric::Weighted(self.score),
+        };
+        RankedCandidate {
+            agent: self.agent.clone(),
+            metric,
+            count: self.count,
+            idle_since: self.idle_since,
+        }
+    }
+}
+
+fn signed(value: u64) -> i64 {
+    i64::try_from(value).unwrap_or(i64::MAX)
+}
+
+/// Returns the sum of an agent's levels in the skills and languages that a routing class compares.
+fn level_sum(class: &ClassKey, agent: &Agent) -> u64 {
+    let level_sum = class.compares.iter().map(|requirement| match requirement {
+        Requirement::Skill(skill, _) => agent.profile.skills.get(skill),
+        Requirement::Language(language, _) => agent.profile.languages.get(language),
+        _ => None,
+    });
+    level_sum.flatten().map(|level| u64::from(level.0)).sum()
+}
+
+/// Returns an agent's idle-since time, adjusted by converting load, skill and tier to time. The
+/// passage of time does not change the resulting order.
+fn weighted_score(class: &ClassKey, agent: &Agent, load: LoadRatio) -> i64 {
+    let weights = &class.weights;
+    let share = u64::from(load.used) * 1_000 / u64::from(load.capacity.max(1));
+    let tiers = u64::from(agent.profile.tier.saturating_sub(1));
+    let taken = [
+        weights.load_ms.saturating_mul(share) / 1_000,
+        weights.tier_ms.saturating_mul(tiers),
+    ];
+    let taken = taken.into_iter().fold(0, u64::saturating_add);
+    let added = weights.skill_ms.saturating_mul(level_sum(class, agent));
+    signed(agent.idle_since.0)
+        .saturating_add(signed(taken))
+        .saturating_sub(signed(added))
+}
+
+/// Returns true if an agent meets all of the requirements.
+pub fn is_eligible(agent: &Agent, requires: &[Requirement]) -> bool {
+    let mut requires = requires.iter();
+    requires.all(|requirement| requirement.is_met_by(&agent.profile))
+}
+
+/// Returns true if an agent meets the requirements and has enough time left in their shift for a
+/// conversation from `queue`.
+pub(crate) fn may_serve(agent: &Agent, queue: &QueueId, requires: &[Requirement]) -> bool {
+    is_eligible(agent, requires) && agent.has_time_for(queue)
+}
+
+impl State {
+    /// Returns the sites that may serve customers of an account under the active routing
+    /// configuration.
+    pub fn residency_of(&self, account: &AccountId) -> &Residency {
+        self.residency_at_version(self.meta.config_version, account)
+    }
+
+    /// Returns an account's residency under a given routing configuration version. If that version
+    /// removed the account, conversations that were already open keep their restriction.
+    pub(crate) fn residency_at_version(
+        &self,
+        version: RoutingConfigVersion,
+        account: &AccountId,
+    ) -> &Residency {
+        let plan = self.routing_config_at(version);
+        let found = plan.and_then(|plan| plan.channel_accounts.get(account));
+        let kept = || self.meta.retained_residency.get(&version)?.get(account);
+        let bound = found.map(|found| &found.residency).or_else(kept);
+        bound.unwrap_or(Residency::ANYWHERE)
+    }
+
+    /// Returns true if agents at `site` may serve a conversation.
+    pub(crate) fn may_serve_at(&self, site: &SiteId, conversation: &Conversation) -> bool {
+        self.residency_of(&conversation.account).allows(site)
+    }
+}
+
+/// Returns true if an agent with no other work could take a conversation on a channel. If not,
+/// waiting for the agent is pointless.
+pub(crate) fn can_ever_hold(
+    channel: &ChannelConfig,
+    profile: &AgentProfile,
+    name: &ChannelId,
+) -> bool {
+    channel.cost <= profile.capacity && count_max(channel, profile, name) != Some(0)
+}
+
+/// Returns the lower of the channel's and the agent's limit on concurrent conversations.
+fn count_max(channel: &ChannelConfig, profile: &AgentProfile, name: &ChannelId) -> Option<u32> {
+    match (channel.count_max, profile.count_max.get(name)) {
+        (Some(channels), Some(own)) => Some(channels.min(*own)),
+        (limit, own) => limit.or(own.copied()),
+    }
+}
+
+/// Returns the capacity units that another conversation on `channel` would use, or why the agent
+/// has no capacity for it. Ignores the agent's status.
+pub(crate) fn check_capacity(
+    state: &State,
+    agent: &Agent,
+    load: &Load,
+    channel: &ChannelId,
+) -> Result<u32, Exclusion> {
+    let cost = check_own_capacity(state, agent, load, channel)?;
+    match state.is_contract_full_at_load(agent, load) {
+        true => Err(Exclusion::Contract),
+        false => Ok(cost),
+    }
+}
+
+/// Like `check_capacity`, but ignores outsourcer contract limits.
+fn check_own_capacity(
+    state: &State,
+    agent: &Agent,
+    load: &Load,
+    channel: &ChannelId,
+) -> Result<u32, Exclusion> {
+    let plan = state.channel(channel);
+    let count = load.count_for_channel(channel);
+    let count_max = count_max(plan, &agent.profile, channel);
+    let fits = load.used.saturating_add(plan.cost) <= agent.profile.capacity
+        || mutant_enabled(Mutant::CapacityIgnored);
+    let alone = !plan.exclusive || load.count == 0;
+    let excluded = state
+        .routing_config()
+        .is_some_and(|config| holds_exclusive(config, load));
+    if !fits || !alone || excluded || count_max.is_some_and(|limit| count >= limit) {
+        return Err(Exclusion::AtCapacity);
+    }
+    Ok(plan.cost)
+}
+
+/// Returns how many more conversations on `channel` an agent can take now, up to
+/// `SPARE_CAPACITY_MAX`.
+pub(crate) fn spare_capacity(
+    state: &State,
+    agent: &Agent,
+    load: &Load,
+    channel: &ChannelId,
+) -> u32 {
+    match state.is_contract_full(agent) {
+        true => 0,
+        false => own_spare_capacity(state, agent, load, channel),
+    }
+}
+
+/// Like `spare_capacity`, but ignores outsourcer contract limits.
+pub(crate) fn own_spare_capacity(
+    state: &State,
+    agent: &Agent,
+    load: &Load,
+    channel: &ChannelId,
+) -> u32 {
+    let cost = check_accepts_work(agent, channel)
+        .and_then(|()| check_own_capacity(state, agent, load, channel));
+    let Ok(cost) = cost else {
+        return 0;
+    };
+    let plan = state.channel(channel);
+    if plan.exclusive {
+        return 1;
+    }
+    let left = agent.profile.capacity.saturating_sub(load.used);
+    let by_units = left.checked_div(cost).unwrap_or(SPARE_CAPACITY_MAX);
+    let by_count = count_max(plan, &agent.profile, channel).map_or(SPARE_CAPACITY_MAX, |limit| {
+        limit.saturating_sub(load.count_for_channel(channel))
+    });
+    match mutant_enabled(Mutant::CapacityIgnored) {
+        true => by_count.min(SPARE_CAPACITY_MAX),
+        false => by_units.min(by_count).min(SPARE_CAPACITY_MAX),
+    }
+}
+
+fn holds_exclusive(config: &RoutingConfig, load: &Load) -> bool {
+    load.channels.iter().any(|(name, _)| {
+        config
+            .channels
+            .get(name)
+            .is_some_and(|channel| channel.exclusive)
+    })
+}
+
+/// Checks whether an agent can take a conversation on `channel` now. Returns the capacity units it
+/// would use, or why the agent is excluded.
+pub(crate) fn can_take(
+    state: &State,
+    agent: &Agent,
+    load: &Load,
+    channel: &ChannelId,
+) -> Result<u32, Exclusion> {
+    check_accepts_work(agent, channel)?;
+    check_capacity(state, agent, load, channel)
+}
+
+/// Checks the conditions for taking work on `channel` that do not depend on the agent's load.
+fn check_accepts_work(agent: &Agent, channel: &ChannelId) -> Result<(), Exclusion> {
+    if agent.retired {
+        return Err(Exclusion::Retired);
+    }
+    if !agent.is_reachable() && !mutant_enabled(Mutant::OfferToLost) {
+        return Err(Exclusion::Unreachable);
+    }
+    if !agent.wants_work() {
+        return Err(Exclusion::NotReady);
+    }
+    if agent.shift != Shift::On {
+        return Err(Exclusion::OffShift);
+    }
+    if let Some(pause) = agent.backoff(channel) {
+        if pause.not_responding {
+            return Err(Exclusion::NotResponding);
+        }
+        if pause.until > CellTime(0) {
+            return Err(Exclusion::BackOff);
+        }
+    }
+    if agent.ramp.is_some_and(|until| until > CellTime(0)) {
+        return Err(Exclusion::Ramp);
+    }
+    Ok(())
+}

@@ -1,0 +1,542 @@
+//! The conversation record: one customer's contact, from open to close.
+//!
+//! The record is a plain value. Its phase alone determines who owns it and whether it uses agent
+//! capacity. See `decide` and `evolve` for how it changes.
+
+use std::sync::Arc;
+
+use super::idempotency::IdempotencyRecord;
+use super::items::{self, Items};
+use super::refusal::Refusal;
+use super::routing_decisions::RoutingDecision;
+use super::transcript::{Author, HoldReason, Item, RemarkItem};
+use types::ids::{
+    AccountId, AgentId, CellTime, ChannelId, ConversationId, CustomerKey, LanguageId, LogIndex,
+    OfferId, OwnerEpoch, QueueId, RequestId, RoutingConfigVersion, Sequence, Session, SiteId,
+    TenantId,
+};
+use types::routing_config::{CustomerAttribute, Priority, QueueConfig, Requirement, WrapUpMode};
+
+/// Maximum number of transcript items and internal notes in one conversation.
+///
+/// At the limit, a message or an owner action opens a linked continuation conversation in the same
+/// log entry, and a note is refused.
+pub const ITEMS_MAX: usize = 2_000;
+/// Extra items allowed beyond `ITEMS_MAX` for changes that cannot open a continuation, such as an
+/// accept, a deadline or a lost agent.
+///
+/// Once these are used up, such changes still happen but add no item. The closing item is always
+/// written.
+pub const ITEMS_RESERVE: usize = 64;
+/// Maximum total size in bytes of one conversation's messages and notes. Exceeding it opens a
+/// linked continuation conversation in the same log entry.
+pub const MESSAGE_BYTES_MAX: u64 = 1 << 20;
+/// Maximum number of agents that one conversation skips at a time. The oldest entry is evicted
+/// first.
+pub const SKIPPED_AGENTS_MAX: usize = 16;
+
+/// The stored state of one conversation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Conversation {
+    /// The ID of the conversation: its cell and the log index at which it was opened.
+    pub id: ConversationId,
+    /// The tenant that the conversation belongs to.
+    pub tenant: TenantId,
+    /// The channel account that the customer contacted.
+    pub account: AccountId,
+    /// The customer's key on that account.
+    pub customer: CustomerKey,
+    /// The customer's name as shown to agents. May be empty.
+    pub display_name: Box<str>,
+    /// The channel of the conversation.
+    pub channel: ChannelId,
+    /// The site of the edge that received the opening request.
+    pub site: SiteId,
+    /// The customer's language.
+    pub language: Option<LanguageId>,
+    /// The conversation's topics, at most 16.
+    pub topics: Box<[Box<str>]>,
+    /// The customer's attributes, at most 16.
+    pub attributes: Box<[CustomerAttribute]>,
+    /// Whether the customer's first message has yet to select the queue. True if the conversation
+    /// was opened with neither a message nor a requested queue.
+    pub unclassified: bool,
+    /// The customer's previous conversation, if any.
+    pub previous: Option<ConversationId>,
+    /// The conversation that continues this one because this one became full.
+    pub continued_to: Option<ConversationId>,
+    /// When the conversation was opened.
+    pub created_at: CellTime,
+    /// The leader's wall clock when the conversation was opened, in Unix milliseconds, for display.
+    pub created_wall_ms: u64,
+    /// When the conversation first entered a queue. Together with the boost, this determines its
+    /// queue position. It is never reset.
+    pub first_queued_at: CellTime,
+    /// When the conversation entered its current queue.
+    pub entered_at: CellTime,
+    /// The conversation's current queue.
+    pub queue: QueueId,
+    /// The routing configuration version that was active when the conversation entered its queue.
+    /// Its timers, texts and service level target come from this version.
+    pub pinned: RoutingConfigVersion,
+    /// The routing configuration version whose requirements determine the conversation's routing
+    /// class.
+    pub class_config_version: RoutingConfigVersion,
+    /// The number of overflow steps that apply. Each step makes more agents eligible.
+    pub overflow_steps: u8,
+    /// Requirements carried over from an earlier routing configuration, which replace those of the
+    /// current overflow step. They keep previously eligible agents eligible until a step includes
+    /// them.
+    pub carried_requirements: Option<Arc<[Requirement]>>,
+    /// The customer's last agent, if the conversation's first queue uses last-agent routing for
+    /// returning customers.
+    pub last_agent: Option<AgentId>,
+    /// The strict priority class, fixed when the conversation enters a queue.
+    pub priority: Priority,
+    /// The priority class set by the intake table, which overrides that of any queue.
+    pub requested_priority: Option<Priority>,
+    /// The requested boost in milliseconds. It is kept because a later queue may have a higher cap.
+    pub requested_boost_ms: u64,
+    /// The effective boost in milliseconds: the requested boost, capped by the current queue.
+    pub boost_ms: u64,
+    /// The current lifecycle phase.
+    pub phase: Phase,
+    /// The fencing token that determines which agent or bot may act in the conversation.
+    pub owner_epoch: OwnerEpoch,
+    /// The log index at which a defect quarantined the conversation, if it is quarantined.
+    pub quarantined: Option<LogIndex>,
+    /// Set while the customer's client is disconnected.
+    pub disconnect: Option<CustomerDisconnect>,
+    /// When the conversation last returned to a queue from an agent or from quarantine, or 0 if
+    /// never. A disconnected customer's abandon timeout starts no earlier than this.
+    pub returned_at: CellTime,
+    /// Whether the customer's client has ever connected.
+    pub attached_once: bool,
+    /// Whether an agent has accepted the conversation since it entered its current queue.
+    pub answered: bool,
+    /// When an agent first sent a message.
+    pub first_response_at: Option<CellTime>,
+    /// The total handle time so far, in milliseconds.
+    pub handled_ms: u64,
+    /// Agents who declined the conversation and are temporarily not offered it again.
+    pub skipped_agents: Vec<SkippedAgent>,
+    /// The transcript. The item with sequence number n is at index n - 1.
+    pub items: Items,
+    /// Internal notes, which the customer never sees. The note with number n is at index n - 1.
+    pub remarks: Vec<Arc<RemarkItem>>,
+    /// The number of transcript items that are messages.
+    pub messages: u32,
+    /// The total size of the messages and notes, in bytes.
+    pub message_bytes: u64,
+    /// Idempotency records for the requests of the last ten minutes, except messages.
+    pub requests: Vec<IdempotencyRecord>,
+    /// The most recent routing decisions, oldest first.
+    pub routing_decisions: Vec<Arc<RoutingDecision>>,
+    /// The customer's rating.
+    pub rating: Option<Box<Rating>>,
+    /// The time of the conversation's entry in the deadline index. Never later than its earliest
+    /// timer.
+    pub deadline: Option<CellTime>,
+}
+
+/// The lifecycle phase of a conversation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Phase {
+    /// A bot is handling the conversation.
+    Bot,
+    /// The conversation is waiting in a queue.
+    Queued(Waiting),
+    /// The conversation is offered to one or more agents, whose capacity is reserved.
+    Offered(Offered),
+    /// An agent is handling the conversation.
+    Active(Active),
+    /// The conversation is on hold, waiting for the customer or for its agent. It uses no capacity.
+    OnHold(OnHold),
+    /// The agent is doing after-contact work. The conversation still uses capacity.
+    WrapUp(WrapUp),
+    /// The conversation has ended.
+    Closed(Closed),
+}
+
+/// The agent preference of a queued conversation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Waiting {
+    /// The preferred agent, who gets the offer first.
+    pub prefer: Option<AgentId>,
+    /// Whether other agents may be offered the conversation.
+    pub exclusivity: Exclusivity,
+}
+
+impl Waiting {
+    /// No preference: any eligible agent may be offered the conversation.
+    pub(crate) const FOR_ANY_AGENT: Self = Self {
+        prefer: None,
+        exclusivity: Exclusivity::No,
+    };
+
+    /// Returns the agent that the conversation is waiting for exclusively, if any.
+    pub fn exclusive_agent(&self) -> Option<&AgentId> {
+        self.prefer
+            .as_ref()
+            .filter(|_| self.exclusivity != Exclusivity::No)
+    }
+}
+
+/// Whether a queued conversation waits exclusively for its preferred agent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Exclusivity {
+    /// Any eligible agent may be offered the conversation.
+    No,
+    /// The conversation waits for the preferred agent for a limited time.
+    For {
+        /// When the exclusive period started.
+        since: CellTime,
+        /// The length of the exclusive period, in milliseconds.
+        ms: u64,
+    },
+    /// The conversation waits in the agent's personal queue, as requested by a transfer.
+    PersonalQueue,
+}
+
+/// The open offers of a conversation. The first agent to accept gets the conversation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Offered {
+    /// When the offers were made. All are made in the same step.
+    pub made_at: CellTime,
+    /// The offers expire after this many milliseconds.
+    pub period_ms: u64,
+    /// The preferred agent, saved in case the conversation returns to its queue.
+    pub prefer: Option<AgentId>,
+    /// The offers in the order of the agents' rank. Never empty.
+    pub to: Vec<Offer>,
+}
+
+/// An open offer to one agent.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Offer {
+    /// The ID of the offer.
+    pub id: OfferId,
+    /// The agent who received the offer.
+    pub agent: AgentId,
+    /// The agent session that the offer was made to.
+    pub session: Session,
+    /// When the agent's client acknowledged that it is displaying the offer.
+    pub shown_at: Option<CellTime>,
+    /// The number of capacity units reserved.
+    pub units: u32,
+}
+
+impl Offered {
+    /// Returns the open offer to `agent`, if any.
+    pub fn to_agent(&self, agent: &AgentId) -> Option<&Offer> {
+        self.to.iter().find(|offer| offer.agent == *agent)
+    }
+
+    /// Returns the offers that remain after removing `ended`, or `None` if none remain.
+    pub(crate) fn without(&self, ended: &[&Offer]) -> Option<Self> {
+        let is_left = |offer: &&Offer| ended.iter().all(|ended| ended.id != offer.id);
+        let left = self.to.iter().filter(is_left);
+        let to: Vec<Offer> = left.cloned().collect();
+        (!to.is_empty()).then(|| Self { to, ..self.clone() })
+    }
+}
+
+/// The state of a conversation that an agent is handling.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Active {
+    /// The agent who owns the conversation.
+    pub agent: AgentId,
+    /// When the agent accepted or last resumed the conversation.
+    pub since: CellTime,
+    /// The number of capacity units in use.
+    pub units: u32,
+    /// Whether the agent has sent a message since taking the conversation.
+    pub replied: bool,
+    /// When the agent started waiting for the customer's next message.
+    pub awaiting_customer: Option<CellTime>,
+    /// Milliseconds that the first-reply timer had run before `since`. A hold pauses the timer but
+    /// does not reset it.
+    pub first_reply_spent_ms: u64,
+    /// Whether the agent was warned that the first reply is due.
+    pub first_reply_warned: bool,
+    /// Whether the agent was warned that the customer is idle.
+    pub silence_warned: bool,
+    /// Whether the queue's lost-agent policy has been applied.
+    pub lost_handled: bool,
+}
+
+/// The state of a conversation that is on hold.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OnHold {
+    /// The agent who owns the conversation.
+    pub agent: AgentId,
+    /// When the hold started.
+    pub since: CellTime,
+    /// The reason for the hold.
+    pub reason: HoldReason,
+    /// Whether the agent had sent a message before the hold. If not, a first reply is still due
+    /// afterward.
+    pub replied: bool,
+    /// Milliseconds that the first-reply timer had run before the hold.
+    pub first_reply_spent_ms: u64,
+    /// Whether the agent was warned before the hold that the first reply is due.
+    pub first_reply_warned: bool,
+}
+
+/// The state of a conversation in wrap-up (after-contact work).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WrapUp {
+    /// The agent who is doing the wrap-up.
+    pub agent: AgentId,
+    /// When wrap-up started, which is when the conversation ended for the customer.
+    pub since: CellTime,
+    /// The number of capacity units in use.
+    pub units: u32,
+    /// The wrap-up mode, which determines how wrap-up may end.
+    pub mode: WrapUpMode,
+    /// Wrap-up ends automatically after this many milliseconds, if the mode has a time limit.
+    pub limit_ms: u64,
+}
+
+/// The state of a conversation that has ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Closed {
+    /// When the conversation ended.
+    pub at: CellTime,
+    /// How the conversation ended.
+    pub how: Ending,
+    /// The party that ended the conversation.
+    pub by: Author,
+    /// The last agent who owned the conversation.
+    pub agent: Option<AgentId>,
+    /// The log index at which the conversation was sealed. A sealed record never changes.
+    pub sealed: Option<LogIndex>,
+}
+
+/// How a conversation ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Ending {
+    /// A participant or supervisor closed the conversation.
+    Closed,
+    /// The customer left while waiting.
+    Abandoned {
+        /// Whether this was a short abandon, below the channel's threshold.
+        short: bool,
+    },
+    /// The conversation was on hold for too long.
+    HoldTimedOut,
+    /// The conversation was continued in another one.
+    Continued,
+}
+
+/// Records that a customer's client is disconnected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CustomerDisconnect {
+    /// When the client disconnected.
+    pub at: CellTime,
+    /// Whether an outage on our side caused the disconnect, in which case the longer abandon
+    /// timeout applies.
+    pub our_fault: bool,
+}
+
+/// An agent who declined a conversation and is temporarily skipped for it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SkippedAgent {
+    /// The ID of the agent.
+    pub agent: AgentId,
+    /// The agent is not offered the conversation before this time.
+    pub until: CellTime,
+}
+
+/// A customer's satisfaction (CSAT) rating.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Rating {
+    /// The score, from 1 to 5.
+    pub score: u32,
+    /// A free-text comment.
+    pub comment: Box<str>,
+    /// When the rating was given, in cell time.
+    pub at: CellTime,
+}
+
+impl Phase {
+    /// Returns the name of the phase for display and for refusal messages.
+    pub fn as_str(&self) -> &'static str {
+        match self {
+            Self::Bot => "with a bot",
+            Self::Queued(_) => "queued",
+            Self::Offered(_) => "offered",
+            Self::Active(_) => "active",
+            Self::OnHold(_) => "on hold",
+            Self::WrapUp(_) => "in wrap-up",
+            Self::Closed(_) => "closed",
+        }
+    }
+
+    /// Returns true if the conversation has ended for the customer.
+    pub fn is_over(&self) -> bool {
+        matches!(self, Self::WrapUp(_) | Self::Closed(_))
+    }
+
+    /// Returns the agent who owns the conversation, including while it is on hold.
+    pub fn owner(&self) -> Option<&AgentId> {
+        match self {
+            Self::Active(active) => Some(&active.agent),
+            Self::OnHold(hold) => Some(&hold.agent),
+            Self::WrapUp(wrap_up) => Some(&wrap_up.agent),
+            Self::Bot | Self::Queued(_) | Self::Offered(_) | Self::Closed(_) => None,
+        }
+    }
+
+    /// Returns each agent whose capacity the conversation uses, with the number of units.
+    /// Simultaneous offers yield several agents.
+    pub fn capacity_users(&self) -> impl Iterator<Item = (&AgentId, u32)> {
+        let (offers, has) = match self {
+            Self::Offered(offered) => (&offered.to[..], None),
+            Self::Active(active) => (&[][..], Some((&active.agent, active.units))),
+            Self::WrapUp(wrap_up) => (&[][..], Some((&wrap_up.agent, wrap_up.units))),
+            Self::Bot | Self::Queued(_) | Self::OnHold(_) | Self::Closed(_) => (&[][..], None),
+        };
+        let offers = offers.iter().map(|offer| (&offer.agent, offer.units));
+        offers.chain(has)
+    }
+
+    /// Returns the owner, or the first agent that the conversation is offered to.
+    pub fn holder(&self) -> Option<&AgentId> {
+        let first = self.capacity_users().next().map(|(agent, _)| agent);
+        first.or_else(|| self.owner())
+    }
+}
+
+impl Conversation {
+    /// Returns the sequence number of the last transcript item, or 0 if there is none.
+    pub fn last_sequence(&self) -> Sequence {
+        Sequence(self.items.len() as u64)
+    }
+
+    /// Validates that a cursor is not past the end of the transcript.
+    ///
+    /// # Errors
+    /// Returns `Refusal::CursorFromTheFuture` with the last sequence number.
+    pub fn check_cursor(&self, given: Sequence) -> Result<(), Refusal> {
+        let last = self.last_sequence();
+        if given <= last {
+            Ok(())
+        } else {
+            Err(Refusal::CursorFromTheFuture { given, last })
+        }
+    }
+
+    /// Returns up to `limit` transcript items after `cursor`.
+    pub fn items_after(&self, cursor: Sequence, limit: usize) -> std::iter::Take<items::Iter<'_>> {
+        let from = usize::try_from(cursor.0).unwrap_or(usize::MAX);
+        self.items.after(from).take(limit)
+    }
+
+    /// Returns the message with this ID and author, if any.
+    pub fn find_message(&self, id: &RequestId, author: &Author) -> Option<Item> {
+        let mut items = self.items.messages_with(id);
+        items.find(|item| {
+            item.message()
+                .is_some_and(|message| message.author == *author)
+        })
+    }
+
+    /// Returns true if the customer's client has connected and is not known to have disconnected.
+    pub fn is_customer_connected(&self) -> bool {
+        self.attached_once && self.disconnect.is_none()
+    }
+
+    /// Returns the customer's first message if it can still select the queue: no agent has accepted
+    /// the conversation, and it was not routed manually.
+    pub fn unclassified_first_message(&self) -> Option<Item> {
+        let waits = matches!(self.phase, Phase::Queued(_) | Phase::Offered(_));
+        if !self.unclassified || !waits || self.answered || self.quarantined.is_some() {
+            return None;
+        }
+        let mut ordered = self
+            .routing_decisions
+            .iter()
+            .filter_map(|one| one.directive.as_ref());
+        if ordered.any(|order| order.by != Author::System) {
+            return None;
+        }
+        self.items.iter().find(|item| {
+            let message = item.message();
+            message.is_some_and(|message| message.author == Author::Customer)
+        })
+    }
+
+    /// Returns the time of the customer's last message, or the opening time if there is none.
+    pub fn customer_acted_at(&self) -> CellTime {
+        let mut newest_first = self.items.iter().rev();
+        let wrote = newest_first.find(|item| {
+            item.message()
+                .is_some_and(|message| message.author == Author::Customer)
+        });
+        let acted = wrote.or_else(|| self.items.first()).map(|item| item.at);
+        acted.map_or(self.created_at, |at| at.max(self.created_at))
+    }
+
+    /// Returns the author of the last message.
+    pub(crate) fn last_author(&self) -> Option<Author> {
+        let mut newest_first = self.items.iter().rev();
+        newest_first.find_map(|item| Some(item.message()?.author.clone()))
+    }
+
+    /// Returns true if an agent put the conversation on hold while the customer was awaiting a
+    /// reply.
+    pub(crate) fn is_held_awaiting_reply(&self) -> bool {
+        let Phase::OnHold(hold) = &self.phase else {
+            return false;
+        };
+        let is_customer = |author: Author| author == Author::Customer;
+        hold.reason == HoldReason::ByAgent && self.last_author().is_none_or(is_customer)
+    }
+
+    /// Returns the conversation's rank within its priority class. Lower is served first, and the
+    /// value is constant while it waits.
+    pub fn rank(&self) -> i64 {
+        let from = i64::try_from(self.first_queued_at.0).unwrap_or(i64::MAX);
+        from.saturating_sub(i64::try_from(self.boost_ms).unwrap_or(i64::MAX))
+    }
+
+    /// Returns the priority class that the conversation would have in a queue with these rules.
+    pub(crate) fn priority_in(&self, rules: &QueueConfig) -> Priority {
+        self.requested_priority.unwrap_or(rules.priority)
+    }
+
+    /// Returns the total number of transcript items and internal notes.
+    pub fn entries(&self) -> usize {
+        self.items.len() + self.remarks.len()
+    }
+
+    /// Returns true if the conversation is full, so that further items belong in a continuation.
+    pub fn is_full(&self) -> bool {
+        self.entries() >= ITEMS_MAX
+    }
+
+    /// Returns when the customer abandoned a conversation that ended unanswered at `ended_at`. This
+    /// is the disconnect time if the client had disconnected earlier.
+    pub fn abandoned_at(&self, ended_at: CellTime) -> CellTime {
+        self.disconnect.map_or(ended_at, |gone| gone.at)
+    }
+
+    /// Returns true if the conversation is sealed for archiving. A sealed record never changes.
+    pub fn is_sealed(&self) -> bool {
+        matches!(&self.phase, Phase::Closed(closed) if closed.sealed.is_some())
+    }
+
+    /// Returns the agent that the conversation is waiting for exclusively, if any.
+    pub fn exclusive_agent(&self) -> Option<&AgentId> {
+        match &self.phase {
+            Phase::Queued(waiting) => waiting.exclusive_agent(),
+            _ => None,
+        }
+    }
+
+    /// Returns true if the conversation is queued and not quarantined.
+    pub fn is_waiting(&self) -> bool {
+        matches!(self.phase, Phase::Queued(_)) && self.quarantined.is_none()
+    }
+}

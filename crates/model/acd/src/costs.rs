@@ -1,0 +1,96 @@
+//! Selects the available agent with the lowest routing cost for a conversation of another cell.
+//!
+//! An agent whose cost exceeds the conversation's budget is never selected. If all agents cost the
+//! same, the queue's normal strategy decides. The routing configuration defines the costs, and
+//! `cell_selection` chooses the cell.
+
+use super::agent::Agent;
+use super::indexes::AgentIndex;
+use super::remote_routing::KindOfWork;
+use super::routing_classes::RoutingClass;
+use super::state::State;
+use types::ids::{AgentId, QueueId};
+use types::routing_config::{AgentProfile, QueueConfig};
+
+/// The highest acceptable routing cost for an agent, in milliseconds of waiting.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CostBudget {
+    /// The expected wait in the conversation's own cell, compared with the agent's full cost
+    /// including the site cost. `None` means no limit.
+    ExpectedWait(Option<u64>),
+    /// The time that a queued request had waited at its last refresh. The site cost is already
+    /// subtracted, so this is compared with the remaining cost only.
+    QueuedWait(u64),
+}
+
+impl CostBudget {
+    fn allows(self, rules: &QueueConfig, agent: &AgentProfile) -> bool {
+        match self {
+            Self::ExpectedWait(wait_ms) => {
+                wait_ms.is_none_or(|wait_ms| rules.cost_ms(agent) <= wait_ms)
+            }
+            Self::QueuedWait(waited_ms) => rules.agent_penalty_ms(agent) <= waited_ms,
+        }
+    }
+}
+
+impl State {
+    /// Returns the cheapest available agent of a class for a remote conversation, if their cost is
+    /// within the budget. Ignores `skipped_agents` and breaks ties by offer order.
+    pub(crate) fn cheapest_agent<'s>(
+        &'s self,
+        class: &'s RoutingClass,
+        (queue, skipped_agents): (&QueueId, &[AgentId]),
+        budget: CostBudget,
+    ) -> Option<&'s AgentId> {
+        let classes = &self.indexes.classes;
+        let first = || {
+            let mut free = classes.available_for(class, queue);
+            free.find(|agent| !skipped_agents.contains(agent))
+        };
+        let found = self.routing_config();
+        let found = found.and_then(|plan| Some((plan, plan.queues.get(queue)?)));
+        let Some((plan, rules)) = found else {
+            return first();
+        };
+        let best = match plan.cost_index(queue) {
+            Some(cost_index) => {
+                let cheapest = classes.cheapest_for(class, (queue, cost_index), skipped_agents);
+                cheapest.map(|(_, agent)| agent)
+            }
+            None => first(),
+        };
+        best.filter(|name| {
+            let agent = self.agents.get(*name);
+            agent.is_some_and(|agent| budget.allows(rules, &agent.profile))
+        })
+    }
+
+    /// Returns the routing cost of the cheapest idle agent for a kind of work, in milliseconds of
+    /// waiting. Returns `None` if no agent is idle or all cost the same.
+    pub(crate) fn least_cost_ms(&self, kind: KindOfWork<'_>) -> Option<u64> {
+        let (queue, ..) = kind;
+        let plan = self.routing_config()?;
+        let cost_index = plan.cost_index(queue)?;
+        if let Some((_, class)) = self.existing_class(kind) {
+            let classes = &self.indexes.classes;
+            let cheapest = classes.cheapest_for(class, (queue, cost_index), &[]);
+            return cheapest.map(|(cost_ms, _)| cost_ms);
+        }
+        let rules = plan.queues.get(queue)?;
+        let idle = self.spare_capacities(kind).filter(|(_, room)| *room > 0);
+        idle.map(|(agent, _)| rules.cost_ms(&agent.profile)).min()
+    }
+
+    /// Recomputes an agent's routing costs if the routing configuration or agent profiles have
+    /// changed.
+    pub(crate) fn refresh_agent_costs(&self, agent: &Agent, index: &mut AgentIndex) {
+        let state = Some(self.indexes.staffing.generation());
+        if agent.session.is_some() && index.costs_generation != state {
+            index.costs = self
+                .routing_config()
+                .and_then(|plan| plan.agent_costs(&agent.profile));
+            index.costs_generation = state;
+        }
+    }
+}

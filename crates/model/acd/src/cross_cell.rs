@@ -1,0 +1,678 @@
+//! Cross-cell routing state: this cell's requests for agents of other cells, and the reservations
+//! that other cells hold on this cell's agents.
+//!
+//! The conversation's cell drives the protocol and the agent's cell replies. A remote agent request
+//! is resent until it is answered, and stays open while the agent's capacity is reserved. Its
+//! release is then resent until the agent's cell confirms it. Every outgoing message is derived
+//! from the state (`State::pending_cross_cell_messages`), so a new leader resumes where the
+//! previous one stopped.
+//!
+//! Invariants: requests are numbered without gaps for each pair of cells. Only a release frees a
+//! reservation, and a released request stays released even if messages arrive late or twice.
+//!
+//! The `router` crate chooses which cell to send a request to, and the leader sends the messages.
+
+mod abandoned_cell;
+mod ranges;
+mod reconcile;
+mod remote_presence;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use mutants::{Mutant, mutant_enabled};
+
+use super::cell_selection::CellSelection;
+use super::command::{ReleaseReservation, RemoteAgentPresence, Reserve};
+use super::conversation::{Conversation, Phase};
+use super::costs::CostBudget;
+use super::indexes::QueueSortKey;
+use super::remote_routing::KindOfWork;
+use super::routing_classes::WorkKind;
+use super::routing_decisions::RoutingAlternatives;
+use super::staffing_index::DutyLevel;
+use super::state::State;
+use types::ids::{
+    AgentId, CellId, CellTime, ChannelId, ConversationId, LogIndex, OfferId, QueueId,
+    RoutingConfigVersion, Session,
+};
+use types::routing_config::{Priority, Residency};
+
+pub use ranges::RangeSet;
+pub use reconcile::{SharedWork, UnknownWork};
+pub use remote_presence::{PRESENCE_QUERY_MAX, RemoteAgentSession};
+
+/// Maximum number of open remote agent requests from one cell to another.
+pub const REMOTE_REQUESTS_MAX: usize = 4_096;
+/// Maximum number of ranges of released request numbers stored per cell. Only open requests
+/// separate the ranges, so there is at most one more range than open requests.
+pub const RANGES_MAX: usize = REMOTE_REQUESTS_MAX + 1;
+
+/// Maximum number of requests from one cell that may wait in one queue, or in one agent's personal
+/// queue, of another cell. Sharing the head of a long queue is enough.
+pub const QUEUED_REQUESTS_MAX: usize = 4;
+/// Time in milliseconds after which a queued remote request that was not refreshed is no longer
+/// matched. The requesting cell may be down, and would then never release the reserved capacity.
+pub const QUEUED_REQUEST_TTL_MS: u64 = 30_000;
+
+/// The state of the work that a cell shares with other cells.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct CrossCellState {
+    /// This cell's requests for remote agents, keyed by the agents' cell.
+    pub remote_requests: BTreeMap<CellId, OutboundRequests>,
+    /// Reservations on this cell's agents, keyed by the cell that holds them.
+    pub reservations: BTreeMap<CellId, InboundReservations>,
+    /// Remote agents who are offered, are handling or have put on hold a conversation of this cell,
+    /// keyed by the conversation's log index.
+    pub remote_agents: BTreeMap<LogIndex, RemoteAgent>,
+}
+
+/// This cell's remote agent requests to one other cell.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct OutboundRequests {
+    /// The number of the most recent request.
+    pub last_number: u64,
+    /// The requests that have not been released yet, keyed by number.
+    pub live: BTreeMap<u64, RemoteAgentRequest>,
+}
+
+/// A request to another cell for an agent to handle a conversation of this cell.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RemoteAgentRequest {
+    /// The log index of the conversation that needs an agent.
+    pub conversation: LogIndex,
+    /// The time at which the request was made.
+    pub since: CellTime,
+    /// The current stage of the request.
+    pub stage: RemoteRequestStage,
+}
+
+/// The stage of a remote agent request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RemoteRequestStage {
+    /// The request is waiting for the agent's cell to reserve an agent.
+    Pending {
+        /// The specific agent that the conversation is waiting for, or `None` for any eligible
+        /// agent.
+        only_agent: Option<AgentId>,
+        /// Whether the request waits in the other cell's queue if no agent is available.
+        queued: bool,
+        /// Why that cell was selected. Copied into the routing decision of the resulting offer.
+        selection: Option<Arc<CellSelection>>,
+    },
+    /// The agent's cell has reserved capacity for the request.
+    Reserved,
+    /// The reservation is no longer needed, and the agent's cell has not confirmed the release yet.
+    Releasing(ReservationOutcome),
+}
+
+/// How a reservation ended. The agent's cell uses this to update the agent's record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReservationOutcome {
+    /// The reservation was not used, through no fault of the agent.
+    Released,
+    /// The agent let the offer expire.
+    Missed,
+    /// The agent responded to the offer or worked on the conversation.
+    Answered {
+        /// Whether the agent handled the conversation, which restarts their idle time.
+        handled: bool,
+    },
+}
+
+/// An agent of another cell who is involved in a conversation of this cell.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RemoteAgent {
+    /// The cell that the agent belongs to.
+    pub cell: CellId,
+    /// The ID of the agent.
+    pub agent: AgentId,
+    /// The agent session for which the reservation was made.
+    pub session: Session,
+    /// The number of the request that reserves the agent's capacity, or `None` while the
+    /// conversation is on hold.
+    pub request_number: Option<u64>,
+}
+
+/// The reservations that one other cell holds on this cell's agents.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct InboundReservations {
+    /// Every request with a number lower than this has been released.
+    pub released_below: u64,
+    /// The active reservations, keyed by request number.
+    pub live: BTreeMap<u64, Reservation>,
+    /// The request numbers at or above `released_below` that were refused or released.
+    pub released: RangeSet,
+    /// The requests that wait for an agent in this cell's queues, keyed by number.
+    pub queued: BTreeMap<u64, QueuedRemoteRequest>,
+}
+
+/// A conversation of another cell that waits in a queue of this cell for an agent.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct QueuedRemoteRequest {
+    /// The ID of the waiting conversation.
+    pub conversation: ConversationId,
+    /// The conversation's queue.
+    pub queue: QueueId,
+    /// The conversation's channel.
+    pub channel: ChannelId,
+    /// The version of this cell's routing configuration whose requirements apply to the request.
+    pub config_version: RoutingConfigVersion,
+    /// The number of overflow steps that apply to the conversation.
+    pub overflow_steps: u8,
+    /// The sites whose agents may serve the conversation.
+    pub residency: Residency,
+    /// The agent in whose personal queue the request waits, or `None` for any eligible agent.
+    pub only_agent: Option<AgentId>,
+    /// Agents who must not be offered the conversation.
+    pub skipped_agents: Vec<AgentId>,
+    /// The request's sort key in the queue. Its index is that of the log entry that queued the
+    /// request.
+    pub key: QueueSortKey,
+    /// When the other cell last refreshed the request, in this cell's time. A refresh within half
+    /// of `QUEUED_REQUEST_TTL_MS` is not written to the log.
+    pub refreshed_at: CellTime,
+}
+
+/// Capacity of a local agent that is reserved for a conversation of another cell.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Reservation {
+    /// The agent whose capacity is reserved.
+    pub agent: AgentId,
+    /// The agent's session at the time of the reservation.
+    pub session: Session,
+    /// The conversation for which the capacity is reserved.
+    pub conversation: ConversationId,
+    /// The conversation's queue, whose rules apply if the agent misses the offer.
+    pub queue: QueueId,
+    /// The conversation's channel.
+    pub channel: ChannelId,
+    /// The number of capacity units reserved.
+    pub units: u32,
+    /// When the reservation was made, in this cell's time.
+    pub since: CellTime,
+    /// The other agents of this cell that were considered.
+    pub alternatives: Arc<RoutingAlternatives>,
+}
+
+/// The criteria that a remote agent must meet to serve a conversation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RemoteAgentCriteria {
+    /// The ID of the conversation.
+    pub conversation: ConversationId,
+    /// The conversation's queue, which defines the agent requirements.
+    pub queue: QueueId,
+    /// The conversation's channel, which determines how many capacity units it takes.
+    pub channel: ChannelId,
+    /// The routing configuration version under which the conversation is queued.
+    pub config_version: RoutingConfigVersion,
+    /// The number of overflow steps that apply to the conversation.
+    pub overflow_steps: u8,
+    /// The sites whose agents may serve the conversation. Sent explicitly because the agent's cell
+    /// may not have that configuration version.
+    pub residency: Residency,
+    /// Which agents may be reserved.
+    pub selector: AgentSelector,
+    /// The conversation's previous agent, who is preferred over other available agents.
+    pub prefer: Option<AgentId>,
+    /// Agents who must not be offered the conversation, at most 16.
+    pub skipped_agents: Vec<AgentId>,
+    /// The conversation's priority in the other cell's queue, if it should wait there when no agent
+    /// is available.
+    pub queue_priority: Option<RemoteQueuePriority>,
+    /// The estimated wait in the conversation's own cell, in milliseconds. Agents with a higher
+    /// routing cost are not reserved. `None` means no limit.
+    pub max_cost_ms: Option<u64>,
+}
+
+impl RemoteAgentCriteria {
+    /// Returns the kind of work that is requested.
+    pub(crate) fn kind(&self) -> KindOfWork<'_> {
+        (
+            &self.queue,
+            &self.channel,
+            self.overflow_steps,
+            &self.residency,
+        )
+    }
+
+    /// Returns the highest routing cost that is acceptable for an agent.
+    pub(crate) fn cost_budget(&self) -> CostBudget {
+        match self.queue_priority {
+            Some(place) => CostBudget::QueuedWait(place.waited_ms),
+            None => CostBudget::ExpectedWait(self.max_cost_ms),
+        }
+    }
+
+    /// Returns the agent in whose personal queue the request should wait, if any.
+    pub(crate) fn only_agent(&self) -> Option<&AgentId> {
+        match &self.selector {
+            AgentSelector::Named(agent) => Some(agent),
+            AgentSelector::Any | AgentSelector::Owner(_) => None,
+        }
+    }
+}
+
+/// The values that determine a conversation's position in another cell's queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RemoteQueuePriority {
+    /// The conversation's priority class.
+    pub priority: Priority,
+    /// The time waited plus the boost, in milliseconds. The router subtracts the cost of being
+    /// served remotely.
+    pub waited_ms: u64,
+}
+
+/// Selects which agents may be reserved for a conversation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum AgentSelector {
+    /// Any available, eligible agent.
+    Any,
+    /// The specific agent that the conversation is waiting for.
+    Named(AgentId),
+    /// The agent who owns the conversation and is resuming it from hold.
+    Owner(AgentId),
+}
+
+/// The reply of the agent's cell to a remote agent request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ReservationReply {
+    /// Capacity was reserved for the request.
+    Reserved {
+        /// The reserved agent.
+        agent: AgentId,
+        /// The agent's current session.
+        session: Session,
+        /// The number of capacity units reserved.
+        units: u32,
+        /// The other agents that the cell considered.
+        alternatives: Arc<RoutingAlternatives>,
+    },
+    /// No agent is available. The request counts as released.
+    NoAgentAvailable,
+    /// The requested agent is signed out or lost, so waiting would not help. The request counts as
+    /// released.
+    AgentAbsent,
+    /// The request was already released.
+    AlreadyReleased,
+    /// No agent is available, and the request waits in the other cell's queue. The requesting cell
+    /// logs nothing and sends the request again.
+    Queued,
+}
+
+impl Reservation {
+    /// Returns the reply to send to the requesting cell.
+    pub(crate) fn reply(&self) -> ReservationReply {
+        ReservationReply::Reserved {
+            agent: self.agent.clone(),
+            session: self.session,
+            units: self.units,
+            alternatives: self.alternatives.clone(),
+        }
+    }
+}
+
+impl QueuedRemoteRequest {
+    pub(crate) fn kind(&self) -> WorkKind {
+        WorkKind {
+            queue: self.queue.clone(),
+            channel: self.channel.clone(),
+            config_version: self.config_version,
+            overflow_steps: self.overflow_steps,
+            carried_requirements: None,
+            residency: self.residency.clone(),
+        }
+    }
+
+    /// Returns true if a repeated request has the same criteria as this queued one.
+    pub(crate) fn matches_criteria(&self, criteria: &RemoteAgentCriteria) -> bool {
+        let priority = criteria.queue_priority.map(|place| place.priority);
+        (self.conversation, &self.queue, self.overflow_steps)
+            == (
+                criteria.conversation,
+                &criteria.queue,
+                criteria.overflow_steps,
+            )
+            && self.residency == criteria.residency
+            && Some(self.key.priority) == priority
+            && self.only_agent.as_ref() == criteria.only_agent()
+            && self.skipped_agents == criteria.skipped_agents
+    }
+
+    /// Returns true if the requesting cell refreshed the request within the last `within_ms`
+    /// milliseconds.
+    pub(crate) fn is_refreshed_within(&self, now: CellTime, within_ms: u64) -> bool {
+        now.since_ms(self.refreshed_at) <= within_ms
+    }
+}
+
+/// A message that this cell needs to send to another cell.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum CrossCellMessage {
+    /// Requests an agent. Sent to the agent's cell.
+    Reserve(Reserve),
+    /// Releases a reservation. Sent to the agent's cell.
+    Release(ReleaseReservation),
+    /// Reports that a reserved agent is absent. Sent to the conversation's cell.
+    PresenceReport(CellId, RemoteAgentPresence),
+    /// Queries the presence of agents who have conversations on hold here. Sent to the agents'
+    /// cell.
+    PresenceQuery(CellId, Vec<RemoteAgentSession>),
+}
+
+impl OutboundRequests {
+    /// Returns the number below which every request has been released.
+    pub fn released_below(&self) -> u64 {
+        let lowest = self.live.keys().next().copied();
+        lowest.unwrap_or(self.last_number.saturating_add(1))
+    }
+}
+
+impl InboundReservations {
+    /// Returns true if request number `n` was refused or released.
+    pub fn is_released(&self, n: u64) -> bool {
+        n < self.released_below || self.released.contains(n)
+    }
+}
+
+impl CrossCellState {
+    /// Returns the open remote agent request with this ID, if any.
+    pub fn remote_request(&self, offer: OfferId) -> Option<&RemoteAgentRequest> {
+        self.remote_requests
+            .get(&offer.agent_cell)?
+            .live
+            .get(&offer.n)
+    }
+
+    /// Returns the active reservation with this ID, if any.
+    pub fn reservation(&self, offer: OfferId) -> Option<&Reservation> {
+        self.reservations.get(&offer.cell)?.live.get(&offer.n)
+    }
+
+    /// Returns all requests of other cells that wait in this cell's queues.
+    pub(crate) fn all_queued_requests(
+        &self,
+        agent_cell: CellId,
+    ) -> impl Iterator<Item = (OfferId, &QueuedRemoteRequest)> {
+        self.by_request_id(agent_cell, |peer| &peer.queued)
+    }
+
+    /// Iterates over one of the per-cell maps of inbound requests, pairing each value with its
+    /// request ID.
+    fn by_request_id<'a, T: 'a>(
+        &'a self,
+        agent_cell: CellId,
+        select: impl Fn(&'a InboundReservations) -> &'a BTreeMap<u64, T>,
+    ) -> impl Iterator<Item = (OfferId, &'a T)> {
+        self.reservations.iter().flat_map(move |(cell, peer)| {
+            select(peer).iter().map(move |(n, found)| {
+                let offer = OfferId {
+                    cell: *cell,
+                    agent_cell,
+                    n: *n,
+                };
+                (offer, found)
+            })
+        })
+    }
+
+    /// Returns all of this cell's open remote agent requests.
+    pub fn all_remote_requests(
+        &self,
+        cell: CellId,
+    ) -> impl Iterator<Item = (OfferId, &RemoteAgentRequest)> {
+        self.remote_requests
+            .iter()
+            .flat_map(move |(agent_cell, peer)| {
+                peer.live.iter().map(move |(n, claim)| {
+                    let offer = OfferId {
+                        cell,
+                        agent_cell: *agent_cell,
+                        n: *n,
+                    };
+                    (offer, claim)
+                })
+            })
+    }
+
+    /// Returns all active reservations on this cell's agents.
+    pub fn all_reservations(
+        &self,
+        agent_cell: CellId,
+    ) -> impl Iterator<Item = (OfferId, &Reservation)> {
+        self.by_request_id(agent_cell, |peer| &peer.live)
+    }
+}
+
+impl State {
+    /// Returns the state of the work shared with other cells.
+    pub fn cross_cell(&self) -> &CrossCellState {
+        &self.cross_cell
+    }
+
+    pub(crate) fn cross_cell_mut(&mut self) -> &mut CrossCellState {
+        Arc::make_mut(&mut self.cross_cell)
+    }
+
+    /// Returns the cells that hold a reservation on a local agent.
+    pub fn cells_reserving(&self, agent: &AgentId) -> BTreeSet<CellId> {
+        let index = self.indexes.agents.get(agent);
+        let slots = index.into_iter().flat_map(|index| &index.reservations);
+        slots.map(|offer| offer.cell).collect()
+    }
+
+    /// Returns the remote agent involved in a conversation, if any.
+    pub(crate) fn remote_agent(&self, index: LogIndex) -> Option<&RemoteAgent> {
+        self.cross_cell.remote_agents.get(&index)
+    }
+
+    /// Like `remote_agent`, but also works for a continuation conversation that the current log
+    /// entry opened.
+    pub(crate) fn remote_agent_of(&self, conversation: &Conversation) -> Option<&RemoteAgent> {
+        let index = conversation.id.index;
+        let before = conversation.previous.filter(|_| index == self.meta.applied);
+        let of_episode_before = || self.remote_agent(before?.index);
+        self.remote_agent(index).or_else(of_episode_before)
+    }
+
+    /// Returns the ID of the request that reserves a remote agent's capacity for a conversation.
+    pub(crate) fn reserved_request(&self, conversation: &Conversation) -> Option<OfferId> {
+        let guest = self.remote_agent_of(conversation)?;
+        Some(OfferId {
+            cell: self.meta.cell,
+            agent_cell: guest.cell,
+            n: guest.request_number?,
+        })
+    }
+
+    /// Returns true if `session` is a valid session of a remote agent for a conversation here.
+    ///
+    /// As with local agents, a conversation on hold still belongs to the agent after they sign in
+    /// again. A later session always has a higher number.
+    pub(crate) fn is_remote_agent_session(&self, agent: &AgentId, session: Session) -> bool {
+        let index = self.indexes.agents.get(agent);
+        let mut held = index.into_iter().flat_map(|found| &found.conversations);
+        held.any(|conversation| {
+            let guest = self.remote_agent(*conversation);
+            guest.is_some_and(|guest| {
+                let later = guest.request_number.is_none() && guest.session < session;
+                guest.agent == *agent && (guest.session == session || later)
+            })
+        })
+    }
+
+    /// Returns true if a remote agent may be requested for a conversation. The conversation must be
+    /// waiting, and have either no pending request or only one that is queued in another cell.
+    pub fn may_request_remote_agent(&self, conversation: &Conversation) -> bool {
+        let has_pending_request = self.has_pending_request(conversation.id.index)
+            && !self.is_queued_remotely(conversation);
+        self.needs_agent(conversation, conversation.exclusive_agent())
+            && (!has_pending_request || mutant_enabled(Mutant::ClaimedTwice))
+    }
+
+    /// Returns true if a conversation waits, or is about to wait, in another cell's queue.
+    pub fn is_queued_remotely(&self, conversation: &Conversation) -> bool {
+        self.queued_remote_request(conversation).is_some()
+    }
+
+    /// Returns the ID of the request through which a conversation waits in another cell's queue.
+    pub(crate) fn queued_remote_request(&self, conversation: &Conversation) -> Option<OfferId> {
+        let offer = *self.indexes.pending_requests.get(&conversation.id.index)?;
+        let stage = &self.cross_cell.remote_request(offer)?.stage;
+        matches!(stage, RemoteRequestStage::Pending { queued: true, .. }).then_some(offer)
+    }
+
+    /// Returns true if a conversation has a pending remote agent request.
+    pub(crate) fn has_pending_request(&self, index: LogIndex) -> bool {
+        self.indexes.pending_requests.contains_key(&index)
+    }
+
+    /// Returns true if a conversation still needs the agent `only`, or any agent if `only` is
+    /// `None`.
+    pub(crate) fn needs_agent(
+        &self,
+        conversation: &Conversation,
+        only_agent: Option<&AgentId>,
+    ) -> bool {
+        let guest = self.remote_agent(conversation.id.index);
+        match (&conversation.phase, only_agent) {
+            (Phase::Queued(waiting), only_agent) => {
+                conversation.quarantined.is_none()
+                    && waiting.exclusive_agent() == only_agent
+                    && !self.is_paused(&conversation.queue)
+            }
+            (Phase::OnHold(hold), Some(agent)) => {
+                hold.agent == *agent && guest.is_some_and(|guest| guest.agent == *agent)
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns all messages to send to other cells, in a deterministic order.
+    ///
+    /// `now` may be later than the time of the last log entry. A message stays pending until a log
+    /// entry records its reply.
+    pub fn pending_cross_cell_messages(&self, now: CellTime) -> Vec<CrossCellMessage> {
+        let mut due = Vec::new();
+        for offer in &self.indexes.requests_to_send {
+            let Some(claim) = self.cross_cell.remote_request(*offer) else {
+                continue;
+            };
+            let offer = *offer;
+            match &claim.stage {
+                RemoteRequestStage::Pending {
+                    only_agent, queued, ..
+                } => {
+                    let request = self.reserve_command(
+                        (offer, claim),
+                        only_agent.as_ref(),
+                        queued.then_some(now),
+                    );
+                    due.extend(request.map(CrossCellMessage::Reserve));
+                }
+                RemoteRequestStage::Reserved => {}
+                RemoteRequestStage::Releasing(end) => {
+                    due.push(CrossCellMessage::Release(ReleaseReservation {
+                        offer,
+                        outcome: *end,
+                    }))
+                }
+            }
+        }
+        due.extend(
+            self.absence_reports(now)
+                .map(|(cell, away)| CrossCellMessage::PresenceReport(cell, away)),
+        );
+        due.extend(
+            self.agents_to_poll()
+                .map(|(cell, request)| CrossCellMessage::PresenceQuery(cell, request)),
+        );
+        due
+    }
+
+    /// Returns the reply to a repeated request if it needs no new log entry: the request already
+    /// has a reservation, or is already queued with the same criteria.
+    pub fn existing_reply(&self, request: &Reserve, now: CellTime) -> Option<ReservationReply> {
+        if let Some(slot) = self.cross_cell.reservation(request.offer) {
+            return slot
+                .matches_criteria(&request.criteria)
+                .then(|| slot.reply());
+        }
+        let peer = self.cross_cell.reservations.get(&request.offer.cell)?;
+        let queued = peer.queued.get(&request.offer.n)?;
+        let is_still_queued = queued.matches_criteria(&request.criteria)
+            && queued.is_refreshed_within(now, QUEUED_REQUEST_TTL_MS / 2)
+            && self.may_become_available(&request.criteria);
+        is_still_queued.then_some(ReservationReply::Queued)
+    }
+
+    /// Returns true if a local agent could serve the request now or after finishing other work.
+    ///
+    /// As with local conversations, a request for a specific agent waits only while that agent is
+    /// present.
+    pub(crate) fn may_become_available(&self, criteria: &RemoteAgentCriteria) -> bool {
+        if let Some(name) = criteria.only_agent() {
+            let agent = self.agents.get(name);
+            return agent.is_some_and(|agent| {
+                agent.is_present() && criteria.residency.allows(&agent.profile.site)
+            });
+        }
+        let work = (
+            &criteria.queue,
+            criteria.overflow_steps,
+            &criteria.residency,
+        );
+        self.has_agent_on_duty(work, DutyLevel::Ready, &criteria.skipped_agents)
+    }
+
+    fn reserve_command(
+        &self,
+        (offer, claim): (OfferId, &RemoteAgentRequest),
+        only_agent: Option<&AgentId>,
+        queued: Option<CellTime>,
+    ) -> Option<Reserve> {
+        let conversation = self.conversations.get(&claim.conversation)?;
+        let selector = match (only_agent, conversation.is_waiting()) {
+            (None, _) => AgentSelector::Any,
+            (Some(agent), true) => AgentSelector::Named(agent.clone()),
+            (Some(agent), false) => AgentSelector::Owner(agent.clone()),
+        };
+        let prefer = match &conversation.phase {
+            Phase::Queued(waiting) => waiting.prefer.clone(),
+            _ => None,
+        };
+        let query = match &claim.stage {
+            RemoteRequestStage::Pending { selection, .. } => {
+                selection.as_ref().map(|selection| selection.query)
+            }
+            RemoteRequestStage::Reserved | RemoteRequestStage::Releasing(_) => None,
+        };
+        let passed = conversation.skipped_agents.iter();
+        Some(Reserve {
+            offer,
+            released_below: self
+                .cross_cell
+                .remote_requests
+                .get(&offer.agent_cell)?
+                .released_below(),
+            criteria: RemoteAgentCriteria {
+                conversation: conversation.id,
+                queue: conversation.queue.clone(),
+                channel: conversation.channel.clone(),
+                config_version: conversation.class_config_version,
+                overflow_steps: conversation.overflow_steps,
+                residency: self.residency_of(&conversation.account).clone(),
+                selector,
+                prefer,
+                skipped_agents: passed.map(|passed| passed.agent.clone()).collect(),
+                queue_priority: queued.map(|now| RemoteQueuePriority {
+                    priority: conversation.priority,
+                    waited_ms: self.waited_ms(conversation, now),
+                }),
+                max_cost_ms: query
+                    .filter(|query| !query.queued)
+                    .map(|query| query.max_cost_ms),
+            },
+        })
+    }
+}

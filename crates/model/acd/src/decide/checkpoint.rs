@@ -1,0 +1,20 @@
+//! Records checkpoints in the cell state.
+//!
+//! This never fails. A checkpoint is ignored if it is not newer than the last one or refers to an
+//! entry that has not been applied yet. The `actors` crate compares checkpoints with the replica's
+//! own state.
+
+use crate::checkpoint::ChainHashes;
+use crate::event::Event;
+use crate::event_batch::EventBatch;
+use crate::reply::CommandResult;
+
+/// Records a checkpoint, unless it is stale or refers to an entry that has not been applied yet.
+pub(super) fn checkpoint(batch: &mut EventBatch<'_>, mark: ChainHashes) -> CommandResult {
+    let last = batch.state.meta.checkpoint;
+    let is_later = last.is_none_or(|last| mark.index > last.hashes.index);
+    if is_later && mark.index < batch.index() {
+        batch.push(Event::Checkpointed { hashes: mark });
+    }
+    CommandResult::Nothing
+}

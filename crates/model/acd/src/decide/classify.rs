@@ -1,0 +1,192 @@
+//! Updates a conversation after it has opened: merges customer details from a later `Open`, and
+//! classifies it by its first message.
+//!
+//! Invariants: the conversation keeps its age and queue position, a waiting customer is never
+//! rejected, and a manual routing choice is never overridden. Intake rules are matched in `intake`,
+//! and the leader runs the classifier.
+
+use std::sync::Arc;
+
+use super::intake::{check_hours, check_queue, choose_route, last_agent_wait};
+use super::transfer::transfer_to_queue;
+use super::{attributes, find_latest};
+use crate::command::{Classify, Open};
+use crate::conversation::{Conversation, Exclusivity, Phase, Waiting};
+use crate::event::{CounterDelta, Event};
+use crate::event_batch::EventBatch;
+use crate::refusal::Refusal;
+use crate::reply::CommandResult;
+use crate::routing_decisions::{RoutingDirective, RoutingMethod};
+use crate::state::State;
+use crate::transcript::Author;
+use crate::version::LAST_AGENT_SINCE;
+use types::ids::QueueId;
+use types::routing_config::QueueConfig;
+
+/// Merges the customer details of a later `Open` into a conversation. Omitted details keep their
+/// values.
+///
+/// Returns the updated record if anything changed, so that a continuation created in the same step
+/// starts from it.
+pub(super) fn update_customer_details(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    open: &Open,
+) -> Option<Arc<Conversation>> {
+    let state = batch.state;
+    let plan = state.routing_config()?;
+    attributes::record_unknown(batch, conversation, open);
+    let display_name = match open.display_name.as_str() {
+        "" => conversation.display_name.clone(),
+        provided => provided.into(),
+    };
+    let language = open.language.as_ref().map(|tag| {
+        let planned = plan.languages.get_key_value(tag);
+        planned.map_or(tag, |(planned, _)| planned).clone()
+    });
+    let language = language.or_else(|| conversation.language.clone());
+    let topics = match open.topics.is_empty() {
+        true => conversation.topics.clone(),
+        false => open
+            .topics
+            .iter()
+            .map(|provided| provided.as_str().into())
+            .collect(),
+    };
+    let attributes = attributes::merge(plan, &conversation.attributes, open);
+    // Clients usually send the same details with every `Open`.
+    if display_name == conversation.display_name
+        && language == conversation.language
+        && topics == conversation.topics
+        && attributes == conversation.attributes
+    {
+        return None;
+    }
+    let known = Arc::new(Conversation {
+        display_name,
+        language,
+        topics,
+        attributes,
+        ..conversation.clone()
+    });
+    batch.push(Event::DetailsUpdated {
+        conversation: known.clone(),
+    });
+    Some(known)
+}
+
+/// Classifies and routes a conversation by its first message, as if that message had arrived with
+/// the `Open`.
+pub(super) fn classify(
+    batch: &mut EventBatch<'_>,
+    classify: &Classify,
+) -> Result<CommandResult, Refusal> {
+    let state = batch.state;
+    let conversation = find_latest(state, classify.conversation)?;
+    let plan = state.routing_config();
+    let account = plan.and_then(|plan| plan.channel_accounts.get(&conversation.account));
+    // An agent may have accepted the conversation in the meantime.
+    let (Some(plan), Some(account), Some(_)) =
+        (plan, account, conversation.unclassified_first_message())
+    else {
+        return Ok(CommandResult::Nothing);
+    };
+    let route = choose_route((state.meta.config_version, plan), account, &classify.open);
+    let mut classified = Conversation::clone(conversation);
+    classified.unclassified = false;
+    if *route.queue == conversation.queue {
+        let rules = batch.rules(conversation)?;
+        classified.requested_priority = route.urgency;
+        classified.priority = classified.priority_in(rules);
+        // Keep any earlier boost, because a queue position never moves back.
+        classified.requested_boost_ms = route.boost_asked_ms.max(conversation.requested_boost_ms);
+        let boost_ms = classified.requested_boost_ms.min(rules.boost_max_ms);
+        classified.boost_ms = boost_ms.max(conversation.boost_ms);
+        let conversation = Arc::new(classified);
+        batch.push(Event::DetailsUpdated { conversation });
+        return Ok(CommandResult::Nothing);
+    }
+    let open = check_queue(state, plan, route.queue).and_then(|rules| {
+        check_hours(&classify.open, route.queue, rules)?;
+        Ok(rules)
+    });
+    let rules = match open {
+        Ok(rules) => rules,
+        Err(refusal) => {
+            // The target queue refused it, so the conversation stays in its current queue.
+            batch.push(Event::DetailsUpdated {
+                conversation: Arc::new(classified),
+            });
+            let why = system_order(&refusal.to_string(), None);
+            batch.record_decision(conversation, RoutingMethod::ByFirstMessage, None, why);
+            return Ok(CommandResult::Nothing);
+        }
+    };
+    classified.requested_priority = route.urgency;
+    classified.requested_boost_ms = route.boost_asked_ms;
+    let waiting = wait_after_classification(state, &classified, (&classify.open, rules));
+    batch.push(Event::DetailsUpdated {
+        conversation: Arc::new(classified.clone()),
+    });
+    let to = (
+        RoutingMethod::ByFirstMessage,
+        system_order("", Some(route.queue)),
+    );
+    transfer_to_queue(batch, &classified, (route.queue, waiting), to)?;
+    batch.count(&classified, CounterDelta::Transferred);
+    Ok(CommandResult::Nothing)
+}
+
+/// Applies last-agent routing in the queue chosen by classification, as if the conversation had
+/// opened there.
+///
+/// A wait for the same agent keeps its start time, and a wait that has already expired is not
+/// repeated.
+fn wait_after_classification(
+    state: &State,
+    conversation: &Conversation,
+    (open, rules): (&Open, &QueueConfig),
+) -> Waiting {
+    if !state.is_version_at_least(LAST_AGENT_SINCE) {
+        return Waiting::FOR_ANY_AGENT;
+    }
+    let whose = (&conversation.account, open.last_agent.as_ref());
+    let mut waiting = last_agent_wait(state, whose, (&conversation.channel, rules));
+    let (preferred, before) = match &conversation.phase {
+        Phase::Queued(before) => (&before.prefer, before.exclusivity),
+        Phase::Offered(offered) => (&offered.prefer, Exclusivity::No),
+        _ => return waiting,
+    };
+    if *preferred == waiting.prefer
+        && let Exclusivity::For { ms, .. } = waiting.exclusivity
+    {
+        waiting.exclusivity = match before {
+            Exclusivity::For { since, .. } => Exclusivity::For { since, ms },
+            Exclusivity::No | Exclusivity::PersonalQueue => Exclusivity::No,
+        };
+    }
+    waiting
+}
+
+fn system_order(why: &str, to: Option<&QueueId>) -> Box<RoutingDirective> {
+    Box::new(RoutingDirective {
+        by: Author::System,
+        reason: why.into(),
+        to: to.cloned(),
+    })
+}
+
+impl State {
+    /// Returns true if classifying the conversation with `open` would change its queue or priority,
+    /// or increase its boost.
+    pub fn would_reroute(&self, found: &Conversation, open: &Open) -> bool {
+        let plan = self.routing_config();
+        let account = plan.and_then(|plan| plan.channel_accounts.get(&found.account));
+        plan.zip(account).is_some_and(|(plan, account)| {
+            let route = choose_route((self.meta.config_version, plan), account, open);
+            *route.queue != found.queue
+                || route.urgency != found.requested_priority
+                || route.boost_asked_ms > found.requested_boost_ms
+        })
+    }
+}

@@ -1,0 +1,284 @@
+//! Closing, abandoning and rating conversations.
+//!
+//! Invariant: ending a conversation leaves no open offer, reserved capacity or owner behind,
+//! regardless of its phase and of who ends it. Wrap-up is completed in `handling`.
+
+use mutants::{Mutant, mutant_enabled};
+
+use super::{
+    author_of, cached_result, check_length, check_not_quarantined, check_ownership, check_unsealed,
+    clear_missed_offers, find_latest, request, supervisor, wrong_state,
+};
+use crate::command::{Actor, Close, Rate};
+use crate::conversation::{Active, Closed, Conversation, Ending, OnHold, Phase, Rating, WrapUp};
+use crate::event::{CounterDelta, Event};
+use crate::event_batch::{EventBatch, next_epoch};
+use crate::fingerprint;
+use crate::queue_stats::OfferOutcome;
+use crate::refusal::Refusal;
+use crate::reply::CommandResult;
+use crate::routing_decisions::RoutingMethod;
+use crate::transcript::{Author, ItemKind};
+use types::ids::CellTime;
+use types::routing_config::WrapUpMode;
+
+/// Maximum length in bytes of a close reason.
+const REASON_BYTES_MAX: usize = 1_024;
+/// Maximum length in bytes of a rating comment.
+const COMMENT_BYTES_MAX: usize = 4_096;
+
+pub(super) fn close(batch: &mut EventBatch<'_>, close: &Close) -> Result<CommandResult, Refusal> {
+    let conversation = find_latest(batch.state, close.conversation)?;
+    let hash = fingerprint::hash_close(close);
+    if let Some(done) = cached_result(conversation, &close.by, &close.request_id, hash)? {
+        return Ok(done);
+    }
+    if conversation.phase.is_over() {
+        return Err(wrong_state(conversation));
+    }
+    if !matches!(close.by, Actor::Supervisor { .. }) {
+        check_not_quarantined(conversation)?;
+    }
+    check_ownership(batch.state, conversation, &close.by)?;
+    check_length("reason", close.reason.len(), REASON_BYTES_MAX)?;
+    if let Actor::Agent { agent, .. } = &close.by {
+        clear_missed_offers(batch, agent);
+    }
+    let by = author_of(&close.by);
+    let reason = Some(close.reason.as_str()).filter(|reason| !reason.is_empty());
+    match &conversation.phase {
+        Phase::Queued(_) | Phase::Offered(_) if by == Author::Customer => {
+            let abandoned_at = conversation.disconnect.map_or(batch.now(), |gone| gone.at);
+            abandon_with_reason(batch, conversation, abandoned_at, reason);
+        }
+        Phase::Active(active) => {
+            let wrap_up_requested = close.wrap_up && !matches!(close.by, Actor::Customer);
+            end_active(batch, conversation, active, (by, reason), wrap_up_requested)?;
+        }
+        _ => end_with_reason(batch, conversation, Ending::Closed, (by, reason)),
+    }
+    if let Actor::Supervisor { supervisor } = &close.by {
+        let ordered = supervisor::supervisor_order(supervisor, &close.reason, None);
+        batch.record_decision(conversation, RoutingMethod::Ended, None, ordered);
+    }
+    let done = CommandResult::Nothing;
+    batch.record_reply(
+        request(conversation, &close.by, &close.request_id, hash),
+        &done,
+    )?;
+    Ok(done)
+}
+
+/// Ends a waiting conversation as abandoned and counts it in the queue's statistics, with short
+/// abandons counted separately.
+///
+/// If the customer disconnected without closing, `abandoned_at` is the time of the disconnect, not the
+/// time at which the timeout expired.
+pub(super) fn abandon(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    abandoned_at: CellTime,
+) {
+    abandon_with_reason(batch, conversation, abandoned_at, None);
+}
+
+fn abandon_with_reason(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    abandoned_at: CellTime,
+    reason: Option<&str>,
+) {
+    let plan = batch
+        .state
+        .routing_config_at(conversation.pinned)
+        .and_then(|plan| plan.channels.get(&conversation.channel));
+    let channel = plan.unwrap_or_else(|| batch.state.channel(&conversation.channel));
+    let wait_ms = abandoned_at.since_ms(conversation.entered_at);
+    let short = abandoned_at.since_ms(conversation.first_queued_at) < channel.short_abandon_ms;
+    let threshold_ms = batch
+        .state
+        .rules(conversation)
+        .map_or(0, |rules| rules.service_level.threshold_ms);
+    if !conversation.answered {
+        batch.count(
+            conversation,
+            CounterDelta::Abandoned {
+                wait_ms,
+                within: wait_ms <= threshold_ms,
+                short,
+            },
+        );
+    }
+    end_with_reason(
+        batch,
+        conversation,
+        Ending::Abandoned { short },
+        (Author::Customer, reason),
+    );
+}
+
+/// Ends a conversation without wrap-up.
+pub(super) fn end(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    how: Ending,
+    by: Author,
+) {
+    end_with_reason(batch, conversation, how, (by, None));
+}
+
+/// Builds the transcript item that records who closed a conversation and why.
+fn closed_item(by: Author, reason: Option<&str>) -> ItemKind {
+    ItemKind::Closed {
+        by,
+        reason: reason.map(Box::from),
+    }
+}
+
+fn end_with_reason(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    how: Ending,
+    (by, reason): (Author, Option<&str>),
+) {
+    let epoch = next_epoch(conversation.owner_epoch);
+    if let Phase::Offered(offered) = &conversation.phase {
+        let customer_left = by == Author::Customer;
+        let outcome = if customer_left {
+            OfferOutcome::Cancelled
+        } else {
+            OfferOutcome::Rescinded
+        };
+        batch.end_offers(conversation, offered, outcome);
+    }
+    batch.end_work(conversation);
+    batch.push_item(conversation, closed_item(by.clone(), reason));
+    let agent = conversation.phase.owner().cloned();
+    let by_owner = matches!((&by, &agent), (Author::Agent(by), Some(owner)) if by == owner);
+    let closed = Closed {
+        at: batch.now(),
+        how,
+        by,
+        agent: agent.clone(),
+        sealed: None,
+    };
+    batch.set_phase(conversation, Phase::Closed(closed), epoch);
+    if agent.is_some() {
+        batch.set_owner(conversation, None, epoch);
+        batch.count(conversation, CounterDelta::Handled);
+    }
+    match &conversation.phase {
+        Phase::Active(active) => batch.agent_done(conversation, &active.agent, true),
+        // A conversation on hold has no reservation of its remote agent, so there is nothing to
+        // report to that cell.
+        Phase::OnHold(_) if batch.state.remote_agent_of(conversation).is_some() => {}
+        Phase::OnHold(hold) => count_handled_on_hold(batch, hold, by_owner),
+        _ => {}
+    }
+    batch.push(Event::Ended {
+        conversation: conversation.id,
+        how,
+    });
+}
+
+/// Counts a conversation that ends while on hold as handled, and updates the agent's idle time. No
+/// capacity is freed, because the hold already freed it.
+///
+/// If the agent ends it, their idle time starts now. If another party or the hold timeout ends it
+/// and the agent had replied, their idle time starts at the beginning of the hold, unless they have
+/// handled other work since.
+fn count_handled_on_hold(batch: &mut EventBatch<'_>, hold: &OnHold, by_owner: bool) {
+    let now = batch.now();
+    let by_hour = batch.state.has_hourly_limit(&hold.agent);
+    if let Some(agent) = batch.agent_mut(&hold.agent) {
+        if by_owner {
+            agent.idle_since = now;
+        } else if hold.replied {
+            agent.idle_since = agent.idle_since.max(hold.since);
+        }
+        agent.handled += 1;
+        if by_hour {
+            agent.record_hourly_usage(now);
+        }
+    }
+}
+
+/// Ends an active conversation. It closes for the customer, and the agent enters wrap-up if the
+/// queue's wrap-up mode calls for it.
+fn end_active(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    active: &Active,
+    (by, reason): (Author, Option<&str>),
+    wrap_up_requested: bool,
+) -> Result<(), Refusal> {
+    let rules = batch.rules(conversation)?;
+    let wanted = match rules.wrap_up {
+        WrapUpMode::OnRequest => wrap_up_requested,
+        WrapUpMode::Mandatory => true,
+        _ => rules.timers.wrap_up_ms > 0,
+    };
+    // An agent who is logged out skips wrap-up.
+    let is_logged_in = batch.state.reserved_request(conversation).is_some()
+        || batch
+            .pending_agent(&active.agent)
+            .is_some_and(|agent| agent.session.is_some());
+    if !wanted || !is_logged_in {
+        end_with_reason(batch, conversation, Ending::Closed, (by, reason));
+        return Ok(());
+    }
+    let epoch = next_epoch(conversation.owner_epoch);
+    batch.end_work(conversation);
+    batch.push_item(conversation, closed_item(by, reason));
+    let wrap_up = WrapUp {
+        agent: active.agent.clone(),
+        since: batch.now(),
+        units: match mutant_enabled(Mutant::WrapUpWithoutUnits) {
+            true => 0,
+            false => active.units,
+        },
+        mode: rules.wrap_up,
+        limit_ms: rules.timers.wrap_up_ms,
+    };
+    batch.set_phase(conversation, Phase::WrapUp(wrap_up), epoch);
+    batch.set_owner(conversation, Some(active.agent.clone()), epoch);
+    Ok(())
+}
+
+pub(super) fn rate(batch: &mut EventBatch<'_>, rate: &Rate) -> Result<CommandResult, Refusal> {
+    let conversation = find_latest(batch.state, rate.conversation)?;
+    let hash = fingerprint::hash_rate(rate);
+    if let Some(done) = cached_result(conversation, &Actor::Customer, &rate.request_id, hash)? {
+        return Ok(done);
+    }
+    if !(1..=5).contains(&rate.score) {
+        return Err(Refusal::ScoreOutOfRange { score: rate.score });
+    }
+    check_length("comment", rate.comment.len(), COMMENT_BYTES_MAX)?;
+    if !conversation.phase.is_over() {
+        return Err(wrong_state(conversation));
+    }
+    check_unsealed(conversation)?;
+    if conversation.rating.is_some() {
+        return Err(Refusal::NotAllowed {
+            actor: "customer",
+            action: "rate twice",
+        });
+    }
+    let rating = Rating {
+        score: rate.score,
+        comment: rate.comment.as_str().into(),
+        at: batch.now(),
+    };
+    batch.push(Event::Rated {
+        conversation: conversation.id,
+        rating: Box::new(rating),
+    });
+    batch.count(conversation, CounterDelta::Rated { score: rate.score });
+    let done = CommandResult::Nothing;
+    batch.record_reply(
+        request(conversation, &Actor::Customer, &rate.request_id, hash),
+        &done,
+    )?;
+    Ok(done)
+}

@@ -1,0 +1,586 @@
+//! Cross-cell routing: remote agent requests, their responses, and the creation and release of
+//! reservations.
+//!
+//! A conversation's cell sends a remote agent request to another cell, which responds by reserving
+//! capacity of one of its agents.
+//!
+//! Invariants: duplicated, late or reordered messages have no effect, a conversation has at most
+//! one owner, and an agent's capacity is never exceeded. Lease changes of remote agents are handled
+//! in `remote_lease`, and `evolve::cross_cell` keeps requests consistent with their conversations.
+//! The leader sends the messages.
+
+use std::sync::Arc;
+
+use mutants::{Mutant, mutant_enabled};
+
+use super::offer::record_miss;
+use super::{RETRY_MS, clear_missed_offers, find, wrong_state};
+use crate::agent::Agent;
+use crate::capacity::check_capacity;
+use crate::cell_selection::CellSelection;
+use crate::command::{ReleaseReservation, RemoteRequestAnswered, RequestRemoteAgent, Reserve};
+use crate::conversation::{Conversation, Exclusivity, Phase, Waiting};
+use crate::cross_cell::{
+    AgentSelector, InboundReservations, QUEUED_REQUESTS_MAX, QueuedRemoteRequest,
+    REMOTE_REQUESTS_MAX, RemoteAgent, RemoteAgentCriteria, RemoteRequestStage, Reservation,
+    ReservationOutcome, ReservationReply,
+};
+use crate::event::Event;
+use crate::event_batch::EventBatch;
+use crate::indexes::QueueSortKey;
+use crate::matching::{Match, OfferTarget};
+use crate::refusal::Refusal;
+use crate::reply::CommandResult;
+use crate::routing_decisions::{RoutingAlternatives, RoutingMethod};
+use crate::state::State;
+use crate::transcript::{Author, HoldReason, RequeueReason};
+use crate::version::LAST_AGENT_SINCE;
+use types::ids::{AgentId, OfferId};
+
+/// Retry delay in milliseconds for a remote agent request that this cell refuses because it is too
+/// busy.
+const BUSY_RETRY_MS: u64 = 250;
+
+pub(super) fn start_request(
+    batch: &mut EventBatch<'_>,
+    action: &RequestRemoteAgent,
+) -> Result<CommandResult, Refusal> {
+    let conversation = find(batch.state, action.conversation)?;
+    if action.agent_cell == batch.state.meta.cell
+        || !batch.state.may_request_remote_agent(conversation)
+    {
+        return Err(wrong_state(conversation));
+    }
+    if let Some(offer) = batch.state.queued_remote_request(conversation) {
+        if action.queued {
+            return Err(wrong_state(conversation));
+        }
+        let end = ReservationOutcome::Released;
+        batch.push(Event::RemoteRequestEnded {
+            offer,
+            outcome: end,
+        });
+    }
+    let only = conversation.exclusive_agent().cloned();
+    remote_request(batch, action, only)?;
+    Ok(CommandResult::Nothing)
+}
+
+/// Starts a remote agent request to another cell. Refuses if `REMOTE_REQUESTS_MAX` requests to that
+/// cell are already open.
+fn remote_request(
+    batch: &mut EventBatch<'_>,
+    action: &RequestRemoteAgent,
+    only: Option<AgentId>,
+) -> Result<(), Refusal> {
+    let agent_cell = action.agent_cell;
+    let of_cell = batch.state.cross_cell.remote_requests.get(&agent_cell);
+    let of_this_step = batch.events.iter().filter(|event| match event {
+        Event::RemoteRequestStarted { offer, .. } => offer.agent_cell == agent_cell,
+        _ => false,
+    });
+    let started = of_this_step.count();
+    if of_cell.map_or(0, |of_cell| of_cell.live.len()) + started >= REMOTE_REQUESTS_MAX {
+        return Err(Refusal::TooManyRemoteRequests {
+            cell: agent_cell,
+            retry_after_ms: RETRY_MS,
+        });
+    }
+    let offer = OfferId {
+        cell: batch.state.meta.cell,
+        agent_cell,
+        n: of_cell.map_or(0, |of_cell| of_cell.last_number)
+            + started as u64
+            + u64::from(!mutant_enabled(Mutant::ClaimNumberTwice)),
+    };
+    batch.push(Event::RemoteRequestStarted {
+        offer,
+        conversation: action.conversation,
+        only_agent: only,
+        queued: action.queued,
+        selection: action.selection.clone(),
+    });
+    Ok(())
+}
+
+/// Requests capacity from a remote agent's cell so that the agent can resume a conversation on
+/// hold. Does nothing if the conversation already has a pending request.
+///
+/// # Errors
+/// Returns a refusal if too many requests to that cell are open.
+pub(super) fn request_resume(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    guest: &RemoteAgent,
+) -> Result<(), Refusal> {
+    if batch.state.has_pending_request(conversation.id.index) {
+        return Ok(());
+    }
+    let only = Some(guest.agent.clone());
+    let action = RequestRemoteAgent {
+        conversation: conversation.id,
+        agent_cell: guest.cell,
+        queued: false,
+        selection: None,
+    };
+    remote_request(batch, &action, only)
+}
+
+pub(super) fn handle_response(
+    batch: &mut EventBatch<'_>,
+    message: &RemoteRequestAnswered,
+) -> CommandResult {
+    let (state, offer) = (batch.state, message.offer);
+    let Some(remote_request) = state.cross_cell.remote_request(offer) else {
+        return CommandResult::Nothing;
+    };
+    let RemoteRequestStage::Pending {
+        only_agent,
+        selection,
+        ..
+    } = &remote_request.stage
+    else {
+        // The request was already answered, or it was abandoned and any reservation is being
+        // released.
+        return CommandResult::Nothing;
+    };
+    let conversation = state.conversations.get(&remote_request.conversation);
+    match (&message.reply, conversation) {
+        (
+            ReservationReply::Reserved {
+                agent,
+                session,
+                units,
+                alternatives,
+            },
+            Some(conversation),
+        ) if still_needs_agent(state, conversation, (only_agent.as_ref(), agent))
+            || mutant_enabled(Mutant::GrantForWhoIsServed) =>
+        {
+            let asked = OfferTarget {
+                agent: agent.clone(),
+                session: *session,
+                units: *units,
+            };
+            let why = (&**alternatives, selection.clone());
+            use_reservation(batch, conversation, (offer, asked), why);
+        }
+        (ReservationReply::Queued, _) => {}
+        (ReservationReply::Reserved { .. }, _) => batch.push(Event::RemoteRequestEnded {
+            offer,
+            outcome: ReservationOutcome::Released,
+        }),
+        (
+            ReservationReply::NoAgentAvailable
+            | ReservationReply::AgentAbsent
+            | ReservationReply::AlreadyReleased,
+            found,
+        ) => {
+            batch.push(Event::RemoteRequestReleased { offer });
+            if let (Some(conversation), Some(_)) = (found, only_agent) {
+                handle_agent_unavailable(
+                    batch,
+                    conversation,
+                    message.reply == ReservationReply::AgentAbsent,
+                );
+            }
+        }
+    }
+    CommandResult::Nothing
+}
+
+fn still_needs_agent(
+    state: &State,
+    conversation: &Conversation,
+    (only, agent): (Option<&AgentId>, &AgentId),
+) -> bool {
+    let mut passed = conversation.skipped_agents.iter();
+    let fits = match only {
+        Some(only) => only == agent,
+        None => !passed.any(|passed| passed.agent == *agent),
+    };
+    // The routing configuration may have changed since the request was sent.
+    let known = state.agents.get(agent);
+    let may = known.is_none_or(|known| state.may_serve_at(&known.profile.site, conversation));
+    fits && may && state.needs_agent(conversation, only)
+}
+
+/// Uses a reservation granted by another cell: offers the conversation to the remote agent, or
+/// resumes it if it is on hold.
+fn use_reservation(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    (offer, target): (OfferId, OfferTarget),
+    (others, selection): (&RoutingAlternatives, Option<Arc<CellSelection>>),
+) {
+    batch.push(Event::RemoteAgentReserved {
+        offer,
+        conversation: conversation.id,
+        agent: target.agent.clone(),
+        session: target.session,
+    });
+    if let Phase::OnHold(hold) = &conversation.phase {
+        super::handling::resume_handling(batch, conversation, hold, target.units);
+        return;
+    }
+    let found = Match {
+        target,
+        simultaneous: Vec::new(),
+        method: RoutingMethod::RemoteCell(offer.agent_cell),
+        alternatives: others.clone(),
+        directive: None,
+        remote_request: Some(offer),
+        selection,
+    };
+    batch.offer(conversation, conversation.owner_epoch, found);
+}
+
+/// Handles a failed request for the specific agent that a conversation is waiting for.
+///
+/// A conversation in the agent's personal queue keeps waiting as long as the agent is present.
+/// Other queued conversations become available to all agents. A conversation on hold is requeued if
+/// the customer wrote last, or if it was held for a lost agent who has returned but has no
+/// capacity.
+fn handle_agent_unavailable(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    is_agent_absent: bool,
+) {
+    let hold = match &conversation.phase {
+        Phase::Queued(waiting)
+            if is_agent_absent || waiting.exclusivity != Exclusivity::PersonalQueue =>
+        {
+            return batch.return_to_queue(conversation, waiting.prefer.clone());
+        }
+        Phase::OnHold(hold) => hold,
+        _ => return,
+    };
+    let should_requeue = match hold.reason {
+        // If the agent was lost again, the conversation stays on hold until they return or log out.
+        HoldReason::AgentLost => !is_agent_absent,
+        _ => conversation.last_author() == Some(Author::Customer),
+    };
+    if should_requeue {
+        let waiting = Waiting {
+            prefer: Some(hold.agent.clone()),
+            exclusivity: Exclusivity::No,
+        };
+        batch.requeue(conversation, RequeueReason::AgentBusy, waiting);
+    }
+}
+
+/// Abandons a remote agent request that timed out. Does nothing if the request has been answered in
+/// the meantime.
+pub(super) fn abandon_request(batch: &mut EventBatch<'_>, offer: OfferId) -> CommandResult {
+    let remote_request = batch.state.cross_cell.remote_request(offer);
+    if let Some(RemoteRequestStage::Pending { only_agent, .. }) =
+        remote_request.map(|remote_request| &remote_request.stage)
+    {
+        batch.push(Event::RemoteRequestEnded {
+            offer,
+            outcome: ReservationOutcome::Released,
+        });
+        let conversation = remote_request
+            .and_then(|remote_request| batch.state.conversations.get(&remote_request.conversation));
+        if let (Some(conversation), Some(_)) = (conversation, only_agent) {
+            handle_agent_unavailable(batch, conversation, false);
+        }
+    }
+    CommandResult::Nothing
+}
+
+/// Removes a remote agent request after the agent's cell has committed the release of its
+/// reservation.
+pub(super) fn confirm_release(batch: &mut EventBatch<'_>, offer: OfferId) -> CommandResult {
+    let remote_request = batch.state.cross_cell.remote_request(offer);
+    if remote_request.is_some_and(|remote_request| {
+        matches!(remote_request.stage, RemoteRequestStage::Releasing(_))
+    }) {
+        batch.push(Event::RemoteRequestReleased { offer });
+    }
+    CommandResult::Nothing
+}
+
+pub(super) fn reserve(
+    batch: &mut EventBatch<'_>,
+    asked: &Reserve,
+) -> Result<CommandResult, Refusal> {
+    let (state, offer) = (batch.state, asked.offer);
+    check_targets_this_cell(state, offer)?;
+    let of_cell = state.cross_cell.reservations.get(&offer.cell);
+    let is_settled = of_cell.is_some_and(|of_cell| of_cell.is_released(offer.n));
+    if is_settled && !mutant_enabled(Mutant::SettledSlotTakenAgain) {
+        return Ok(CommandResult::Reservation(
+            ReservationReply::AlreadyReleased,
+        ));
+    }
+    if let Some(answer) = state.existing_reply(asked, state.meta.now) {
+        return Ok(CommandResult::Reservation(answer));
+    }
+    if state.cross_cell.reservation(offer).is_some() {
+        // The requesting cell lost part of its log and is reusing request numbers, so it no longer
+        // knows about this reservation.
+        let outcome = ReservationOutcome::Released;
+        release_reservation(batch, &ReleaseReservation { offer, outcome })?;
+        return Ok(CommandResult::Reservation(
+            ReservationReply::AlreadyReleased,
+        ));
+    }
+    let live = of_cell.map_or(0, |of_cell| of_cell.live.len());
+    if live >= REMOTE_REQUESTS_MAX || state.meta.more_due {
+        return Err(Refusal::TooManyRemoteRequests {
+            cell: offer.cell,
+            retry_after_ms: BUSY_RETRY_MS,
+        });
+    }
+    let slot = select_reservation(state, asked)?;
+    // A cell that lost part of its log may report as released a reservation that is still held
+    // here. The periodic comparison between the cells releases it.
+    let held = of_cell.and_then(InboundReservations::lowest_open_number);
+    let settled_below = asked
+        .released_below
+        .min(offer.n)
+        .min(held.unwrap_or(u64::MAX));
+    if let Some(place) = queue_position(state, asked).filter(|_| slot.is_none()) {
+        if let Some((n, _)) = eviction_candidate(state, asked) {
+            // Evict the last queued request. Its cell learns that the request is released and tries
+            // other cells.
+            batch.push(Event::ReservationAnswered {
+                offer: OfferId { n, ..offer },
+                released_below: settled_below,
+                reservation: None,
+            });
+        }
+        batch.push(Event::RemoteRequestQueued {
+            offer,
+            released_below: settled_below,
+            request: Box::new(place),
+        });
+        return Ok(CommandResult::Reservation(ReservationReply::Queued));
+    }
+    let answer = match &slot {
+        Some(slot) => slot.reply(),
+        None if is_target_present(state, &asked.criteria.selector) => {
+            ReservationReply::NoAgentAvailable
+        }
+        None => ReservationReply::AgentAbsent,
+    };
+    batch.push(Event::ReservationAnswered {
+        offer,
+        released_below: settled_below,
+        reservation: slot.map(Box::new),
+    });
+    Ok(CommandResult::Reservation(answer))
+}
+
+/// Refuses a request unless it comes from another cell and targets this cell's agents.
+fn check_targets_this_cell(state: &State, offer: OfferId) -> Result<(), Refusal> {
+    let ours = state.meta.cell;
+    if offer.agent_cell == ours && offer.cell != ours {
+        Ok(())
+    } else {
+        Err(Refusal::OfferNotFound { offer })
+    }
+}
+
+/// Returns the last of the requesting cell's queued requests for the same queue and target agent,
+/// if that cell already has `QUEUED_REQUESTS_MAX` of them.
+fn eviction_candidate<'s>(
+    state: &'s State,
+    asked: &Reserve,
+) -> Option<(u64, &'s QueuedRemoteRequest)> {
+    let (offer, needs) = (asked.offer, &asked.criteria);
+    let of_cell = state.cross_cell.reservations.get(&offer.cell)?;
+    let others = of_cell.queued.iter().filter(|(n, other)| {
+        **n != offer.n
+            && other.queue == needs.queue
+            && other.only_agent.as_ref() == needs.only_agent()
+    });
+    let others: Vec<(&u64, &QueuedRemoteRequest)> = others.collect();
+    let is_full = others.len() >= QUEUED_REQUESTS_MAX;
+    let last = others.into_iter().max_by_key(|(_, other)| other.key);
+    last.filter(|_| is_full).map(|(n, other)| (*n, other))
+}
+
+/// Returns the queue position for a remote agent request, or `None` if it cannot wait in this cell.
+/// If the requesting cell is at its limit, the request can only replace one of lower priority.
+fn queue_position(state: &State, asked: &Reserve) -> Option<QueuedRemoteRequest> {
+    let (offer, needs) = (asked.offer, &asked.criteria);
+    let place = needs
+        .queue_priority
+        .filter(|_| !matches!(needs.selector, AgentSelector::Owner(_)))?;
+    let last = eviction_candidate(state, asked);
+    let is_full = last.is_some_and(|(_, last)| last.key.priority <= place.priority);
+    if is_full || !state.may_become_available(needs) {
+        return None;
+    }
+    // A repeated request keeps its queue position.
+    let of_cell = state.cross_cell.reservations.get(&offer.cell);
+    let same = of_cell.and_then(|of_cell| of_cell.queued.get(&offer.n));
+    let same = same.filter(|existing| existing.matches_criteria(needs));
+    let since = state.meta.now.0.saturating_sub(place.waited_ms);
+    let new_key = QueueSortKey {
+        priority: place.priority,
+        rank: i64::try_from(since).unwrap_or(i64::MAX),
+        index: state.meta.applied,
+    };
+    Some(QueuedRemoteRequest {
+        conversation: needs.conversation,
+        queue: needs.queue.clone(),
+        channel: needs.channel.clone(),
+        config_version: state.meta.config_version,
+        overflow_steps: needs.overflow_steps,
+        residency: needs.residency.clone(),
+        only_agent: needs.only_agent().cloned(),
+        skipped_agents: needs.skipped_agents.clone(),
+        key: same.map_or(new_key, |existing| existing.key),
+        refreshed_at: state.meta.now,
+    })
+}
+
+/// Selects a local agent for a remote agent request, using this cell's active routing
+/// configuration. Returns `None` if no agent is available.
+fn select_reservation(state: &State, asked: &Reserve) -> Result<Option<Reservation>, Refusal> {
+    let needs = &asked.criteria;
+    let is_known = state
+        .routing_config()
+        .is_some_and(|plan| plan.queues.contains_key(&needs.queue));
+    if !is_known || state.meta.config_version < needs.config_version {
+        return Err(Refusal::RoutingConfigBehind {
+            version: state.meta.config_version.0,
+            retry_after_ms: RETRY_MS,
+        });
+    }
+    let chosen = match &needs.selector {
+        AgentSelector::Any => select_available_agent(state, needs),
+        AgentSelector::Named(name) => {
+            let units = state
+                .units_available_for(name, &needs.queue, &needs.channel)
+                .ok();
+            let agent = state.agents.get(name);
+            let agent = agent.filter(|agent| needs.residency.allows(&agent.profile.site));
+            agent
+                .and_then(|agent| Some((&**agent, units?, RoutingAlternatives::single_candidate())))
+        }
+        AgentSelector::Owner(name) => select_resuming_agent(state, asked, name),
+    };
+    Ok(chosen.and_then(|(agent, units, others)| {
+        Some(Reservation {
+            agent: agent.name.clone(),
+            session: agent.session?,
+            conversation: needs.conversation,
+            queue: needs.queue.clone(),
+            channel: needs.channel.clone(),
+            units,
+            since: state.meta.now,
+            alternatives: Arc::new(others),
+        })
+    }))
+}
+
+/// The selected agent, the capacity units to reserve, and the other agents that were considered.
+type SelectedAgent<'s> = (&'s Agent, u32, RoutingAlternatives);
+
+/// Selects the named agent to resume their conversation on hold, if they are reachable and have
+/// capacity.
+///
+/// This cell's routing configuration decides whether the agent's site satisfies the residency
+/// restriction, because the conversation's cell may not have adopted that version yet.
+fn select_resuming_agent<'s>(
+    state: &'s State,
+    asked: &Reserve,
+    name: &AgentId,
+) -> Option<SelectedAgent<'s>> {
+    let agent = state.agents.get(name).filter(|agent| {
+        let may_serve = asked.criteria.residency.allows(&agent.profile.site);
+        agent.is_reachable() && (may_serve || !state.is_version_at_least(LAST_AGENT_SINCE))
+    })?;
+    let units = check_capacity(state, agent, &state.load_of(name), &asked.criteria.channel).ok()?;
+    Some((agent, units, RoutingAlternatives::single_candidate()))
+}
+
+/// Returns true if the requested agent is present, so that it makes sense to wait until they have
+/// capacity. Always true for a request for any agent.
+fn is_target_present(state: &State, who: &AgentSelector) -> bool {
+    let is = |name, there: fn(&Agent) -> bool| {
+        let agent = state.agents.get(name);
+        agent.is_some_and(|agent| there(agent))
+    };
+    match who {
+        AgentSelector::Any => true,
+        AgentSelector::Named(name) => is(name, Agent::is_present),
+        AgentSelector::Owner(name) => is(name, Agent::is_reachable),
+    }
+}
+
+/// Selects an available agent: the preferred (previous) agent if possible, otherwise the one with
+/// the lowest routing cost. The queue's strategy breaks ties.
+fn select_available_agent<'s>(
+    state: &'s State,
+    needs: &RemoteAgentCriteria,
+) -> Option<SelectedAgent<'s>> {
+    let (id, class) = state.existing_class(needs.kind())?;
+    let preferred = needs.prefer.as_ref().filter(|agent| {
+        !needs.skipped_agents.contains(agent) && state.is_available_in(id, agent, &needs.queue)
+    });
+    let wanted = (&needs.queue, &needs.skipped_agents[..]);
+    let cheapest = || state.cheapest_agent(class, wanted, needs.cost_budget());
+    let chosen = preferred.or_else(cheapest)?;
+    let passed: Vec<&AgentId> = needs.skipped_agents.iter().collect();
+    let others = state.alternatives_in((id, class), &needs.queue, &passed);
+    let agent: &Agent = state.agents.get(chosen)?;
+    Some((agent, state.channel(&needs.channel).cost, others))
+}
+
+pub(super) fn release_reservation(
+    batch: &mut EventBatch<'_>,
+    message: &ReleaseReservation,
+) -> Result<CommandResult, Refusal> {
+    let (state, offer) = (batch.state, message.offer);
+    check_targets_this_cell(state, offer)?;
+    let of_cell = state.cross_cell.reservations.get(&offer.cell);
+    if of_cell.is_some_and(|of_cell| of_cell.is_released(offer.n)) {
+        return Ok(CommandResult::Nothing);
+    }
+    batch.push(Event::ReservationReleased {
+        offer,
+        outcome: message.outcome,
+    });
+    if let Some(slot) = state.cross_cell.reservation(offer) {
+        record_reservation_end(batch, slot, message.outcome);
+    }
+    Ok(CommandResult::Nothing)
+}
+
+/// Updates an agent's record when one of their reservations ends.
+fn record_reservation_end(batch: &mut EventBatch<'_>, slot: &Reservation, end: ReservationOutcome) {
+    let now = batch.now();
+    // Always emit an agent change, so that the agent's stream shows the freed capacity.
+    batch.agent_mut(&slot.agent);
+    let current_session = batch
+        .pending_agent(&slot.agent)
+        .and_then(|agent| agent.session);
+    let same_login = current_session == Some(slot.session);
+    match end {
+        ReservationOutcome::Released => batch.free_local_agent(&slot.agent, false),
+        ReservationOutcome::Missed => {
+            batch.free_local_agent(&slot.agent, false);
+            // Do not count a miss after a leader change. Without a leader, this cell could not tell
+            // the other cell why the agent was silent.
+            let same_login = same_login && !batch.state.meta.leader.started_since(slot.since);
+            let rules = batch
+                .state
+                .queue_config(batch.state.meta.config_version, &slot.queue);
+            let timers = rules.map(|rules| rules.timers.clone()).unwrap_or_default();
+            if let Some(agent) = batch.agent_mut(&slot.agent).filter(|_| same_login) {
+                record_miss(agent, (&slot.channel, slot.since), &timers, now);
+            }
+        }
+        ReservationOutcome::Answered { handled } => {
+            if same_login {
+                clear_missed_offers(batch, &slot.agent);
+            }
+            batch.free_local_agent(&slot.agent, handled);
+        }
+    }
+}

@@ -1,0 +1,427 @@
+//! Actions during the handling of a conversation: hold, resume, remarks and finishing wrap-up. Also
+//! handles customer presence and release from quarantine.
+//!
+//! Invariants: a hold frees the agent's capacity units. A resume either reserves them again in the
+//! same entry or is refused. For a remote agent, the resume completes once their cell grants a
+//! reservation. Transfers are in `transfer`, and closing is in `close`.
+
+use super::cross_cell::request_resume;
+use super::send::continue_if_full;
+use super::{
+    author_of, cached_result, check_body, check_length, check_not_quarantined, check_ownership,
+    check_remark_fits, check_session, check_unsealed, clear_missed_offers, find, find_latest,
+    request, supervisor, wrong_state,
+};
+use crate::capacity::{Load, check_capacity};
+use crate::command::{Actor, CustomerPresence, Note, OwnerAction, Unquarantine};
+use crate::conversation::{
+    Active, Closed, Conversation, CustomerDisconnect, Ending, OnHold, Phase,
+};
+use crate::deadlines::first_reply_spent_ms;
+use crate::event::{CounterDelta, Event};
+use crate::event_batch::EventBatch;
+use crate::fingerprint::Fingerprint;
+use crate::refusal::Refusal;
+use crate::reply::{CommandResult, Owned};
+use crate::routing_decisions::{Exclusion, RoutingMethod};
+use crate::state::State;
+use crate::transcript::{Author, HoldReason, Item, ItemKind};
+use types::ids::{AgentId, ChannelId};
+use types::routing_config::WrapUpMode;
+
+pub(super) fn presence(
+    batch: &mut EventBatch<'_>,
+    presence: &CustomerPresence,
+) -> Result<CommandResult, Refusal> {
+    let conversation = find_latest(batch.state, presence.conversation)?;
+    if conversation.phase.is_over() {
+        return Ok(CommandResult::Nothing);
+    }
+    let gone = match (presence.attached, conversation.disconnect) {
+        (true, _) => None,
+        // After a server-side outage, the grace period starts at the latest report, when the
+        // customer can reconnect.
+        (false, _) if presence.our_fault => Some(CustomerDisconnect {
+            at: batch.now(),
+            our_fault: true,
+        }),
+        (false, Some(gone)) => Some(gone),
+        (false, None) => Some(CustomerDisconnect {
+            at: batch.now(),
+            our_fault: false,
+        }),
+    };
+    if gone != conversation.disconnect || !conversation.attached_once {
+        batch.push(Event::CustomerPresence {
+            conversation: conversation.id,
+            disconnect: gone,
+        });
+    }
+    Ok(CommandResult::Nothing)
+}
+
+pub(super) fn note(batch: &mut EventBatch<'_>, note: &Note) -> Result<CommandResult, Refusal> {
+    let conversation = find_latest(batch.state, note.conversation)?;
+    let hash = Fingerprint::new("note").body(Some(&note.body)).hash();
+    if let Some(done) = cached_result(conversation, &note.author, &note.request_id, hash)? {
+        return Ok(done);
+    }
+    match &note.author {
+        Actor::Customer => {
+            return Err(Refusal::NotAllowed {
+                actor: "customer",
+                action: "add a remark",
+            });
+        }
+        Actor::Agent { agent, session, .. } => {
+            check_session(batch.state, agent, *session)?;
+            clear_missed_offers(batch, agent);
+        }
+        Actor::Bot { .. } => check_ownership(batch.state, conversation, &note.author)?,
+        Actor::Supervisor { .. } => {}
+    }
+    check_unsealed(conversation)?;
+    check_not_quarantined(conversation)?;
+    check_body(&note.body)?;
+    check_remark_fits(conversation, &note.body)?;
+    batch.push_remark(conversation, author_of(&note.author), note.body.clone());
+    let done = CommandResult::Nothing;
+    batch.record_reply(
+        request(conversation, &note.author, &note.request_id, hash),
+        &done,
+    )?;
+    Ok(done)
+}
+
+pub(super) fn hold(
+    batch: &mut EventBatch<'_>,
+    action: &OwnerAction,
+) -> Result<CommandResult, Refusal> {
+    let conversation = find_latest(batch.state, action.conversation)?;
+    let hash = Fingerprint::new("hold").hash();
+    if let Some(done) = cached_result(conversation, &action.by, &action.request_id, hash)? {
+        return Ok(done);
+    }
+    check_not_quarantined(conversation)?;
+    check_owner(batch, conversation, action)?;
+    let conversation = &*continue_if_full(batch, conversation);
+    let Phase::Active(active) = &conversation.phase else {
+        return Err(wrong_state(conversation));
+    };
+    put_on_hold(batch, conversation, active, HoldReason::ByAgent);
+    let done = CommandResult::Nothing;
+    batch.record_reply(
+        request(conversation, &action.by, &action.request_id, hash),
+        &done,
+    )?;
+    Ok(done)
+}
+
+/// Checks that the caller is the conversation's owner or a supervisor.
+fn check_owner(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    action: &OwnerAction,
+) -> Result<(), Refusal> {
+    match &action.by {
+        Actor::Agent { agent, .. } => {
+            check_ownership(batch.state, conversation, &action.by)?;
+            clear_missed_offers(batch, agent);
+            Ok(())
+        }
+        Actor::Supervisor { .. } => Ok(()),
+        Actor::Customer => Err(Refusal::NotAllowed {
+            actor: "customer",
+            action: "act as the owner",
+        }),
+        Actor::Bot { .. } => Err(Refusal::NotAllowed {
+            actor: "bot",
+            action: "act as the owner",
+        }),
+    }
+}
+
+/// Puts a conversation on hold and frees its capacity units. The owner and the owner epoch do not
+/// change.
+pub(super) fn put_on_hold(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    active: &Active,
+    reason: HoldReason,
+) {
+    batch.end_work(conversation);
+    batch.push_item(conversation, ItemKind::Held { reason });
+    let hold = OnHold {
+        agent: active.agent.clone(),
+        since: batch.now(),
+        reason,
+        replied: active.replied,
+        first_reply_spent_ms: first_reply_spent_ms(&batch.state.meta.leader, active, batch.now()),
+        first_reply_warned: active.first_reply_warned,
+    };
+    batch.set_phase(conversation, Phase::OnHold(hold), conversation.owner_epoch);
+    batch.agent_done(conversation, &active.agent, false);
+}
+
+pub(super) fn resume(
+    batch: &mut EventBatch<'_>,
+    action: &OwnerAction,
+) -> Result<CommandResult, Refusal> {
+    let conversation = find_latest(batch.state, action.conversation)?;
+    let hash = Fingerprint::new("resume").hash();
+    if let Some(done) = cached_result(conversation, &action.by, &action.request_id, hash)? {
+        return Ok(done);
+    }
+    check_not_quarantined(conversation)?;
+    check_owner(batch, conversation, action)?;
+    let conversation = &*continue_if_full(batch, conversation);
+    let Phase::OnHold(hold) = &conversation.phase else {
+        return Err(wrong_state(conversation));
+    };
+    match batch.state.remote_agent_of(conversation) {
+        Some(guest) => request_resume(batch, conversation, guest)?,
+        None => {
+            let units = units_to_resume(batch, conversation, hold)?;
+            resume_handling(batch, conversation, hold, units);
+        }
+    }
+    let done = CommandResult::Owned(Owned {
+        conversation: conversation.id,
+        owner_epoch: conversation.owner_epoch,
+    });
+    batch.record_reply(
+        request(conversation, &action.by, &action.request_id, hash),
+        &done,
+    )?;
+    Ok(done)
+}
+
+/// Returns the capacity units needed to resume a conversation on hold, or a refusal if the owner is
+/// unreachable or at capacity.
+pub(super) fn units_to_resume(
+    batch: &EventBatch<'_>,
+    conversation: &Conversation,
+    hold: &OnHold,
+) -> Result<u32, Refusal> {
+    units_to_resume_with_load(batch, conversation, hold, &batch.load(&hold.agent))
+}
+
+/// Returns the capacity units needed to resume a conversation on hold on top of `load`, or a
+/// refusal if the owner is unreachable or at capacity.
+pub(super) fn units_to_resume_with_load(
+    batch: &EventBatch<'_>,
+    conversation: &Conversation,
+    hold: &OnHold,
+    load: &Load,
+) -> Result<u32, Refusal> {
+    let name = &hold.agent;
+    let agent = batch
+        .pending_agent(name)
+        .ok_or_else(|| Refusal::AgentNotFound {
+            agent: name.clone(),
+        })?;
+    if !agent.is_reachable() {
+        return Err(Refusal::AgentUnreachable {
+            agent: name.clone(),
+        });
+    }
+    check_capacity(batch.state, agent, load, &conversation.channel)
+        .map_err(|_: Exclusion| capacity_refusal(batch.state, name, &conversation.channel))
+}
+
+/// Builds the refusal for an agent who cannot take more work, either because of the outsourcer
+/// contract limit or because they are at capacity.
+pub(super) fn capacity_refusal(state: &State, agent: &AgentId, channel: &ChannelId) -> Refusal {
+    let by_contract = state.contract_refusal(agent);
+    by_contract.unwrap_or_else(|| no_free_units_refusal(state, agent, channel))
+}
+
+/// Builds the refusal for an agent who has too few free capacity units.
+pub(super) fn no_free_units_refusal(
+    state: &State,
+    agent: &AgentId,
+    channel: &ChannelId,
+) -> Refusal {
+    let capacity = state.agents.get(agent);
+    let capacity = capacity.map_or(0, |found| found.profile.capacity);
+    Refusal::AgentAtCapacity {
+        agent: agent.clone(),
+        free: capacity.saturating_sub(state.load_of(agent).used),
+        needed: state.channel(channel).cost,
+    }
+}
+
+/// Makes a conversation on hold active again and reserves its owner's capacity units in the same
+/// step.
+pub(super) fn resume_handling(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    hold: &OnHold,
+    units: u32,
+) {
+    batch.push_item(conversation, ItemKind::Resumed);
+    let awaiting_customer = awaits_customer(batch, conversation).then(|| batch.now());
+    let active = Active {
+        agent: hold.agent.clone(),
+        since: batch.now(),
+        units,
+        replied: hold.replied,
+        awaiting_customer,
+        first_reply_spent_ms: hold.first_reply_spent_ms,
+        first_reply_warned: hold.first_reply_warned,
+        silence_warned: false,
+        lost_handled: false,
+    };
+    batch.set_phase(
+        conversation,
+        Phase::Active(active),
+        conversation.owner_epoch,
+    );
+}
+
+/// Returns true if the last message, including any added in this step, is not from the customer.
+/// The customer idle timers run only in that case.
+pub(super) fn awaits_customer(batch: &EventBatch<'_>, conversation: &Conversation) -> bool {
+    let by_us = |item: &Item| Some(item.message()?.author != Author::Customer);
+    let mut of_this_step = batch.events.iter().rev();
+    let last = of_this_step.find_map(|event| match event {
+        Event::ItemAdded {
+            conversation: id,
+            item,
+        } if *id == conversation.id => by_us(item),
+        _ => None,
+    });
+    let before = || Some(conversation.last_author()? != Author::Customer);
+    last.or_else(before).unwrap_or(false)
+}
+
+pub(super) fn finish_wrap_up(
+    batch: &mut EventBatch<'_>,
+    action: &OwnerAction,
+) -> Result<CommandResult, Refusal> {
+    let conversation = find(batch.state, action.conversation)?;
+    let hash = Fingerprint::new("finish").hash();
+    if let Some(done) = cached_result(conversation, &action.by, &action.request_id, hash)? {
+        return Ok(done);
+    }
+    let Phase::WrapUp(wrap_up) = &conversation.phase else {
+        return Err(wrong_state(conversation));
+    };
+    let by_agent = match &action.by {
+        // Closing already raised the epoch and the owner can no longer change, so checking the
+        // session is enough.
+        Actor::Agent { agent, session, .. } => {
+            check_session(batch.state, agent, *session)?;
+            if *agent != wrap_up.agent {
+                return Err(Refusal::NotOwner {
+                    agent: agent.clone(),
+                    owner: Some(wrap_up.agent.clone()),
+                });
+            }
+            clear_missed_offers(batch, agent);
+            true
+        }
+        Actor::Supervisor { .. } => false,
+        Actor::Customer | Actor::Bot { .. } => {
+            return Err(Refusal::NotAllowed {
+                actor: "customer",
+                action: "finish wrap-up",
+            });
+        }
+    };
+    let remaining_ms = wrap_up
+        .since
+        .plus_ms(wrap_up.limit_ms)
+        .since_ms(batch.now());
+    if by_agent && wrap_up.mode == WrapUpMode::TimeBoxedWithoutExit && remaining_ms > 0 {
+        return Err(Refusal::WrapUpNotOver {
+            conversation: conversation.id,
+            remaining_ms,
+        });
+    }
+    end_wrap_up(batch, conversation);
+    let done = CommandResult::Nothing;
+    batch.record_reply(
+        request(conversation, &action.by, &action.request_id, hash),
+        &done,
+    )?;
+    Ok(done)
+}
+
+/// Ends wrap-up, which frees the agent's capacity units and starts their idle time.
+pub(super) fn end_wrap_up(batch: &mut EventBatch<'_>, conversation: &Conversation) {
+    let Phase::WrapUp(wrap_up) = &conversation.phase else {
+        return;
+    };
+    batch.end_work(conversation);
+    let closed = Closed {
+        at: wrap_up.since,
+        how: Ending::Closed,
+        by: closed_by(conversation),
+        agent: Some(wrap_up.agent.clone()),
+        sealed: None,
+    };
+    batch.set_phase(
+        conversation,
+        Phase::Closed(closed),
+        conversation.owner_epoch,
+    );
+    batch.count(conversation, CounterDelta::Handled);
+    batch.agent_done(conversation, &wrap_up.agent, true);
+    batch.push(Event::Ended {
+        conversation: conversation.id,
+        how: Ending::Closed,
+    });
+}
+
+/// Returns who closed the conversation, according to the transcript.
+fn closed_by(conversation: &Conversation) -> Author {
+    let mut newest_first = conversation.items.iter().rev();
+    let ends = newest_first.find_map(|item| match item.kind {
+        ItemKind::Closed { by, .. } => Some(by),
+        _ => None,
+    });
+    ends.unwrap_or(Author::System)
+}
+
+pub(super) fn unquarantine(
+    batch: &mut EventBatch<'_>,
+    unquarantine: &Unquarantine,
+) -> Result<CommandResult, Refusal> {
+    let conversation = find(batch.state, unquarantine.conversation)?;
+    let hash = Fingerprint::new("release")
+        .text(&unquarantine.reason)
+        .hash();
+    let actor = Actor::Supervisor {
+        supervisor: unquarantine.supervisor.clone(),
+    };
+    if let Some(done) = cached_result(conversation, &actor, &unquarantine.request_id, hash)? {
+        return Ok(done);
+    }
+    check_length(
+        "reason",
+        unquarantine.reason.len(),
+        supervisor::SUPERVISOR_REASON_BYTES_MAX,
+    )?;
+    if conversation.quarantined.is_none() || conversation.is_sealed() {
+        return Err(wrong_state(conversation));
+    }
+    supervisor::add_reason_remark(
+        batch,
+        conversation,
+        &unquarantine.supervisor,
+        &unquarantine.reason,
+    );
+    batch.push(Event::Unquarantined {
+        conversation: conversation.id,
+    });
+    let ordered =
+        supervisor::supervisor_order(&unquarantine.supervisor, &unquarantine.reason, None);
+    batch.record_decision(conversation, RoutingMethod::Unquarantined, None, ordered);
+    let done = CommandResult::Nothing;
+    batch.record_reply(
+        request(conversation, &actor, &unquarantine.request_id, hash),
+        &done,
+    )?;
+    Ok(done)
+}

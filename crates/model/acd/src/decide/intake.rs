@@ -1,0 +1,631 @@
+//! Intake: adds a customer's first message to their open conversation or creates a new one, and
+//! hands bot conversations off to a queue.
+//!
+//! Invariant: a customer has at most one open conversation per channel account, even with
+//! concurrent `Open` commands. Agent selection is in `matching`.
+
+use std::sync::Arc;
+
+use mutants::{Mutant, mutant_enabled};
+
+use super::send::store_message;
+use super::{
+    RETRY_MS, attributes, cached_result, check_body, check_length, check_not_quarantined,
+    check_ownership, classify, find_latest, request, wrong_state,
+};
+use crate::agent::Shift;
+use crate::archived::replay_archived_open;
+use crate::capacity::{can_take, is_eligible};
+use crate::command::{Actor, ClientInstance, HandOff, Open};
+use crate::conversation::{Conversation, Exclusivity, Phase, Waiting};
+use crate::defects;
+use crate::event::{CounterDelta, Event, IdempotencyScope};
+use crate::event_batch::{EventBatch, IdempotentRequest, next_epoch};
+use crate::fingerprint::{Fingerprint, hash_open};
+use crate::idempotency::{Principal, find_reply};
+use crate::items::Items;
+use crate::queue_stats::CustomerRecord;
+use crate::refusal::Refusal;
+use crate::reply::{CommandResult, Opened};
+use crate::state::{CONVERSATIONS_MAX, State};
+use crate::transcript::{Author, ItemKind, Message, NoticeKind};
+use types::ids::{
+    AccountId, AgentId, Body, CellTime, ChannelId, ConversationId, CustomerKey, LanguageId,
+    OwnerEpoch, QueueId, RoutingConfigVersion, SiteId,
+};
+use types::routing_config::{
+    ChannelAccountConfig, IntakeRule, Priority, QueueConfig, RoutingConfig, StickyCondition,
+};
+
+/// Maximum number of topics per conversation.
+const TOPICS_MAX: usize = 16;
+/// Maximum length in bytes of a topic or a customer's display name.
+const TEXT_BYTES_MAX: usize = 256;
+/// Maximum number of a customer's past conversations that are searched for the request ID of an
+/// `Open`. At one per day, this covers most of a year.
+const EPISODES_MAX: usize = 256;
+/// Retry delay in milliseconds for a refusal caused by a full queue.
+const FULL_RETRY_MS: u64 = 5_000;
+
+pub(super) fn open(batch: &mut EventBatch<'_>, open: &Open) -> Result<CommandResult, Refusal> {
+    let state = batch.state;
+    defects::trip(
+        defects::InjectionPoint::Decide,
+        open.display_name.as_bytes(),
+    );
+    let record = state.customer(&open.account, &open.customer);
+    let rows = record.map_or(&[][..], |record| &record.requests);
+    let hash = hash_open(open);
+    if let Some(done) = find_reply(rows, &Principal::Customer, &open.request_id, hash)? {
+        return Ok(done);
+    }
+    if let Some(done) = find_retried_message(state, record.map(|record| &**record), open)? {
+        return Ok(done);
+    }
+    validate_fields(open)?;
+    let opened = match record
+        .and_then(|record| record.open)
+        .and_then(|id| state.conversation(id))
+        .filter(|_| !mutant_enabled(Mutant::OpenTwice))
+    {
+        Some(conversation) => join_conversation(batch, conversation, open)?,
+        None => create_conversation(batch, record.map(|record| &**record), open)?,
+    };
+    let done = CommandResult::Opened(opened);
+    let remembered = IdempotentRequest {
+        object: IdempotencyScope::Customer(open.account.clone(), open.customer.clone()),
+        rows,
+        principal: Principal::Customer,
+        id: &open.request_id,
+        payload_hash: hash,
+    };
+    batch.record_reply(remembered, &done)?;
+    Ok(done)
+}
+
+fn validate_fields(open: &Open) -> Result<(), Refusal> {
+    check_length("display_name", open.display_name.len(), TEXT_BYTES_MAX)?;
+    check_length("topics", open.topics.len(), TOPICS_MAX)?;
+    for topic in &open.topics {
+        check_length("topic", topic.len(), TEXT_BYTES_MAX)?;
+    }
+    attributes::validate(open)?;
+    open.body.as_ref().map_or(Ok(()), check_body)
+}
+
+/// Returns the original result if an earlier `Open` already stored this message. Retries are
+/// recognized for as long as that conversation is in the state.
+fn find_retried_message(
+    state: &State,
+    record: Option<&CustomerRecord>,
+    open: &Open,
+) -> Result<Option<CommandResult>, Refusal> {
+    let mut next = record.and_then(|record| record.last);
+    for _ in 0..EPISODES_MAX {
+        let Some(conversation) = next.and_then(|id| state.conversation(id)) else {
+            break;
+        };
+        next = conversation.previous;
+        if let Some(done) = replay_archived_open(conversation, open)? {
+            return Ok(Some(done));
+        }
+    }
+    Ok(None)
+}
+
+/// Adds the message to the customer's open conversation.
+fn join_conversation(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    open: &Open,
+) -> Result<Opened, Refusal> {
+    check_not_quarantined(conversation)?;
+    let described = classify::update_customer_details(batch, conversation, open);
+    let conversation = described.as_deref().unwrap_or(conversation);
+    let sent = open
+        .body
+        .as_ref()
+        .map(|body| store_message(batch, conversation, first_message(open, body)));
+    Ok(Opened {
+        conversation: sent.map_or(conversation.id, |sent| sent.conversation),
+        queue: conversation.queue.clone(),
+        sequence: sent.map(|sent| sent.sequence),
+        existing: true,
+        text: Arc::default(),
+    })
+}
+
+fn first_message(open: &Open, body: &Body) -> Message {
+    let instance = open.instance.as_ref().map(|given| {
+        Box::new(ClientInstance {
+            device: given.device.clone(),
+            counter: given.counter,
+        })
+    });
+    let id = open.request_id.clone();
+    Message {
+        id,
+        author: Author::Customer,
+        body: body.clone(),
+        sent_ms: open.sent_ms,
+        instance,
+    }
+}
+
+/// Creates a conversation.
+fn create_conversation(
+    batch: &mut EventBatch<'_>,
+    record: Option<&CustomerRecord>,
+    open: &Open,
+) -> Result<Opened, Refusal> {
+    let state = batch.state;
+    if state.meta.conversations >= CONVERSATIONS_MAX {
+        return Err(Refusal::CellFull {
+            limit: CONVERSATIONS_MAX,
+            retry_after_ms: RETRY_MS,
+        });
+    }
+    state.check_archive_backlog()?;
+    let plan = state.routing_config().ok_or(Refusal::RoutingConfigBehind {
+        version: state.meta.config_version.0,
+        retry_after_ms: RETRY_MS,
+    })?;
+    let account =
+        plan.channel_accounts
+            .get(&open.account)
+            .ok_or_else(|| Refusal::AccountNotFound {
+                account: open.account.to_string(),
+            })?;
+    check_home_cell(state, record, open)?;
+    let route = choose_route((state.meta.config_version, plan), account, open);
+    let queue = route.queue.clone();
+    let rules = check_queue(state, plan, &queue)?;
+    check_hours(open, &queue, rules)?;
+    let conversation =
+        new_conversation(batch, record, open, plan, &account.channel, (&route, rules));
+    let conversation = Arc::new(conversation);
+    batch.push(Event::Opened {
+        conversation: conversation.clone(),
+    });
+    attributes::record_unknown(batch, &conversation, open);
+    let sent = open
+        .body
+        .as_ref()
+        .map(|body| store_message(batch, &conversation, first_message(open, body)));
+    let mut text = Arc::default();
+    if !open.bot_first {
+        batch.count(&conversation, CounterDelta::Entered);
+        text = add_greeting(batch, &conversation, rules, open.staffed_elsewhere);
+    }
+    let sequence = sent.map(|sent| sent.sequence);
+    Ok(Opened {
+        conversation: conversation.id,
+        queue,
+        sequence,
+        existing: false,
+        text,
+    })
+}
+
+/// Refuses a customer whose bucket belongs to another cell, provided that this cell knows its
+/// buckets. Also refuses a customer who may still have an open conversation in the bucket's
+/// previous cell.
+fn check_home_cell(
+    state: &State,
+    record: Option<&CustomerRecord>,
+    open: &Open,
+) -> Result<(), Refusal> {
+    let is_home_cell_of = state.is_home_cell_of(&open.account, &open.customer);
+    let busy_in = record.and_then(|record| record.previous_cell);
+    if is_home_cell_of && (busy_in.is_none() || busy_in == open.cleared_by_cell) {
+        return Ok(());
+    }
+    Err(Refusal::WrongCell {
+        retry_after_ms: RETRY_MS,
+    })
+}
+
+/// Refuses a new conversation outside its queue's opening hours. Conversations that start with a
+/// bot are accepted at any time.
+pub(super) fn check_hours(
+    open: &Open,
+    queue: &QueueId,
+    rules: &QueueConfig,
+) -> Result<(), Refusal> {
+    let closed = open.closed.as_ref();
+    match closed.filter(|closed| closed.queue == *queue && !open.bot_first) {
+        None => Ok(()),
+        Some(closed) => Err(Refusal::QueueClosed {
+            queue: queue.clone(),
+            opens_wall_ms: closed.opens_wall_ms,
+            text: rules.texts.closed.to_string(),
+        }),
+    }
+}
+
+impl State {
+    /// Returns the queue for a new conversation under the active routing configuration, or `None`
+    /// if the channel account is unknown.
+    pub fn queue_for(&self, open: &Open) -> Option<QueueId> {
+        queue_for(self.routing_config()?, self.meta.config_version, open)
+    }
+}
+
+/// Returns the queue for a new conversation, or `None` if the channel account is unknown.
+/// `version` is the version of `config`.
+pub fn queue_for(
+    config: &RoutingConfig,
+    version: RoutingConfigVersion,
+    open: &Open,
+) -> Option<QueueId> {
+    let account = config.channel_accounts.get(&open.account)?;
+    Some(choose_route((version, config), account, open).queue.clone())
+}
+
+/// The queue, requested boost and priority of a new conversation.
+pub(super) struct IntakeRoute<'p> {
+    pub(super) queue: &'p QueueId,
+    pub(super) boost_asked_ms: u64,
+    pub(super) urgency: Option<Priority>,
+}
+
+/// Chooses the queue, boost and priority of a new conversation.
+///
+/// The queue comes from the first of these that provides one: the routing hook, the client, the
+/// first matching intake rule, the channel account. A rule's boost and priority apply only if the
+/// rule points to the chosen queue. Those of the channel account and the routing hook always apply.
+pub(super) fn choose_route<'p>(
+    plan: (RoutingConfigVersion, &'p RoutingConfig),
+    account: &'p ChannelAccountConfig,
+    open: &'p Open,
+) -> IntakeRoute<'p> {
+    let decided = open.hook_result.as_deref();
+    let hook_queue = decided.and_then(|decided| decided.queue.as_ref());
+    // The routing configuration may have changed since the hook was called.
+    let hook_queue = hook_queue.filter(|queue| plan.1.queues.contains_key(*queue));
+    let rule = match open.queue {
+        None => first_matching_rule(plan, account, open),
+        Some(_) => None,
+    };
+    let rule = rule.filter(|rule| hook_queue.is_none_or(|queue| *queue == rule.queue));
+    let named = hook_queue.or(open.queue.as_ref());
+    let found = named.or(rule.map(|rule| &rule.queue));
+    let boosts = [
+        open.boost_ms,
+        account.boost_ms,
+        rule.map_or(0, |rule| rule.boost_ms),
+        decided.map_or(0, |decided| decided.boost_ms),
+    ];
+    IntakeRoute {
+        queue: found.unwrap_or(&account.queue),
+        boost_asked_ms: boosts.into_iter().fold(0, u64::saturating_add),
+        urgency: decided
+            .and_then(|decided| decided.priority)
+            .or(rule.and_then(|rule| rule.priority)),
+    }
+}
+
+/// Returns the first intake rule that matches the new conversation.
+fn first_matching_rule<'p>(
+    (version, plan): (RoutingConfigVersion, &'p RoutingConfig),
+    account: &ChannelAccountConfig,
+    open: &Open,
+) -> Option<&'p IntakeRule> {
+    let classification = open
+        .intake_matches
+        .as_ref()
+        .filter(|classification| classification.config_version == version);
+    let matched_rows = classification.map_or(&[][..], |classification| &classification.rows);
+    let fits = |(at, rule): &(u32, &IntakeRule)| {
+        let topic = rule.topic.as_ref();
+        let tag = open.language.as_ref().map_or("", LanguageId::as_str);
+        (rule.language.as_ref()).is_none_or(|language| matches_language(tag, language.as_str()))
+            && (rule.channel.as_ref()).is_none_or(|channel| *channel == account.channel)
+            && topic.is_none_or(|topic| open.topics.contains(topic))
+            && rule.criteria.as_deref().is_none_or(|words| {
+                let is_read = !words.needs_classification() || matched_rows.contains(at);
+                is_read && attributes::match_rule(plan, (account, open), words)
+            })
+    };
+    (0..).zip(&plan.intake).find(fits).map(|(_, rule)| rule)
+}
+
+/// Returns true if a language tag equals `language` or is a variant of it, as `en-US` is of `en`
+/// (RFC 4647, section 3.3.1).
+pub(super) fn matches_language(tag: &str, language: &str) -> bool {
+    let (start, rest) = tag.split_at_checked(language.len()).unwrap_or_default();
+    start.eq_ignore_ascii_case(language) && (rest.is_empty() || rest.starts_with('-'))
+}
+
+/// Returns the current rules of a queue. For a retired queue, these are its last rules.
+pub(super) fn active_queue_rules<'s>(
+    state: &'s State,
+    queue: &QueueId,
+) -> Result<&'s QueueConfig, Refusal> {
+    let rules = state.queue_config(state.meta.config_version, queue);
+    rules.ok_or_else(|| Refusal::QueueNotFound {
+        queue: queue.clone(),
+    })
+}
+
+/// Returns a queue's rules if it can accept another conversation. A paused or full queue produces a
+/// typed refusal with the text to show to the customer.
+pub(super) fn check_queue<'p>(
+    state: &State,
+    plan: &'p RoutingConfig,
+    queue: &QueueId,
+) -> Result<&'p QueueConfig, Refusal> {
+    let rules = plan
+        .queues
+        .get(queue)
+        .ok_or_else(|| Refusal::QueueNotFound {
+            queue: queue.clone(),
+        })?;
+    if state.is_paused(queue) {
+        return Err(Refusal::QueuePaused {
+            queue: queue.clone(),
+            text: rules.texts.paused.to_string(),
+            by_config: state.is_paused_by_config_only(queue),
+        });
+    }
+    check_not_full(state, queue, rules)?;
+    Ok(rules)
+}
+
+/// Refuses another conversation if the queue has reached `waiting_max`.
+pub(super) fn check_not_full(
+    state: &State,
+    queue: &QueueId,
+    rules: &QueueConfig,
+) -> Result<(), Refusal> {
+    if state.waiting(queue) < u64::from(rules.waiting_max) {
+        return Ok(());
+    }
+    Err(Refusal::QueueFull {
+        queue: queue.clone(),
+        limit: rules.waiting_max,
+        text: rules.texts.full.to_string(),
+        retry_after_ms: FULL_RETRY_MS,
+    })
+}
+
+/// The identifiers of a conversation. They share allocations with the routing configuration and the
+/// customer record, so each string is stored once.
+struct SharedNames {
+    account: AccountId,
+    customer: CustomerKey,
+    site: SiteId,
+    language: Option<LanguageId>,
+    queue: QueueId,
+}
+
+fn shared_names(
+    record: Option<&CustomerRecord>,
+    open: &Open,
+    plan: &RoutingConfig,
+    queue: &QueueId,
+) -> SharedNames {
+    let language = open.language.as_ref();
+    let language = language.map(|tag| {
+        plan.languages
+            .get_key_value(tag)
+            .map_or(tag, |(known, _)| known)
+    });
+    SharedNames {
+        account: plan
+            .channel_accounts
+            .get_key_value(&open.account)
+            .map_or(&open.account, |(known, _)| known)
+            .clone(),
+        customer: record
+            .map_or(&open.customer, |record| &record.customer)
+            .clone(),
+        site: plan
+            .sites
+            .get_key_value(&open.site)
+            .map_or(&open.site, |(known, _)| known)
+            .clone(),
+        language: language.cloned(),
+        queue: plan
+            .queues
+            .get_key_value(queue)
+            .map_or(queue, |(known, _)| known)
+            .clone(),
+    }
+}
+
+fn new_conversation(
+    batch: &EventBatch<'_>,
+    record: Option<&CustomerRecord>,
+    open: &Open,
+    plan: &RoutingConfig,
+    channel: &ChannelId,
+    (route, rules): (&IntakeRoute<'_>, &QueueConfig),
+) -> Conversation {
+    let meta = &batch.state.meta;
+    let names = shared_names(record, open, plan, route.queue);
+    let last_agent = open.last_agent.clone().filter(|_| rules.sticky.is_some());
+    let queue_record = batch.state.queues.get(route.queue);
+    Conversation {
+        id: ConversationId {
+            cell: meta.cell,
+            index: meta.applied,
+        },
+        tenant: plan.tenant.clone(),
+        account: names.account,
+        customer: names.customer,
+        display_name: open.display_name.as_str().into(),
+        channel: channel.clone(),
+        site: names.site,
+        language: names.language,
+        topics: open
+            .topics
+            .iter()
+            .map(|topic| topic.as_str().into())
+            .collect(),
+        attributes: attributes::declared_only(plan, open),
+        unclassified: open.body.is_none() && open.queue.is_none(),
+        previous: record.and_then(|record| record.last).or(open.previous),
+        continued_to: None,
+        created_at: meta.now,
+        created_wall_ms: meta.wall_ms,
+        first_queued_at: meta.now,
+        entered_at: meta.now,
+        queue: names.queue,
+        pinned: meta.config_version,
+        class_config_version: meta.config_version,
+        overflow_steps: queue_record.map_or(0, |queue| queue.overflow_steps),
+        carried_requirements: None,
+        last_agent,
+        priority: route.urgency.unwrap_or(rules.priority),
+        requested_priority: route.urgency,
+        requested_boost_ms: route.boost_asked_ms,
+        boost_ms: route.boost_asked_ms.min(rules.boost_max_ms),
+        phase: first_phase(batch.state, open, (channel, rules)),
+        owner_epoch: OwnerEpoch(1),
+        quarantined: None,
+        disconnect: None,
+        returned_at: CellTime(0),
+        attached_once: false,
+        answered: false,
+        first_response_at: None,
+        handled_ms: 0,
+        skipped_agents: Vec::new(),
+        items: Items::default(),
+        remarks: Vec::new(),
+        messages: 0,
+        message_bytes: 0,
+        requests: Vec::new(),
+        routing_decisions: Vec::new(),
+        rating: None,
+        deadline: None,
+    }
+}
+
+fn first_phase(state: &State, open: &Open, queue: (&ChannelId, &QueueConfig)) -> Phase {
+    match open.bot_first {
+        true => Phase::Bot,
+        false => Phase::Queued(last_agent_wait(
+            state,
+            (&open.account, open.last_agent.as_ref()),
+            queue,
+        )),
+    }
+}
+
+/// Applies last-agent routing to a returning customer.
+///
+/// If the queue enables it and the previous agent is available, the conversation waits exclusively
+/// for that agent for a limited time. An agent without a local session may be logged in to another
+/// cell, so they count as available and that cell is queried.
+pub(super) fn last_agent_wait(
+    state: &State,
+    (account, served_by): (&AccountId, Option<&AgentId>),
+    (channel, rules): (&ChannelId, &QueueConfig),
+) -> Waiting {
+    let sticky = rules.sticky.as_ref();
+    let found = served_by.and_then(|name| state.agents.get(name));
+    let found = found.filter(|agent| {
+        let site_allowed = state.residency_of(account).allows(&agent.profile.site);
+        !agent.retired && site_allowed && is_eligible(agent, &rules.requires)
+    });
+    let (Some(sticky), Some(agent)) = (sticky, found) else {
+        return Waiting {
+            prefer: None,
+            exclusivity: Exclusivity::No,
+        };
+    };
+    let is_available = match sticky.only_if {
+        _ if agent.shift != Shift::On => false,
+        _ if agent.session.is_none() => true,
+        StickyCondition::Free => {
+            can_take(state, agent, &state.load_of(&agent.name), channel).is_ok()
+        }
+        StickyCondition::Ready => agent.is_reachable() && agent.wants_work(),
+        StickyCondition::LoggedIn => agent.is_reachable(),
+    };
+    let exclusivity = match is_available && sticky.wait_ms > 0 {
+        true => Exclusivity::For {
+            since: state.meta.now,
+            ms: sticky.wait_ms,
+        },
+        false => Exclusivity::No,
+    };
+    Waiting {
+        prefer: Some(agent.name.clone()),
+        exclusivity,
+    }
+}
+
+/// Adds the queue's greeting, or its no-agents notice, to the transcript of a newly queued
+/// conversation. Returns the text.
+fn add_greeting(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    rules: &QueueConfig,
+    elsewhere: bool,
+) -> Arc<str> {
+    let state = batch.state;
+    let residency = state.residency_of(&conversation.account);
+    let staffed = elsewhere || state.is_staffed(&conversation.queue, residency);
+    let (kind, text) = if staffed {
+        (NoticeKind::Greeting, &rules.texts.greeting)
+    } else {
+        (NoticeKind::NoAgents, &rules.texts.no_agents)
+    };
+    if !text.is_empty() {
+        batch.push_item(
+            conversation,
+            ItemKind::Notice {
+                kind,
+                text: text.clone(),
+            },
+        );
+    }
+    text.clone()
+}
+
+pub(super) fn hand_off(
+    batch: &mut EventBatch<'_>,
+    hand_off: &HandOff,
+) -> Result<CommandResult, Refusal> {
+    let conversation = find_latest(batch.state, hand_off.conversation)?;
+    let bot = Actor::Bot {
+        owner_epoch: hand_off.owner_epoch,
+    };
+    let hash = Fingerprint::new("hand-off").hash();
+    if let Some(done) = cached_result(conversation, &bot, &hand_off.request_id, hash)? {
+        return Ok(done);
+    }
+    check_not_quarantined(conversation)?;
+    if conversation.phase.is_over() {
+        return Err(wrong_state(conversation));
+    }
+    check_ownership(batch.state, conversation, &bot)?;
+    let rules = active_queue_rules(batch.state, &conversation.queue)?;
+    let epoch = next_epoch(conversation.owner_epoch);
+    batch.push(Event::QueueEntered {
+        conversation: conversation.id,
+        queue: conversation.queue.clone(),
+        pinned: batch.state.meta.config_version,
+        priority: conversation.priority_in(rules),
+        boost_ms: conversation.requested_boost_ms.min(rules.boost_max_ms),
+        first: true,
+        at: batch.now(),
+    });
+    let waiting = last_agent_wait(
+        batch.state,
+        (&conversation.account, conversation.last_agent.as_ref()),
+        (&conversation.channel, rules),
+    );
+    batch.set_phase(conversation, Phase::Queued(waiting), epoch);
+    batch.set_owner(conversation, None, epoch);
+    batch.count(conversation, CounterDelta::Entered);
+    add_greeting(batch, conversation, rules, false);
+    let done = CommandResult::Nothing;
+    batch.record_reply(
+        request(conversation, &bot, &hand_off.request_id, hash),
+        &done,
+    )?;
+    Ok(done)
+}

@@ -1,0 +1,38 @@
+//! Quarantines a conversation after a state machine defect, and notifies the agents involved.
+//!
+//! The `Quarantined` event alone makes the state consistent. The other events only notify clients
+//! and update counters. Defects are caught in `apply`.
+
+use crate::conversation::{Conversation, Ending, Phase};
+use crate::event::{CounterDelta, Event};
+use crate::event_batch::{EventBatch, next_epoch};
+use crate::queue_stats::OfferOutcome;
+
+/// Takes a conversation away from its agents and quarantines it.
+pub(crate) fn quarantine(batch: &mut EventBatch<'_>, conversation: &Conversation) {
+    let (id, index) = (conversation.id, batch.index());
+    batch.end_work(conversation);
+    if let Phase::Offered(offered) = &conversation.phase {
+        batch.end_offers(conversation, offered, OfferOutcome::Rescinded);
+    }
+    batch.push(Event::Quarantined {
+        conversation: id,
+        index,
+    });
+    if conversation.phase.owner().is_some() {
+        batch.set_owner(conversation, None, next_epoch(conversation.owner_epoch));
+    }
+    match &conversation.phase {
+        Phase::Active(active) => batch.agent_done(conversation, &active.agent, true),
+        Phase::WrapUp(wrap_up) => {
+            batch.count(conversation, CounterDelta::Handled);
+            batch.agent_done(conversation, &wrap_up.agent, true);
+            batch.push(Event::Ended {
+                conversation: id,
+                how: Ending::Closed,
+            });
+        }
+        Phase::Bot | Phase::Queued(_) | Phase::Offered(_) | Phase::OnHold(_) | Phase::Closed(_) => {
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! Adopts a new routing configuration if its version is higher than the active one, and ignores it
+//! otherwise.
+//!
+//! This never fails. An agent who was removed from the configuration keeps their current work but
+//! gets no more. An agent whose site no longer satisfies a customer's residency restriction loses
+//! that conversation. The `topology` crate validates configurations, and `evolve::routing_config`
+//! applies them.
+
+use super::handling::end_wrap_up;
+use super::lease::{ReleaseScope, release_waiting, release_waiting_where};
+use super::offer::rescind;
+use crate::capacity::can_ever_hold;
+use crate::conversation::{Conversation, Exclusivity, Phase, Waiting};
+use crate::event::{Alarm, Event};
+use crate::event_batch::EventBatch;
+use crate::reply::CommandResult;
+use crate::state::{State, UNKNOWN_CHANNEL};
+use crate::transcript::{Author, RequeueReason};
+use types::ids::{AgentId, Body};
+use types::routing_config::{AgentProfile, RoutingConfig, VersionedRoutingConfig};
+
+pub(super) fn adopt(batch: &mut EventBatch<'_>, plan: &VersionedRoutingConfig) -> CommandResult {
+    let state = batch.state;
+    if plan.version <= state.meta.config_version {
+        return CommandResult::Nothing;
+    }
+    let missing: Vec<&AgentId> = state
+        .agents
+        .keys()
+        .filter(|name| !plan.plan.agents.contains_key(*name))
+        .collect();
+    rescind_invalid_offers(batch, &plan.plan);
+    for name in missing {
+        release_waiting(batch, name, ReleaseScope::All);
+    }
+    release_unservable(batch, &plan.plan);
+    requeue_residency_violations(batch, &plan.plan);
+    batch.push(Event::RoutingConfigActivated {
+        config: plan.clone(),
+    });
+    for (queue, rules) in &plan.plan.queues {
+        let serves = |profile: &AgentProfile| rules.is_eligible(profile);
+        if !plan.plan.agents.values().any(serves) {
+            batch.push(Event::Alarm(Alarm::NoEligibleAgents {
+                queue: queue.clone(),
+            }));
+        }
+    }
+    CommandResult::Nothing
+}
+
+/// Returns an agent's profile in the new routing configuration, or their current profile if the
+/// configuration omits them.
+fn effective_profile<'s>(
+    state: &'s State,
+    plan: &'s RoutingConfig,
+    name: &AgentId,
+) -> Option<&'s AgentProfile> {
+    let before = || state.agents.get(name).map(|agent| &*agent.profile);
+    plan.agents.get(name).or_else(before)
+}
+
+/// Returns true if the new routing configuration does not allow the agent's site to serve this
+/// conversation. If it omits the channel account, the previous residency restriction applies.
+fn violates_residency(
+    (state, plan): (&State, &RoutingConfig),
+    conversation: &Conversation,
+    profile: &AgentProfile,
+) -> bool {
+    let account = &conversation.account;
+    let residency = match plan.channel_accounts.get(account) {
+        Some(found) => &found.residency,
+        None => state.residency_of(account),
+    };
+    !residency.allows(&profile.site)
+}
+
+/// Rescinds open offers to local agents who were removed from the configuration and to any agent
+/// who would violate residency. The offers of one conversation are rescinded together.
+fn rescind_invalid_offers(batch: &mut EventBatch<'_>, plan: &RoutingConfig) {
+    let state = batch.state;
+    for conversation in state.all_offered() {
+        let Phase::Offered(offered) = &conversation.phase else {
+            continue;
+        };
+        let is_in_test_trace = state.remote_agent(conversation.id.index).is_none();
+        let recipients = offered.to.iter().map(|offer| &offer.agent);
+        let ended = recipients.filter(|name| {
+            let profile = effective_profile(state, plan, name);
+            let is_removed = is_in_test_trace && !plan.agents.contains_key(*name);
+            is_removed
+                || profile
+                    .is_some_and(|found| violates_residency((state, plan), conversation, found))
+        });
+        let ended: Vec<&AgentId> = ended.collect();
+        rescind(batch, conversation, offered, &ended);
+    }
+}
+
+/// Requeues active and held conversations, and ends wrap-up, where the agent would violate
+/// residency under the new configuration. This includes remote agents and agents that the
+/// configuration omits.
+fn requeue_residency_violations(batch: &mut EventBatch<'_>, plan: &RoutingConfig) {
+    let state = batch.state;
+    for (name, index) in &state.indexes.agents {
+        let Some(profile) = effective_profile(state, plan, name) else {
+            continue;
+        };
+        let has = index.conversations.iter();
+        let found = has.filter_map(|index| state.conversations.get(index));
+        for conversation in found.filter(|found| violates_residency((state, plan), found, profile))
+        {
+            match &conversation.phase {
+                Phase::Active(_) | Phase::OnHold(_) => {
+                    let site = &profile.site;
+                    let text = format!(
+                        "handed over: {name} sits at {site}, where this customer may not be served"
+                    );
+                    batch.push_remark(conversation, Author::System, Body::plaintext(&text));
+                    let waiting = Waiting {
+                        prefer: None,
+                        exclusivity: Exclusivity::No,
+                    };
+                    batch.requeue(conversation, RequeueReason::AgentLeft, waiting);
+                }
+                Phase::WrapUp(_) => end_wrap_up(batch, conversation),
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Releases conversations that wait for a specific agent who can never handle them under the new
+/// configuration.
+fn release_unservable(batch: &mut EventBatch<'_>, plan: &RoutingConfig) {
+    let state = batch.state;
+    for (name, profile) in &plan.agents {
+        release_waiting_where(batch, name, |conversation: &Conversation| {
+            let channel = plan.channels.get(&conversation.channel);
+            let channel = channel.unwrap_or(&UNKNOWN_CHANNEL);
+            violates_residency((state, plan), conversation, profile)
+                || !can_ever_hold(channel, profile, &conversation.channel)
+        });
+    }
+}

@@ -1,0 +1,330 @@
+//! Supervisor actions: requeuing a conversation, assigning it to an agent, and pausing or resuming
+//! a queue.
+//!
+//! Invariants: a conversation keeps its age and queue position, and ends up with exactly one owner
+//! or in exactly one queue. Each action records the supervisor and their reason. See also
+//! `transfer`, `close`, `agent` for status changes, and `handling` for release from quarantine.
+
+use super::send::continue_if_full;
+use super::transfer::{
+    DirectRouting, check_may_serve, detach_from_agents, direct_match, route_to_named_agent,
+    wait_for_agent,
+};
+use super::{
+    cached_result, check_length, check_not_quarantined, check_remark_fits, find_latest, request,
+    wrong_state,
+};
+use crate::command::{Actor, AgentTarget, Assign, QueueAction, Requeue};
+use crate::conversation::{Conversation, Exclusivity, Phase, SkippedAgent, Waiting};
+use crate::event::{Event, IdempotencyScope};
+use crate::event_batch::{EventBatch, IdempotentRequest, next_epoch};
+use crate::fingerprint::{Fingerprint, hash_assign};
+use crate::idempotency::{Principal, find_reply};
+use crate::queue_stats::{OfferOutcome, QueueOverride, QueueRecord};
+use crate::refusal::Refusal;
+use crate::reply::CommandResult;
+use crate::routing_decisions::{RoutingDirective, RoutingMethod};
+use crate::state::State;
+use crate::transcript::{Author, RequeueReason};
+use types::ids::{AgentId, Body, QueueId, RequestId, StaffId};
+
+/// Maximum length in bytes of a supervisor's reason.
+pub(super) const SUPERVISOR_REASON_BYTES_MAX: usize = 1_024;
+
+/// Builds the record of a supervisor's action for the routing decision.
+pub(super) fn supervisor_order(
+    staff: &StaffId,
+    why: &str,
+    to: Option<&QueueId>,
+) -> Box<RoutingDirective> {
+    Box::new(RoutingDirective {
+        by: Author::Supervisor(staff.clone()),
+        reason: why.into(),
+        to: to.cloned(),
+    })
+}
+
+/// Adds a supervisor's reason as a remark for the next agent. If the conversation is full, the
+/// remark is skipped and only the routing decision records the reason.
+pub(super) fn add_reason_remark(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    staff: &StaffId,
+    why: &str,
+) {
+    let body = Body::plaintext(why);
+    if !why.is_empty() && check_remark_fits(conversation, &body).is_ok() {
+        batch.push_remark(conversation, Author::Supervisor(staff.clone()), body);
+    }
+}
+
+pub(super) fn requeue(
+    batch: &mut EventBatch<'_>,
+    action: &Requeue,
+) -> Result<CommandResult, Refusal> {
+    let conversation = find_latest(batch.state, action.conversation)?;
+    let hash = Fingerprint::new("requeue").text(&action.reason).hash();
+    let actor = Actor::Supervisor {
+        supervisor: action.supervisor.clone(),
+    };
+    if let Some(done) = cached_result(conversation, &actor, &action.request_id, hash)? {
+        return Ok(done);
+    }
+    check_not_quarantined(conversation)?;
+    check_length("reason", action.reason.len(), SUPERVISOR_REASON_BYTES_MAX)?;
+    check_has_agent(conversation)?;
+    let conversation = &*continue_if_full(batch, conversation);
+    add_reason_remark(batch, conversation, &action.supervisor, &action.reason);
+    return_to_queue(batch, conversation)?;
+    let ordered = supervisor_order(&action.supervisor, &action.reason, None);
+    batch.record_decision(conversation, RoutingMethod::Requeued, None, ordered);
+    let done = CommandResult::Nothing;
+    batch.record_reply(
+        request(conversation, &actor, &action.request_id, hash),
+        &done,
+    )?;
+    Ok(done)
+}
+
+/// Refuses to requeue a conversation unless it is owned by, offered to or waiting for a specific
+/// agent.
+fn check_has_agent(conversation: &Conversation) -> Result<(), Refusal> {
+    match &conversation.phase {
+        Phase::Queued(waiting) if waiting.prefer.is_some() => Ok(()),
+        Phase::Offered(_) | Phase::Active(_) | Phase::OnHold(_) => Ok(()),
+        _ => Err(wrong_state(conversation)),
+    }
+}
+
+/// Takes a conversation away from its agents and makes it available to the whole queue.
+///
+/// Agents who owned it or had an offer are excluded for as long as after a decline. Otherwise it
+/// would often go straight back to them as the longest idle agent.
+fn return_to_queue(batch: &mut EventBatch<'_>, conversation: &Conversation) -> Result<(), Refusal> {
+    let waiting = Waiting {
+        prefer: None,
+        exclusivity: Exclusivity::No,
+    };
+    match &conversation.phase {
+        Phase::Offered(offered) => {
+            batch.end_offers(conversation, offered, OfferOutcome::Rescinded);
+            for offer in &offered.to {
+                exclude_agent(batch, conversation, &offer.agent)?;
+            }
+            let epoch = next_epoch(conversation.owner_epoch);
+            batch.set_phase(conversation, Phase::Queued(waiting), epoch);
+        }
+        Phase::Queued(_) => {
+            let epoch = next_epoch(conversation.owner_epoch);
+            batch.set_phase(conversation, Phase::Queued(waiting), epoch);
+        }
+        phase => {
+            if let Some(agent) = phase.owner() {
+                exclude_agent(batch, conversation, agent)?;
+            }
+            batch.requeue(conversation, RequeueReason::BySupervisor, waiting);
+        }
+    }
+    Ok(())
+}
+
+fn exclude_agent(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    agent: &AgentId,
+) -> Result<(), Refusal> {
+    let pause_ms = batch
+        .rules(conversation)?
+        .timers
+        .missed_offer_backoff_max_ms;
+    let passed = SkippedAgent {
+        agent: agent.clone(),
+        until: batch.now().plus_ms(pause_ms),
+    };
+    batch.push(Event::AgentSkipped {
+        conversation: conversation.id,
+        skipped: passed,
+        reason: "".into(),
+    });
+    Ok(())
+}
+
+pub(super) fn assign(
+    batch: &mut EventBatch<'_>,
+    action: &Assign,
+) -> Result<CommandResult, Refusal> {
+    let conversation = find_latest(batch.state, action.conversation)?;
+    let hash = hash_assign(action);
+    let actor = Actor::Supervisor {
+        supervisor: action.supervisor.clone(),
+    };
+    if let Some(done) = cached_result(conversation, &actor, &action.request_id, hash)? {
+        return Ok(done);
+    }
+    check_not_quarantined(conversation)?;
+    check_length("reason", action.reason.len(), SUPERVISOR_REASON_BYTES_MAX)?;
+    check_assignable(conversation, &action.to.agent)?;
+    let conversation = &*continue_if_full(batch, conversation);
+    let ordered = supervisor_order(&action.supervisor, &action.reason, None);
+    let name = &action.to.agent;
+    let epoch = next_epoch(conversation.owner_epoch);
+    match route_to_named_agent(batch, conversation, &action.to)? {
+        DirectRouting::Offer { units } => {
+            let found = direct_match(batch, name, units, (RoutingMethod::Assigned, ordered))?;
+            detach_from_agents(batch, conversation);
+            add_reason_remark(batch, conversation, &action.supervisor, &action.reason);
+            batch.offer(conversation, epoch, found);
+        }
+        DirectRouting::Wait(held) => {
+            detach_from_agents(batch, conversation);
+            add_reason_remark(batch, conversation, &action.supervisor, &action.reason);
+            wait_for_agent(batch, conversation, name, held);
+            batch.record_decision(
+                conversation,
+                RoutingMethod::ToPersonalQueue,
+                Some(name.clone()),
+                ordered,
+            );
+        }
+    }
+    let done = CommandResult::Nothing;
+    batch.record_reply(
+        request(conversation, &actor, &action.request_id, hash),
+        &done,
+    )?;
+    Ok(done)
+}
+
+/// Checks that the conversation is waiting and not already offered to this agent. An owned
+/// conversation must be transferred instead.
+fn check_assignable(conversation: &Conversation, agent: &AgentId) -> Result<(), Refusal> {
+    match &conversation.phase {
+        Phase::Offered(offered) if offered.to_agent(agent).is_some() => Err(Refusal::NotAllowed {
+            actor: "supervisor",
+            action: "assign a conversation to an agent who already has an offer for it",
+        }),
+        Phase::Queued(_) | Phase::Offered(_) => Ok(()),
+        _ => Err(wrong_state(conversation)),
+    }
+}
+
+/// Refuses to offer a conversation that waits in a paused queue, even to a named agent.
+///
+/// An unknown or ineligible agent is reported first, because the caller may treat the paused
+/// refusal as a reason to wait for that agent.
+pub(super) fn check_not_paused(
+    state: &State,
+    conversation: &Conversation,
+    to: &AgentTarget,
+) -> Result<(), Refusal> {
+    let queue = &conversation.queue;
+    let waits = matches!(conversation.phase, Phase::Queued(_) | Phase::Offered(_));
+    if !waits || !state.is_paused(queue) {
+        return Ok(());
+    }
+    check_may_serve(state, conversation, to)?;
+    let rules = state.queue_config(state.meta.config_version, queue);
+    Err(Refusal::QueuePaused {
+        queue: queue.clone(),
+        text: rules.map_or(String::new(), |rules| rules.texts.paused.to_string()),
+        by_config: state.is_paused_by_config_only(queue),
+    })
+}
+
+/// Validates a supervisor's action on a queue. Returns the queue record and, if the request is a
+/// retry, its original result.
+fn validate_queue_action<'s>(
+    state: &'s State,
+    action: &QueueAction,
+    hash: u64,
+) -> Result<(&'s QueueRecord, Option<CommandResult>), Refusal> {
+    let record = state
+        .queues
+        .get(&action.queue)
+        .ok_or_else(|| Refusal::QueueNotFound {
+            queue: action.queue.clone(),
+        })?;
+    let principal = Principal::Supervisor(action.supervisor.clone());
+    let cached = find_reply(&record.requests, &principal, &action.request_id, hash)?;
+    if cached.is_none() {
+        check_length("reason", action.reason.len(), SUPERVISOR_REASON_BYTES_MAX)?;
+    }
+    Ok((record, cached))
+}
+
+pub(super) fn pause(
+    batch: &mut EventBatch<'_>,
+    action: &QueueAction,
+) -> Result<CommandResult, Refusal> {
+    let hash = Fingerprint::new("pause").text(&action.reason).hash();
+    let (record, cached) = validate_queue_action(batch.state, action, hash)?;
+    if let Some(done) = cached {
+        return Ok(done);
+    }
+    if let Some(steered) = record.paused_by() {
+        return Err(Refusal::QueueAlreadyPaused {
+            queue: action.queue.clone(),
+            by: steered.by.clone(),
+            reason: steered.reason.to_string(),
+        });
+    }
+    set_queue_override(batch, (action, hash), record, true)
+}
+
+pub(super) fn resume(
+    batch: &mut EventBatch<'_>,
+    action: &QueueAction,
+) -> Result<CommandResult, Refusal> {
+    let hash = Fingerprint::new("resume queue").text(&action.reason).hash();
+    let (record, cached) = validate_queue_action(batch.state, action, hash)?;
+    if let Some(done) = cached {
+        return Ok(done);
+    }
+    if record.paused_by().is_none() {
+        return Err(Refusal::QueueNotPaused {
+            queue: action.queue.clone(),
+            by_config: batch.state.is_paused_by_config(&action.queue),
+        });
+    }
+    set_queue_override(batch, (action, hash), record, false)
+}
+
+fn set_queue_override(
+    batch: &mut EventBatch<'_>,
+    (action, hash): (&QueueAction, u64),
+    record: &QueueRecord,
+    paused: bool,
+) -> Result<CommandResult, Refusal> {
+    let steered = QueueOverride {
+        paused,
+        by: action.supervisor.clone(),
+        reason: action.reason.as_str().into(),
+        at: batch.now(),
+        wall_ms: batch.state.meta.wall_ms,
+    };
+    batch.push(Event::QueueOverridden {
+        queue: action.queue.clone(),
+        queue_override: Box::new(steered),
+    });
+    let done = CommandResult::Nothing;
+    batch.record_reply(
+        queue_request(record, action, &action.request_id, hash),
+        &done,
+    )?;
+    Ok(done)
+}
+
+fn queue_request<'r>(
+    record: &'r QueueRecord,
+    action: &QueueAction,
+    id: &'r RequestId,
+    payload_hash: u64,
+) -> IdempotentRequest<'r> {
+    IdempotentRequest {
+        object: IdempotencyScope::Queue(action.queue.clone()),
+        rows: &record.requests,
+        principal: Principal::Supervisor(action.supervisor.clone()),
+        id,
+        payload_hash,
+    }
+}

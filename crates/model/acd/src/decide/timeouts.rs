@@ -1,0 +1,143 @@
+//! Fires expired deadlines.
+//!
+//! Each deadline is handled in its own step. A deadline that was extended in the meantime is
+//! rescheduled without firing. Due times are computed in `deadlines`.
+
+use mutants::{Mutant, mutant_enabled};
+
+use crate::command::Tick;
+use crate::conversation::{Conversation, Exclusivity, Phase, Waiting};
+use crate::deadlines::{Timer, first_due};
+use crate::defects;
+use crate::event::{DeadlineSubject, Event, Warning};
+use crate::event_batch::EventBatch;
+use crate::transcript::{HoldReason, RequeueReason};
+use types::ids::{AgentId, CellTime};
+
+/// Fires one entry of the deadline index.
+pub(crate) fn fire_deadline(batch: &mut EventBatch<'_>, subject: &DeadlineSubject, tick: &Tick) {
+    match subject {
+        DeadlineSubject::Agent(name) => expire_agent_timers(batch, name),
+        DeadlineSubject::Conversation(index) => {
+            if let Some(conversation) = batch.state.conversations.get(index) {
+                defects::trip(
+                    defects::InjectionPoint::Deadline,
+                    conversation.display_name.as_bytes(),
+                );
+                if let Some((at, timer)) = first_due(batch.state, conversation)
+                    && at <= batch.now()
+                {
+                    fire_timer(batch, conversation, timer, tick);
+                }
+            }
+            batch.push(Event::DeadlineRescheduled {
+                subject: subject.clone(),
+            });
+        }
+    }
+}
+
+/// Ends an agent's expired backoffs and ramp-up delay, and drops usage records older than one hour.
+fn expire_agent_timers(batch: &mut EventBatch<'_>, name: &AgentId) {
+    let now = batch.now();
+    if let Some(agent) = batch.agent_mut(name) {
+        for pause in agent.backoffs.iter_mut().filter(|pause| pause.until <= now) {
+            pause.until = CellTime(0);
+        }
+        if agent.ramp.is_some_and(|until| until <= now) {
+            agent.ramp = Some(CellTime(0));
+        }
+        agent.expire_hourly_usage(now);
+    }
+}
+
+fn fire_timer(batch: &mut EventBatch<'_>, conversation: &Conversation, timer: Timer, tick: &Tick) {
+    match (timer, &conversation.phase) {
+        (Timer::OfferExpiry, Phase::Offered(offered)) => {
+            super::offer::expire(batch, conversation, offered, tick);
+            if mutant_enabled(Mutant::DeadlineTwice) {
+                super::offer::expire(batch, conversation, offered, tick);
+            }
+        }
+        (Timer::AbandonTimeout, _) => handle_customer_timeout(batch, conversation),
+        (Timer::PreferenceEnds, Phase::Queued(waiting)) => {
+            batch.return_to_queue(conversation, waiting.prefer.clone())
+        }
+        (Timer::SkipEnds, _) => {
+            batch.push(Event::SkipsExpired {
+                conversation: conversation.id,
+                upto: batch.now(),
+            });
+        }
+        (Timer::Overflow, Phase::Queued(_)) => batch.push(Event::Overflowed {
+            conversation: conversation.id,
+            steps: batch.state.current_overflow_steps(conversation),
+        }),
+        (Timer::FirstReplyWarn, Phase::Active(active)) => {
+            warn(batch, conversation, &active.agent, Warning::FirstReply)
+        }
+        (Timer::SilenceWarn, Phase::Active(active)) => {
+            warn(batch, conversation, &active.agent, Warning::CustomerSilent)
+        }
+        (Timer::FirstReplyReclaim, Phase::Active(_)) => {
+            let waiting = Waiting {
+                prefer: None,
+                exclusivity: Exclusivity::No,
+            };
+            batch.requeue(conversation, RequeueReason::NoFirstReply, waiting);
+        }
+        (Timer::SilenceHold, Phase::Active(active)) => {
+            super::handling::put_on_hold(batch, conversation, active, HoldReason::CustomerSilent);
+        }
+        (Timer::OwnerLost, Phase::Active(active)) => {
+            super::lease::handle_owner_lost(batch, conversation, active)
+        }
+        (Timer::OwnerLost, Phase::OnHold(hold)) => {
+            super::lease::handle_owner_lost_on_hold(batch, conversation, hold)
+        }
+        (Timer::HoldTimeout, Phase::OnHold(_)) => {
+            super::lease::close_expired_hold(batch, conversation)
+        }
+        (Timer::Seal, _) => {
+            let index = batch.index();
+            batch.push(Event::Sealed {
+                conversation: conversation.id,
+                index,
+            });
+        }
+        (Timer::WrapUpTimeout, Phase::WrapUp(_)) => {
+            super::handling::end_wrap_up(batch, conversation)
+        }
+        _ => {}
+    }
+}
+
+/// Handles a customer who has been disconnected for too long. A waiting conversation is abandoned,
+/// and a bot conversation is closed.
+fn handle_customer_timeout(batch: &mut EventBatch<'_>, conversation: &Conversation) {
+    if conversation.phase == Phase::Bot {
+        super::close::end(
+            batch,
+            conversation,
+            crate::conversation::Ending::Closed,
+            crate::transcript::Author::Customer,
+        );
+    } else {
+        // If the client never connected, there was no disconnect, so the customer counts as having
+        // waited until now.
+        super::close::abandon(batch, conversation, conversation.abandoned_at(batch.now()));
+    }
+}
+
+fn warn(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    agent: &AgentId,
+    warning: Warning,
+) {
+    batch.push(Event::Warned {
+        conversation: conversation.id,
+        agent: agent.clone(),
+        warning,
+    });
+}

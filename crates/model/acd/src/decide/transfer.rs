@@ -1,0 +1,534 @@
+//! Transfers a conversation to another queue, where it keeps its age, or to a specific agent.
+//!
+//! Invariant: after every step, the conversation has exactly one owner or is in exactly one queue.
+//! Remote agent requests are in `cross_cell`.
+
+use super::intake::{active_queue_rules, check_not_full, check_queue};
+use super::send::continue_if_full;
+use super::{
+    RETRY_MS, author_of, cached_result, check_body, check_length, check_not_quarantined,
+    check_ownership, check_remark_fits, check_session, clear_missed_offers, find_latest, request,
+    supervisor, wrong_state,
+};
+use crate::agent::{Agent, Shift};
+use crate::capacity::{can_ever_hold, can_take, is_eligible};
+use crate::command::{Actor, AgentTarget, Command, Transfer, TransferTarget};
+use crate::conversation::{Conversation, Exclusivity, Phase, Waiting};
+use crate::event::{CounterDelta, Event};
+use crate::event_batch::{EventBatch, next_epoch};
+use crate::fingerprint::{hash_assign, hash_transfer};
+use crate::matching::{Match, OfferTarget};
+use crate::queue_stats::OfferOutcome;
+use crate::refusal::Refusal;
+use crate::reply::CommandResult;
+use crate::routing_decisions::{Exclusion, RoutingAlternatives, RoutingDirective, RoutingMethod};
+use crate::state::State;
+use crate::transcript::ItemKind;
+use types::ids::{AgentId, ChannelId, QueueId};
+
+/// Time in milliseconds that a conversation transferred to an available remote agent waits for the
+/// reservation. This is the timeout of a remote agent request plus a margin.
+const REMOTE_REQUEST_WAIT_MS: u64 = 5_000;
+
+pub(super) fn transfer(
+    batch: &mut EventBatch<'_>,
+    transfer: &Transfer,
+) -> Result<CommandResult, Refusal> {
+    let conversation = find_latest(batch.state, transfer.conversation)?;
+    let hash = hash_transfer(transfer);
+    if let Some(done) = cached_result(conversation, &transfer.by, &transfer.request_id, hash)? {
+        return Ok(done);
+    }
+    check_not_quarantined(conversation)?;
+    check_may_transfer(batch, conversation, &transfer.by)?;
+    let ordered = transfer_order(transfer)?;
+    let conversation = &*continue_if_full(batch, conversation);
+    match (&transfer.note, &transfer.by) {
+        (_, Actor::Supervisor { supervisor }) => {
+            supervisor::add_reason_remark(batch, conversation, supervisor, &ordered.reason)
+        }
+        (Some(body), _) => {
+            check_body(body)?;
+            check_remark_fits(conversation, body)?;
+            batch.push_remark(conversation, author_of(&transfer.by), body.clone());
+        }
+        (None, _) => {}
+    }
+    match &transfer.target {
+        TransferTarget::Queue(queue) => {
+            let why = (RoutingMethod::ToQueue, ordered);
+            transfer_to_queue(batch, conversation, (queue, Waiting::FOR_ANY_AGENT), why)?;
+        }
+        TransferTarget::Agent(to) => transfer_to_agent(batch, conversation, to, ordered)?,
+    }
+    batch.count(conversation, CounterDelta::Transferred);
+    let done = CommandResult::Nothing;
+    batch.record_reply(
+        request(conversation, &transfer.by, &transfer.request_id, hash),
+        &done,
+    )?;
+    Ok(done)
+}
+
+/// Builds the record of who made a transfer. For a supervisor, the transfer note is the reason.
+fn transfer_order(transfer: &Transfer) -> Result<Box<RoutingDirective>, Refusal> {
+    let to = match &transfer.target {
+        TransferTarget::Queue(queue) => Some(queue.clone()),
+        TransferTarget::Agent(_) => None,
+    };
+    let why = match (&transfer.by, &transfer.note) {
+        (Actor::Supervisor { .. }, Some(body)) => {
+            check_length(
+                "reason",
+                body.bytes.len(),
+                supervisor::SUPERVISOR_REASON_BYTES_MAX,
+            )?;
+            String::from_utf8_lossy(&body.bytes)
+        }
+        _ => "".into(),
+    };
+    Ok(Box::new(RoutingDirective {
+        by: author_of(&transfer.by),
+        reason: why.into(),
+        to,
+    }))
+}
+
+fn check_may_transfer(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    by: &Actor,
+) -> Result<(), Refusal> {
+    if conversation.phase.is_over() || conversation.phase == Phase::Bot {
+        return Err(wrong_state(conversation));
+    }
+    match by {
+        Actor::Agent { agent, session, .. } => {
+            check_session(batch.state, agent, *session)?;
+            check_ownership(batch.state, conversation, by)?;
+            clear_missed_offers(batch, agent);
+            Ok(())
+        }
+        Actor::Supervisor { .. } => Ok(()),
+        Actor::Customer => Err(Refusal::NotAllowed {
+            actor: "customer",
+            action: "transfer",
+        }),
+        Actor::Bot { .. } => Err(Refusal::NotAllowed {
+            actor: "bot",
+            action: "transfer",
+        }),
+    }
+}
+
+/// Ends the conversation's current offers or handling. The caller must set the next phase.
+pub(super) fn detach_from_agents(batch: &mut EventBatch<'_>, conversation: &Conversation) {
+    batch.end_work(conversation);
+    match &conversation.phase {
+        Phase::Offered(offered) => {
+            batch.end_offers(conversation, offered, OfferOutcome::Rescinded);
+        }
+        Phase::Active(active) => batch.agent_done(conversation, &active.agent, true),
+        _ => {}
+    }
+}
+
+/// Moves a conversation from its current agent or queue into `queue`, keeping its age.
+pub(super) fn transfer_to_queue(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    (queue, waiting): (&QueueId, Waiting),
+    (found, ordered): (RoutingMethod, Box<RoutingDirective>),
+) -> Result<(), Refusal> {
+    let state = batch.state;
+    let plan = state.routing_config().ok_or(Refusal::RoutingConfigBehind {
+        version: 0,
+        retry_after_ms: RETRY_MS,
+    })?;
+    let wait_after_classification = conversation.is_waiting() && conversation.queue == *queue;
+    let rules = if wait_after_classification {
+        plan.queues
+            .get(queue)
+            .ok_or_else(|| Refusal::QueueNotFound {
+                queue: queue.clone(),
+            })?
+    } else {
+        check_queue(state, plan, queue)?
+    };
+    let epoch = next_epoch(conversation.owner_epoch);
+    detach_from_agents(batch, conversation);
+    batch.push_item(
+        conversation,
+        ItemKind::TransferredToQueue {
+            queue: queue.clone(),
+        },
+    );
+    batch.set_phase(conversation, Phase::Queued(waiting), epoch);
+    batch.push(Event::QueueEntered {
+        conversation: conversation.id,
+        queue: queue.clone(),
+        pinned: state.meta.config_version,
+        priority: conversation.priority_in(rules),
+        boost_ms: conversation.requested_boost_ms.min(rules.boost_max_ms),
+        first: false,
+        at: batch.now(),
+    });
+    batch.set_owner(conversation, None, epoch);
+    batch.push(Event::Counted {
+        queue: queue.clone(),
+        site: conversation.site.clone(),
+        delta: CounterDelta::Entered,
+    });
+    batch.record_decision(conversation, found, None, ordered);
+    Ok(())
+}
+
+/// Transfers a conversation to a specific agent: offers it immediately, or makes it wait for that
+/// agent.
+fn transfer_to_agent(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    to: &AgentTarget,
+    ordered: Box<RoutingDirective>,
+) -> Result<(), Refusal> {
+    let name = &to.agent;
+    let item = ItemKind::TransferredToAgent {
+        agent: name.clone(),
+    };
+    let epoch = next_epoch(conversation.owner_epoch);
+    match route_to_named_agent(batch, conversation, to)? {
+        DirectRouting::Offer { units } => {
+            let found = direct_match(batch, name, units, (RoutingMethod::Named, ordered))?;
+            detach_from_agents(batch, conversation);
+            batch.push_item(conversation, item);
+            batch.set_owner(conversation, None, epoch);
+            batch.offer(conversation, epoch, found);
+        }
+        DirectRouting::Wait(held) => {
+            check_queue_has_room(batch, conversation)?;
+            detach_from_agents(batch, conversation);
+            batch.push_item(conversation, item);
+            wait_for_agent(batch, conversation, name, held);
+            batch.set_owner(conversation, None, epoch);
+            batch.record_decision(
+                conversation,
+                RoutingMethod::ToPersonalQueue,
+                Some(name.clone()),
+                ordered,
+            );
+        }
+    }
+    Ok(())
+}
+
+/// How a conversation reaches the agent named in a transfer or assignment.
+pub(super) enum DirectRouting {
+    /// The agent gets an offer immediately.
+    Offer {
+        /// The capacity units that the offer reserves.
+        units: u32,
+    },
+    /// The conversation waits for the agent.
+    Wait(Exclusivity),
+}
+
+/// Decides whether a named agent gets an offer immediately or the conversation waits for them.
+///
+/// A remote agent is reached through a remote agent request. Their cell has already reported free
+/// capacity. If that is no longer true, any agent may get the conversation.
+///
+/// # Errors
+/// Returns a refusal if the agent cannot take the conversation, and waiting was not requested or
+/// would not help.
+pub(super) fn route_to_named_agent(
+    batch: &EventBatch<'_>,
+    conversation: &Conversation,
+    to: &AgentTarget,
+) -> Result<DirectRouting, Refusal> {
+    let state = batch.state;
+    // Conversations never wait for an agent whose shift is ending or over.
+    let is_off_shift = state
+        .agents
+        .get(&to.agent)
+        .is_some_and(|agent| agent.shift != Shift::On);
+    let free = supervisor::check_not_paused(state, conversation, to)
+        .and_then(|()| check_target(batch, conversation, to));
+    let held = match free {
+        Ok(_) if to.is_remote(state.meta.cell) && !to.wait => Exclusivity::For {
+            since: batch.now(),
+            ms: REMOTE_REQUEST_WAIT_MS,
+        },
+        Ok(_) if to.is_remote(state.meta.cell) => Exclusivity::PersonalQueue,
+        Ok(units) => return Ok(DirectRouting::Offer { units }),
+        Err(refusal) if to.wait && can_wait(&refusal) && !is_off_shift => {
+            Exclusivity::PersonalQueue
+        }
+        Err(refusal) => return Err(refusal),
+    };
+    check_can_ever_take(batch, conversation, &to.agent)?;
+    Ok(DirectRouting::Wait(held))
+}
+
+/// Queues a conversation exclusively for one agent and raises the owner epoch.
+pub(super) fn wait_for_agent(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    name: &AgentId,
+    exclusivity: Exclusivity,
+) {
+    let waiting = Waiting {
+        prefer: Some(name.clone()),
+        exclusivity,
+    };
+    let epoch = next_epoch(conversation.owner_epoch);
+    batch.set_phase(conversation, Phase::Queued(waiting), epoch);
+}
+
+/// Builds the match that offers a conversation to a named agent.
+pub(super) fn direct_match(
+    batch: &EventBatch<'_>,
+    name: &AgentId,
+    units: u32,
+    (method, ordered): (RoutingMethod, Box<RoutingDirective>),
+) -> Result<Match, Refusal> {
+    let session = batch.state.agents.get(name).and_then(|agent| agent.session);
+    let session = session.ok_or_else(|| Refusal::AgentNotLoggedIn {
+        agent: name.clone(),
+    })?;
+    Ok(Match {
+        target: OfferTarget {
+            agent: name.clone(),
+            session,
+            units,
+        },
+        simultaneous: Vec::new(),
+        method,
+        alternatives: RoutingAlternatives::single_candidate(),
+        directive: Some(ordered),
+        remote_request: None,
+        selection: None,
+    })
+}
+
+/// Refuses a conversation that the agent could not take even with no other work.
+fn check_can_ever_take(
+    batch: &EventBatch<'_>,
+    conversation: &Conversation,
+    name: &AgentId,
+) -> Result<(), Refusal> {
+    let channel = batch.state.channel(&conversation.channel);
+    let ever = batch
+        .pending_agent(name)
+        .is_some_and(|agent| can_ever_hold(channel, &agent.profile, &conversation.channel));
+    if ever {
+        Ok(())
+    } else {
+        Err(super::handling::no_free_units_refusal(
+            batch.state,
+            name,
+            &conversation.channel,
+        ))
+    }
+}
+
+/// Refuses if the conversation would enter a full queue. An agent's personal queue counts toward
+/// the queue's limit.
+fn check_queue_has_room(
+    batch: &EventBatch<'_>,
+    conversation: &Conversation,
+) -> Result<(), Refusal> {
+    let rules = active_queue_rules(batch.state, &conversation.queue)?;
+    if conversation.is_waiting() {
+        return Ok(());
+    }
+    check_not_full(batch.state, &conversation.queue, rules)
+}
+
+/// Returns true if the refusal is temporary, so that waiting for the agent may help. An unknown or
+/// ineligible agent is always refused.
+fn can_wait(refusal: &Refusal) -> bool {
+    matches!(
+        refusal,
+        Refusal::AgentAtCapacity { .. }
+            | Refusal::ContractFull { .. }
+            | Refusal::AgentNotReady { .. }
+            | Refusal::AgentUnreachable { .. }
+            | Refusal::QueuePaused { .. }
+    )
+}
+
+/// Checks that the target agent may serve the conversation. The agent must exist, not already have
+/// it, satisfy residency and, if local, be logged in with the required skills.
+pub(super) fn check_may_serve(
+    state: &State,
+    conversation: &Conversation,
+    to: &AgentTarget,
+) -> Result<(), Refusal> {
+    let name = &to.agent;
+    let agent = find_agent(state, name)?;
+    let holds = match &conversation.phase {
+        Phase::Offered(offered) => offered.to_agent(name).is_some(),
+        Phase::Active(active) => active.agent == *name,
+        _ => false,
+    };
+    if holds {
+        return Err(Refusal::NotAllowed {
+            actor: "transfer",
+            action: "name the agent who has the conversation",
+        });
+    }
+    let site = &agent.profile.site;
+    if !state.may_serve_at(site, conversation) {
+        return Err(Refusal::AgentOutsideResidency {
+            agent: name.clone(),
+            site: site.clone(),
+            residency: state.residency_of(&conversation.account).clone(),
+        });
+    }
+    check_logged_in_and_skilled(
+        state,
+        agent,
+        &conversation.queue,
+        to.is_remote(state.meta.cell),
+    )
+}
+
+fn find_agent<'s>(state: &'s State, name: &AgentId) -> Result<&'s Agent, Refusal> {
+    let agent = state.agents.get(name).filter(|agent| !agent.retired);
+    agent
+        .map(|agent| &**agent)
+        .ok_or_else(|| Refusal::AgentNotFound {
+            agent: name.clone(),
+        })
+}
+
+/// Checks that an agent is logged in and has the skills for a queue. Remote agents are skipped:
+/// their own cell has checked them, and a supervisor may have reassigned them there.
+fn check_logged_in_and_skilled(
+    state: &State,
+    agent: &Agent,
+    queue: &QueueId,
+    is_remote: bool,
+) -> Result<(), Refusal> {
+    if is_remote {
+        return Ok(());
+    }
+    if agent.session.is_none() {
+        return Err(Refusal::AgentNotLoggedIn {
+            agent: agent.name.clone(),
+        });
+    }
+    let rules = state.queue_config(state.meta.config_version, queue);
+    let requires = rules.map_or(&[][..], |rules| rules.final_requirements());
+    if is_eligible(agent, requires) {
+        Ok(())
+    } else {
+        Err(Refusal::AgentNotSkilled {
+            agent: agent.name.clone(),
+            queue: queue.clone(),
+        })
+    }
+}
+
+/// Returns the capacity units that the conversation needs from the target agent, or the reason for
+/// refusing the transfer. Returns 0 for a remote agent, whose capacity is unknown here.
+fn check_target(
+    batch: &EventBatch<'_>,
+    conversation: &Conversation,
+    to: &AgentTarget,
+) -> Result<u32, Refusal> {
+    let state = batch.state;
+    check_may_serve(state, conversation, to)?;
+    if to.is_remote(state.meta.cell) {
+        return Ok(0);
+    }
+    let (agent, channel) = (find_agent(state, &to.agent)?, &conversation.channel);
+    match can_take(state, agent, &state.load_of(&agent.name), channel) {
+        Err(Exclusion::Contract) if state.shares_contract_with(agent, conversation) => {
+            Ok(state.channel(channel).cost)
+        }
+        _ => available_units(state, agent, channel),
+    }
+}
+
+/// Returns the capacity units that one more conversation on `channel` needs, or a refusal if the
+/// local agent cannot take it.
+fn available_units(state: &State, agent: &Agent, channel: &ChannelId) -> Result<u32, Refusal> {
+    let name = &agent.name;
+    let load = state.load_of(name);
+    can_take(state, agent, &load, channel).map_err(|reason| match reason {
+        Exclusion::AtCapacity | Exclusion::Contract => {
+            super::handling::capacity_refusal(state, name, channel)
+        }
+        Exclusion::Unreachable => Refusal::AgentUnreachable {
+            agent: name.clone(),
+        },
+        _ => Refusal::AgentNotReady {
+            agent: name.clone(),
+        },
+    })
+}
+
+impl State {
+    /// Returns true if the request ID of this transfer or assignment was already processed, even
+    /// with a different payload.
+    pub fn is_request_processed(&self, command: &Command) -> bool {
+        let (id, by, request_id, hash) = match command {
+            Command::Transfer(action) => {
+                let by = action.by.clone();
+                (
+                    action.conversation,
+                    by,
+                    &action.request_id,
+                    hash_transfer(action),
+                )
+            }
+            Command::Assign(action) => {
+                let staff = action.supervisor.clone();
+                let by = Actor::Supervisor { supervisor: staff };
+                (
+                    action.conversation,
+                    by,
+                    &action.request_id,
+                    hash_assign(action),
+                )
+            }
+            _ => return false,
+        };
+        let found = find_latest(self, id);
+        found.is_ok_and(|found| !matches!(cached_result(found, &by, request_id, hash), Ok(None)))
+    }
+
+    /// Returns the capacity units that a local agent would use for a conversation of `queue` on
+    /// `channel`.
+    ///
+    /// # Errors
+    /// Returns the reason why the agent cannot take the conversation.
+    pub fn units_available_for(
+        &self,
+        name: &AgentId,
+        queue: &QueueId,
+        channel: &ChannelId,
+    ) -> Result<u32, Refusal> {
+        let agent = find_agent(self, name)?;
+        check_logged_in_and_skilled(self, agent, queue, false)?;
+        available_units(self, agent, channel)
+    }
+
+    /// Checks whether another cell may transfer a conversation to an agent of this cell.
+    ///
+    /// # Errors
+    /// Returns a refusal if the agent cannot take the conversation, and waiting was not requested
+    /// or would not help.
+    pub fn check_may_transfer_to(
+        &self,
+        to: &AgentTarget,
+        queue: &QueueId,
+        channel: &ChannelId,
+    ) -> Result<(), Refusal> {
+        match self.units_available_for(&to.agent, queue, channel) {
+            Err(refusal) if !to.wait || !can_wait(&refusal) => Err(refusal),
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,340 @@
+//! Applies events to remote agent requests and reservations, and keeps both consistent with their
+//! conversations.
+//!
+//! Invariants: a conversation uses a remote agent's capacity exactly while its request is in the
+//! `Reserved` stage. When a conversation no longer needs or has that agent, for any reason, the
+//! reservation is released. Messages from other cells are validated in `decide::cross_cell`.
+
+use mutants::{Mutant, mutant_enabled};
+
+use crate::conversation::{Ending, Phase};
+use crate::cross_cell::{
+    InboundReservations, QueuedRemoteRequest, RemoteAgent, RemoteAgentRequest, RemoteRequestStage,
+    Reservation, ReservationOutcome,
+};
+use crate::event::Event;
+use crate::state::State;
+use types::ids::{CellId, ConversationId, LogIndex, OfferId};
+
+impl State {
+    pub(super) fn evolve_cross_cell(&mut self, event: &Event) {
+        match event {
+            Event::RemoteRequestStarted {
+                offer,
+                conversation,
+                only_agent,
+                queued,
+                selection,
+            } => {
+                let stage = RemoteRequestStage::Pending {
+                    only_agent: only_agent.clone(),
+                    queued: *queued,
+                    selection: selection.clone(),
+                };
+                self.start_remote_request(*offer, conversation.index, stage);
+            }
+            Event::RemoteAgentReserved {
+                offer,
+                conversation,
+                agent,
+                session,
+            } => {
+                let guest = RemoteAgent {
+                    cell: offer.agent_cell,
+                    agent: agent.clone(),
+                    session: *session,
+                    request_number: Some(offer.n),
+                };
+                self.set_request_stage(*offer, RemoteRequestStage::Reserved);
+                self.cross_cell_mut()
+                    .remote_agents
+                    .insert(conversation.index, guest);
+            }
+            Event::RemoteRequestEnded { offer, outcome } => {
+                self.end_remote_request(*offer, *outcome)
+            }
+            Event::RemoteRequestReleased { offer } => self.remove_remote_request(*offer),
+            Event::ReservationAnswered {
+                offer,
+                released_below,
+                reservation,
+            } => self.record_reservation_response(*offer, *released_below, reservation.as_deref()),
+            Event::RemoteRequestQueued {
+                offer,
+                released_below,
+                request: position,
+            } => self.enqueue_remote_request(*offer, *released_below, position),
+            Event::ReservationReleased { offer, .. } => self.free_reservation(*offer),
+            _ => {}
+        }
+    }
+
+    fn start_remote_request(
+        &mut self,
+        offer: OfferId,
+        conversation: LogIndex,
+        stage: RemoteRequestStage,
+    ) {
+        let claim = RemoteAgentRequest {
+            conversation,
+            since: self.meta.now,
+            stage,
+        };
+        let of_cell = self
+            .cross_cell_mut()
+            .remote_requests
+            .entry(offer.agent_cell);
+        let of_cell = of_cell.or_default();
+        of_cell.last_number = of_cell.last_number.max(offer.n);
+        of_cell.live.insert(offer.n, claim);
+        self.indexes.pending_requests.insert(conversation, offer);
+        self.indexes.requests_to_send.insert(offer);
+    }
+
+    fn set_request_stage(&mut self, offer: OfferId, stage: RemoteRequestStage) {
+        let of_cell = self
+            .cross_cell_mut()
+            .remote_requests
+            .get_mut(&offer.agent_cell);
+        let claim = of_cell.and_then(|of_cell| of_cell.live.get_mut(&offer.n));
+        if let Some(claim) = claim {
+            let conversation = claim.conversation;
+            let is_due = stage != RemoteRequestStage::Reserved;
+            claim.stage = stage;
+            match is_due {
+                true => self.indexes.requests_to_send.insert(offer),
+                false => self.indexes.requests_to_send.remove(&offer),
+            };
+            if self.indexes.pending_requests.get(&conversation) == Some(&offer) {
+                self.indexes.pending_requests.remove(&conversation);
+            }
+        }
+    }
+
+    /// Marks a remote agent request for release. If this is called again, the later `end` replaces
+    /// the earlier one.
+    fn end_remote_request(&mut self, offer: OfferId, end: ReservationOutcome) {
+        let Some(claim) = self.cross_cell.remote_request(offer) else {
+            return;
+        };
+        let conversation = claim.conversation;
+        self.set_request_stage(offer, RemoteRequestStage::Releasing(end));
+        let guests = &mut self.cross_cell_mut().remote_agents;
+        if let Some(guest) = guests.get_mut(&conversation)
+            && (guest.cell, guest.request_number) == (offer.agent_cell, Some(offer.n))
+            && !mutant_enabled(Mutant::EndedClaimHeld)
+        {
+            guest.request_number = None;
+        }
+    }
+
+    fn remove_remote_request(&mut self, offer: OfferId) {
+        self.set_request_stage(offer, RemoteRequestStage::Reserved);
+        if let Some(of_cell) = self
+            .cross_cell_mut()
+            .remote_requests
+            .get_mut(&offer.agent_cell)
+        {
+            of_cell.live.remove(&offer.n);
+        }
+    }
+
+    /// Returns the reservations held for `cell`, after recording that all of its requests below
+    /// `settled_below` are released.
+    fn reservations_for(&mut self, cell: CellId, settled_below: u64) -> &mut InboundReservations {
+        let of_cell = self.cross_cell_mut().reservations.entry(cell).or_default();
+        of_cell.released_below = of_cell.released_below.max(settled_below);
+        of_cell.released.remove_below(of_cell.released_below);
+        of_cell
+    }
+
+    fn enqueue_remote_request(
+        &mut self,
+        offer: OfferId,
+        settled_below: u64,
+        position: &QueuedRemoteRequest,
+    ) {
+        self.dequeue_remote_request(offer);
+        let of_cell = self.reservations_for(offer.cell, settled_below);
+        of_cell.queued.insert(offer.n, position.clone());
+        self.index_queued_request(offer, position);
+    }
+
+    fn index_queued_request(&mut self, offer: OfferId, position: &QueuedRemoteRequest) {
+        if let Some(agent) = &position.only_agent {
+            self.enter_personal_queue(agent, position.key);
+        } else {
+            let kind = position.kind();
+            let class = self.class_for(&kind);
+            self.indexes.classes.join(class, &kind, position.key);
+        }
+        self.indexes
+            .queued_requests
+            .insert(position.key.index, offer);
+    }
+
+    /// Removes another cell's request from the queue in which it waits, if any.
+    fn dequeue_remote_request(&mut self, offer: OfferId) {
+        let of_cell = self.cross_cell.reservations.get(&offer.cell);
+        let Some(position) = of_cell.and_then(|of_cell| of_cell.queued.get(&offer.n)) else {
+            return;
+        };
+        let (kind, key, only) = (position.kind(), position.key, position.only_agent.clone());
+        if let Some(agent) = only {
+            self.leave_personal_queue(&agent, &key);
+        } else {
+            let class = self.class_for(&kind);
+            self.indexes.classes.leave(class, &kind, &key);
+        }
+        self.indexes.queued_requests.remove(&key.index);
+        if let Some(of_cell) = self.cross_cell_mut().reservations.get_mut(&offer.cell) {
+            of_cell.queued.remove(&offer.n);
+        }
+    }
+
+    /// Removes all requests of other cells from the queues because the routing rules changed. Those
+    /// cells send them again.
+    pub(super) fn dequeue_all_remote_requests(&mut self) {
+        let all: Vec<OfferId> = self.indexes.queued_requests.values().copied().collect();
+        all.into_iter()
+            .for_each(|offer| self.dequeue_remote_request(offer));
+    }
+
+    fn record_reservation_response(
+        &mut self,
+        offer: OfferId,
+        settled_below: u64,
+        slot: Option<&Reservation>,
+    ) {
+        self.dequeue_remote_request(offer);
+        let of_cell = self.reservations_for(offer.cell, settled_below);
+        let Some(slot) = slot else {
+            of_cell.released.add(offer.n);
+            return;
+        };
+        of_cell.live.insert(offer.n, slot.clone());
+        if mutant_enabled(Mutant::SlotTakesNoUnits) {
+            return;
+        }
+        self.record_agent_offered(&slot.agent, (&slot.queue, Some(&slot.channel)));
+        self.index_reservation(offer, slot);
+        self.reindex_agent(&slot.agent);
+    }
+
+    /// Adds a reservation to the agent's index and load.
+    fn index_reservation(&mut self, offer: OfferId, slot: &Reservation) {
+        let index = self.indexes.agents.entry(slot.agent.clone()).or_default();
+        index.reservations.insert(offer);
+        index.load.take(&slot.channel, slot.units);
+    }
+
+    fn free_reservation(&mut self, offer: OfferId) {
+        self.dequeue_remote_request(offer);
+        let of_cell = self
+            .cross_cell_mut()
+            .reservations
+            .entry(offer.cell)
+            .or_default();
+        let slot = match mutant_enabled(Mutant::SettledSlotStays) {
+            true => None,
+            false => of_cell.live.remove(&offer.n),
+        };
+        if !of_cell.is_released(offer.n) {
+            of_cell.released.add(offer.n);
+        }
+        let Some(slot) = slot else {
+            return;
+        };
+        if let Some(index) = self.indexes.agents.get_mut(&slot.agent) {
+            index.reservations.remove(&offer);
+            index.load.free(&slot.channel, slot.units);
+        }
+        self.reindex_agent(&slot.agent);
+    }
+
+    /// Abandons a conversation's unanswered remote agent request, which was made for its previous
+    /// queue.
+    pub(super) fn cancel_pending_request(&mut self, index: LogIndex) {
+        if let Some(offer) = self.indexes.pending_requests.get(&index).copied() {
+            self.end_remote_request(offer, ReservationOutcome::Released);
+        }
+    }
+
+    /// Releases the pending request or the reservation of a conversation that has changed and no
+    /// longer needs it.
+    pub(super) fn sync_remote_requests(&mut self, index: LogIndex) {
+        let Some(found) = self.conversations.get(&index).cloned() else {
+            return;
+        };
+        if let Some(offer) = self.indexes.pending_requests.get(&index).copied()
+            && let Some(RemoteRequestStage::Pending { only_agent, .. }) = self
+                .cross_cell
+                .remote_request(offer)
+                .map(|claim| &claim.stage)
+            && !self.needs_agent(&found, only_agent.as_ref())
+            && !mutant_enabled(Mutant::GrantForWhoIsServed)
+        {
+            match mutant_enabled(Mutant::GrantForgotten) {
+                true => self.remove_remote_request(offer),
+                false => self.end_remote_request(offer, ReservationOutcome::Released),
+            }
+        }
+        let Some(guest) = self.remote_agent(index) else {
+            return;
+        };
+        // Another event in the same step moves the remote agent to the continuation.
+        if matches!(&found.phase, Phase::Closed(closed) if closed.how == Ending::Continued) {
+            return;
+        }
+        let takes = found
+            .phase
+            .capacity_users()
+            .any(|(agent, _)| *agent == guest.agent);
+        let owns = found.phase.owner() == Some(&guest.agent);
+        let held = self.reserved_request(&found);
+        let ends = !takes && !mutant_enabled(Mutant::ClaimOutlivesWork);
+        if let Some(offer) = held.filter(|_| ends) {
+            self.end_remote_request(offer, ReservationOutcome::Released);
+        }
+        if !takes && !owns {
+            self.cross_cell_mut().remote_agents.remove(&index);
+        }
+    }
+
+    /// Moves the remote agent of a conversation to its continuation.
+    pub(super) fn move_remote_agent(&mut self, from: ConversationId, to: ConversationId) {
+        let Some(guest) = self.cross_cell_mut().remote_agents.remove(&from.index) else {
+            return;
+        };
+        if let Some(n) = guest.request_number
+            && let Some(of_cell) = self.cross_cell_mut().remote_requests.get_mut(&guest.cell)
+            && let Some(claim) = of_cell.live.get_mut(&n)
+        {
+            claim.conversation = to.index;
+        }
+        self.cross_cell_mut().remote_agents.insert(to.index, guest);
+        self.sync_remote_requests(to.index);
+    }
+
+    /// Rebuilds the indexes of remote agent requests and reservations after loading a snapshot.
+    pub(crate) fn rebuild_cross_cell_indexes(&mut self) {
+        let across = self.cross_cell.clone();
+        for (offer, claim) in across.all_remote_requests(self.meta.cell) {
+            if matches!(claim.stage, RemoteRequestStage::Pending { .. }) {
+                self.indexes
+                    .pending_requests
+                    .insert(claim.conversation, offer);
+            }
+            if claim.stage != RemoteRequestStage::Reserved {
+                self.indexes.requests_to_send.insert(offer);
+            }
+        }
+        let slots = across.all_reservations(self.meta.cell);
+        for (offer, slot) in slots.filter(|_| !mutant_enabled(Mutant::SlotsForgottenInSnapshot)) {
+            self.index_reservation(offer, slot);
+        }
+        for (offer, position) in across.all_queued_requests(self.meta.cell) {
+            self.index_queued_request(offer, position);
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! Idempotency records: each retry of a request gets the reply of the first attempt.
+//!
+//! An object stores at most 64 records per role, and keeps each for at least ten minutes of cell
+//! time. Messages are deduplicated separately, by their IDs in the transcript, for the lifetime of
+//! the conversation.
+
+use mutants::{Mutant, mutant_enabled};
+
+use super::refusal::Refusal;
+use super::reply::CommandResult;
+use types::ids::{AgentId, CellTime, RequestId, StaffId};
+
+/// Maximum number of idempotency records per role in one object.
+///
+/// Two requests per second for ten minutes would not fit. However, a retry adds no record, and a
+/// full table only delays new requests.
+pub const REQUESTS_MAX: usize = 64;
+/// How long an idempotency record is kept, in milliseconds of cell time. SDKs and edges stop
+/// retrying after 2 minutes.
+pub const IDEMPOTENCY_TTL_MS: u64 = 600_000;
+
+/// The role whose quota an idempotency record counts against. One role cannot use up another's
+/// quota.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CallerRole {
+    /// The customer.
+    Customer,
+    /// An agent or a bot.
+    AgentOrBot,
+    /// A supervisor or operator.
+    Supervisor,
+}
+
+/// The caller that made a request. Part of the idempotency key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Principal {
+    /// The customer that the conversation or customer record belongs to.
+    Customer,
+    /// An agent.
+    Agent(AgentId),
+    /// A bot.
+    Bot,
+    /// A supervisor or operator.
+    Supervisor(StaffId),
+}
+
+impl Principal {
+    /// Returns the role whose quota this caller uses.
+    pub fn role(&self) -> CallerRole {
+        match self {
+            Self::Customer => CallerRole::Customer,
+            Self::Agent(_) | Self::Bot => CallerRole::AgentOrBot,
+            Self::Supervisor(_) => CallerRole::Supervisor,
+        }
+    }
+}
+
+/// The stored reply to one request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IdempotencyRecord {
+    /// The caller that made the request.
+    pub principal: Principal,
+    /// The ID of the request.
+    pub id: RequestId,
+    /// A hash of the request's payload, excluding the epoch and session.
+    pub payload_hash: u64,
+    /// When the request was answered.
+    pub at: CellTime,
+    /// The original reply.
+    pub result: CommandResult,
+}
+
+/// Returns the original reply to a request, or `None` if the request is new. Refuses a request ID
+/// that was used with a different payload.
+pub(crate) fn find_reply(
+    rows: &[IdempotencyRecord],
+    principal: &Principal,
+    id: &RequestId,
+    payload_hash: u64,
+) -> Result<Option<CommandResult>, Refusal> {
+    let same = |row: &&IdempotencyRecord| row.id == *id && row.principal == *principal;
+    match rows
+        .iter()
+        .find(same)
+        .filter(|_| !mutant_enabled(Mutant::ForgetRequests))
+    {
+        None => Ok(None),
+        Some(row) if row.payload_hash == payload_hash => Ok(Some(row.result.clone())),
+        Some(row) => Err(Refusal::RequestIdReused {
+            request_id: row.id.clone(),
+        }),
+    }
+}
+
+/// Refuses the request if its role has no room for another record at time `now`.
+pub(crate) fn check_quota(
+    rows: &[IdempotencyRecord],
+    role: CallerRole,
+    now: CellTime,
+) -> Result<(), Refusal> {
+    if rows.len() < REQUESTS_MAX {
+        return Ok(());
+    }
+    let mut oldest = now;
+    let mut unexpired = 0;
+    for row in rows {
+        if row.principal.role() == role && now.since_ms(row.at) < IDEMPOTENCY_TTL_MS {
+            unexpired += 1;
+            oldest = oldest.min(row.at);
+        }
+    }
+    if unexpired < REQUESTS_MAX {
+        return Ok(());
+    }
+    let retry_after_ms = IDEMPOTENCY_TTL_MS - now.since_ms(oldest);
+    Err(Refusal::TooManyRequests { retry_after_ms })
+}
+
+/// Removes the records that are ten minutes old and releases their memory.
+pub(crate) fn remove_expired(rows: &mut Vec<IdempotencyRecord>, now: CellTime) {
+    rows.retain(|row| now.since_ms(row.at) < IDEMPOTENCY_TTL_MS);
+    rows.shrink_to_fit();
+}
+
+/// Adds a record and removes those that are ten minutes old.
+pub(crate) fn insert_record(
+    rows: &mut Vec<IdempotencyRecord>,
+    row: IdempotencyRecord,
+    now: CellTime,
+) {
+    rows.retain(|old| now.since_ms(old.at) < IDEMPOTENCY_TTL_MS);
+    // Most tables never hold more than one or two records, so grow by one.
+    if rows.len() == rows.capacity() && rows.len() < 4 {
+        rows.reserve_exact(1);
+    }
+    rows.push(row);
+}

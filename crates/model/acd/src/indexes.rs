@@ -1,0 +1,644 @@
+//! In-memory indexes over the stored state: queue order, deadlines, available agents, per-agent
+//! work and gauges.
+//!
+//! The indexes are not part of a snapshot, and rebuilding them from the stored state gives the same
+//! result. `matching` uses them to choose offers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::agent::Agent;
+use super::archive::{ArchiveBacklog, BacklogEntry};
+use super::available_agents::{AgentCosts, AvailableAgent};
+use super::capacity::{AgentRank, Load, is_eligible, own_spare_capacity};
+use super::conversation::{Conversation, Exclusivity, Offer, Phase};
+use super::routing_classes::{ClassId, RoutingClasses, WorkKind};
+use super::staffing_index::{StaffingEntry, StaffingIndex};
+use super::state::{OfferKey, State, offer_key};
+use types::ids::{
+    AgentId, CellTime, ChannelId, LogIndex, OfferId, QueueId, RoutingConfigVersion, SiteId,
+};
+use types::routing_config::{Pool, Priority};
+
+/// A conversation's sort key in a queue: priority, then boosted age, then opening order. It is
+/// constant while the conversation waits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct QueueSortKey {
+    /// The strict priority class.
+    pub priority: Priority,
+    /// `first_queued_at - boost`, in milliseconds.
+    pub rank: i64,
+    /// The log index of the conversation.
+    pub index: LogIndex,
+}
+
+impl QueueSortKey {
+    /// A key that sorts before all others.
+    pub const FIRST: Self = Self {
+        priority: Priority::Emergency,
+        rank: i64::MIN,
+        index: LogIndex(0),
+    };
+
+    /// Returns the wait of the conversation with this key, including its boost, in milliseconds.
+    pub fn waited_ms(&self, now: CellTime) -> u64 {
+        let now = i64::try_from(now.0).unwrap_or(i64::MAX);
+        u64::try_from(now.saturating_sub(self.rank)).unwrap_or(0)
+    }
+
+    pub(crate) fn from_conversation(conversation: &Conversation) -> Self {
+        Self {
+            priority: conversation.priority,
+            rank: conversation.rank(),
+            index: conversation.id.index,
+        }
+    }
+}
+
+/// The current number of conversations in each phase, for one queue and customer site.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Gauges {
+    /// Conversations that a bot is handling.
+    pub with_bot: u64,
+    /// Conversations that are waiting in the queue.
+    pub waiting: u64,
+    /// Conversations that are offered to an agent.
+    pub offered: u64,
+    /// Conversations that an agent is handling.
+    pub active: u64,
+    /// Conversations that are on hold.
+    pub on_hold: u64,
+    /// Conversations that are in wrap-up.
+    pub wrap_up: u64,
+    /// Conversations that are quarantined after a defect.
+    pub quarantined: u64,
+}
+
+/// The waiting conversations and gauges of one queue.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct QueueIndex {
+    /// All waiting conversations in service order, including those that wait for a specific agent.
+    pub waiting: BTreeSet<QueueSortKey>,
+    /// The waiting conversations ordered by when they entered this queue. This differs from service
+    /// order because a transferred conversation keeps its age.
+    pub entered: BTreeSet<(CellTime, LogIndex)>,
+    /// The sum of the times in `entered`, in milliseconds.
+    pub(crate) entered_ms: u64,
+    /// The gauges for each customer site.
+    pub gauges: BTreeMap<SiteId, Gauges>,
+}
+
+/// An agent's current work and routing class memberships.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct AgentIndex {
+    /// The capacity in use.
+    pub load: Load,
+    /// The reservations that other cells hold on the agent.
+    pub reservations: BTreeSet<OfferId>,
+    /// The conversations of this cell that are offered to or owned by the agent.
+    pub conversations: BTreeSet<LogIndex>,
+    /// The agent's personal queue: conversations that wait only for this agent.
+    pub personal_queue: BTreeSet<QueueSortKey>,
+    /// The routing classes that the signed-in agent is eligible for. The value is `None` if the
+    /// agent is busy for that class.
+    pub(crate) class_memberships: BTreeMap<ClassId, Option<AvailableAgent>>,
+    /// The routing classes that the agent's profile qualifies for, as of `class_generation`.
+    pub(crate) eligible_classes: Vec<ClassId>,
+    /// The generation of the routing classes at which `eligible_classes` was computed.
+    pub(crate) class_generation: u64,
+    /// The agent's contribution to the staffing index.
+    pub(crate) staffing_entry: StaffingEntry,
+    /// For an outsourced agent, their site and the number of current conversations counted toward
+    /// its contract.
+    pub(crate) outsourced: Option<(SiteId, u32)>,
+    /// For an outsourced agent, their site and the number of conversations handled in the last
+    /// hour.
+    pub(crate) outsourced_last_hour: Option<(SiteId, u32)>,
+    /// The agent's routing costs for conversations of other cells, as of `costs_generation`.
+    pub(crate) costs: AgentCosts,
+    /// The generation of the staffing index at which `costs` was computed.
+    pub(crate) costs_generation: Option<u64>,
+}
+
+impl AgentIndex {
+    /// Returns true if the agent has no conversations, no reservations and an empty personal queue.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.conversations.is_empty()
+            && self.personal_queue.is_empty()
+            && self.reservations.is_empty()
+    }
+}
+
+/// All indexes that are derived from a cell's stored state.
+#[derive(Debug, Clone, Default)]
+pub struct CellIndexes {
+    pub(crate) deadlines: BTreeSet<(CellTime, LogIndex)>,
+    pub(crate) agent_deadlines: BTreeSet<(CellTime, AgentId)>,
+    pub(crate) offers: BTreeMap<OfferKey, LogIndex>,
+    pub(crate) queues: BTreeMap<QueueId, QueueIndex>,
+    pub(crate) agents: BTreeMap<AgentId, AgentIndex>,
+    pub(crate) classes: RoutingClasses,
+    /// Waiting conversations, ordered by the routing configuration version of their routing class.
+    pub(crate) by_class_config: BTreeSet<(RoutingConfigVersion, LogIndex)>,
+    /// Conversations that are not closed, ordered by their pinned routing configuration version.
+    pub(crate) pinned: BTreeSet<(RoutingConfigVersion, LogIndex)>,
+    /// The agents whose personal queue is not empty.
+    pub(crate) personal_queues: BTreeSet<AgentId>,
+    /// The agents whose personal queue has changed and may have a match.
+    pub(crate) dirty_personal_queues: BTreeSet<AgentId>,
+    /// The ended conversations that have not been archived yet.
+    pub(crate) ended: ArchiveBacklog,
+    /// The pending remote agent requests, keyed by conversation.
+    pub(crate) pending_requests: BTreeMap<LogIndex, OfferId>,
+    /// The remote agent requests that are pending or being released, and so need a message to the
+    /// other cell.
+    pub(crate) requests_to_send: BTreeSet<OfferId>,
+    /// The local agents who are absent while another cell holds a reservation on them.
+    pub(crate) absent_agents: BTreeSet<AgentId>,
+    /// The number of agents on duty for each queue.
+    pub(crate) staffing: StaffingIndex,
+    /// The current number of conversations with outsourced agents, per site. Sites with none are
+    /// omitted.
+    pub(crate) outsourced: BTreeMap<SiteId, u32>,
+    /// The number of conversations that outsourced agents handled in the last hour, per site with
+    /// an hourly limit. Sites with none are omitted.
+    pub(crate) outsourced_last_hour: BTreeMap<SiteId, u32>,
+    /// The requests of other cells that wait in this cell's queues, keyed by the index in their
+    /// sort key.
+    pub(crate) queued_requests: BTreeMap<LogIndex, OfferId>,
+    /// The queues whose conversations still need to be parked or unparked after a supervisor paused
+    /// or resumed them.
+    pub(crate) queues_to_park: BTreeSet<QueueId>,
+}
+
+/// The list that a waiting conversation is indexed in.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum WaitList {
+    Shared,
+    PersonalQueue(AgentId),
+    Parked,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Gauge {
+    WithBot,
+    Waiting,
+    Offered,
+    Active,
+    OnHold,
+    WrapUp,
+    Quarantined,
+}
+
+/// All index entries of one conversation.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct ConversationEntries {
+    kind: WorkKind,
+    site: SiteId,
+    gauge: Option<Gauge>,
+    wait_list: Option<WaitList>,
+    key: QueueSortKey,
+    entered_at: CellTime,
+    pinned: Option<RoutingConfigVersion>,
+    holder: Option<Holder>,
+    /// Additional agents who have a simultaneous offer.
+    other_holders: Vec<Holder>,
+    backlog_entry: Option<BacklogEntry>,
+}
+
+/// An agent who owns a conversation or has an offer for it.
+#[derive(Debug, PartialEq, Eq)]
+struct Holder {
+    agent: AgentId,
+    /// The capacity units in use, or `None` while the conversation is on hold.
+    units: Option<u32>,
+    offer: Option<OfferKey>,
+}
+
+impl Holder {
+    fn from_offer(offer: &Offer) -> Self {
+        Self {
+            agent: offer.agent.clone(),
+            units: Some(offer.units),
+            offer: Some(offer_key(offer.id)),
+        }
+    }
+
+    /// Returns the owner or first offered agent, and any other agents with a simultaneous offer.
+    fn all(phase: &Phase) -> (Option<Self>, Vec<Self>) {
+        if let Phase::Offered(offered) = phase {
+            let mut asked = offered.to.iter().map(Self::from_offer);
+            return (asked.next(), asked.collect());
+        }
+        let owner = phase.owner().map(|agent| Self {
+            agent: agent.clone(),
+            units: phase.capacity_users().next().map(|(_, units)| units),
+            offer: None,
+        });
+        (owner, Vec::new())
+    }
+}
+
+impl ConversationEntries {
+    /// Computes the index entries of a conversation.
+    pub(crate) fn from_conversation(state: &State, conversation: &Conversation) -> Self {
+        let wait_list = match &conversation.phase {
+            Phase::Queued(waiting) if conversation.quarantined.is_none() => {
+                Some(match (&waiting.prefer, waiting.exclusivity) {
+                    (Some(agent), Exclusivity::For { .. } | Exclusivity::PersonalQueue) => {
+                        WaitList::PersonalQueue(agent.clone())
+                    }
+                    _ if is_parked(state, conversation) => WaitList::Parked,
+                    _ => WaitList::Shared,
+                })
+            }
+            _ => None,
+        };
+        let (holder, other_holders) = Holder::all(&conversation.phase);
+        let closed = matches!(conversation.phase, Phase::Closed(_));
+        Self {
+            kind: WorkKind::from_conversation(state, conversation),
+            site: conversation.site.clone(),
+            gauge: gauge(conversation),
+            wait_list,
+            key: QueueSortKey::from_conversation(conversation),
+            entered_at: conversation.entered_at,
+            pinned: if closed {
+                None
+            } else {
+                Some(conversation.pinned)
+            },
+            holder,
+            other_holders,
+            backlog_entry: BacklogEntry::from_conversation(conversation),
+        }
+    }
+
+    fn holders(&self) -> impl Iterator<Item = &Holder> {
+        self.holder.iter().chain(&self.other_holders)
+    }
+}
+
+fn is_parked(state: &State, conversation: &Conversation) -> bool {
+    let plan = state.routing_config_at(conversation.class_config_version);
+    let by_config = plan
+        .and_then(|plan| plan.queues.get(&conversation.queue))
+        .is_some_and(|queue| queue.paused);
+    let record = state.queues.get(&conversation.queue);
+    by_config
+        || record
+            .is_some_and(|record| record.is_parked(QueueSortKey::from_conversation(conversation)))
+}
+
+fn gauge(conversation: &Conversation) -> Option<Gauge> {
+    if conversation.quarantined.is_some() && !conversation.phase.is_over() {
+        return Some(Gauge::Quarantined);
+    }
+    match conversation.phase {
+        Phase::Bot => Some(Gauge::WithBot),
+        Phase::Queued(_) => Some(Gauge::Waiting),
+        Phase::Offered(_) => Some(Gauge::Offered),
+        Phase::Active(_) => Some(Gauge::Active),
+        Phase::OnHold(_) => Some(Gauge::OnHold),
+        Phase::WrapUp(_) => Some(Gauge::WrapUp),
+        Phase::Closed(_) => None,
+    }
+}
+
+impl Gauges {
+    fn slot(&mut self, gauge: Gauge) -> &mut u64 {
+        match gauge {
+            Gauge::WithBot => &mut self.with_bot,
+            Gauge::Waiting => &mut self.waiting,
+            Gauge::Offered => &mut self.offered,
+            Gauge::Active => &mut self.active,
+            Gauge::OnHold => &mut self.on_hold,
+            Gauge::WrapUp => &mut self.wrap_up,
+            Gauge::Quarantined => &mut self.quarantined,
+        }
+    }
+
+    /// Returns the sum of two sets of gauges.
+    pub fn plus(&self, other: &Self) -> Self {
+        Self {
+            with_bot: self.with_bot + other.with_bot,
+            waiting: self.waiting + other.waiting,
+            offered: self.offered + other.offered,
+            active: self.active + other.active,
+            on_hold: self.on_hold + other.on_hold,
+            wrap_up: self.wrap_up + other.wrap_up,
+            quarantined: self.quarantined + other.quarantined,
+        }
+    }
+}
+
+impl State {
+    /// Updates the indexes after a conversation's record has changed.
+    pub(crate) fn reindex_conversation(
+        &mut self,
+        before: Option<ConversationEntries>,
+        after: Option<ConversationEntries>,
+    ) {
+        if before == after {
+            return;
+        }
+        let mut touched: Vec<&AgentId> = Vec::new();
+        if let Some(entries) = &before {
+            self.unindex_entries(entries);
+        }
+        if let Some(entries) = &after {
+            self.index_entries(entries);
+        }
+        for holder in before
+            .iter()
+            .chain(&after)
+            .flat_map(ConversationEntries::holders)
+        {
+            if holder.units.is_some() && !touched.contains(&&holder.agent) {
+                touched.push(&holder.agent);
+            }
+        }
+        for agent in touched {
+            self.reindex_agent(agent);
+        }
+    }
+
+    fn unindex_entries(&mut self, entries: &ConversationEntries) {
+        if let Some(queue) = self.indexes.queues.get_mut(&entries.kind.queue) {
+            if let (Some(gauge), Some(gauges)) =
+                (entries.gauge, queue.gauges.get_mut(&entries.site))
+            {
+                let slot = gauges.slot(gauge);
+                *slot = slot.saturating_sub(1);
+            }
+            if entries.wait_list.is_some() {
+                queue.waiting.remove(&entries.key);
+                if queue
+                    .entered
+                    .remove(&(entries.entered_at, entries.key.index))
+                {
+                    queue.entered_ms -= entries.entered_at.0;
+                }
+            }
+        }
+        if let Some(wait_list) = &entries.wait_list {
+            self.indexes
+                .by_class_config
+                .remove(&(entries.kind.config_version, entries.key.index));
+            match wait_list {
+                WaitList::Shared => {
+                    let class = self.class_for(&entries.kind);
+                    self.indexes
+                        .classes
+                        .leave(class, &entries.kind, &entries.key);
+                }
+                WaitList::PersonalQueue(agent) => self.leave_personal_queue(agent, &entries.key),
+                WaitList::Parked => {}
+            }
+        }
+        if let Some(version) = entries.pinned {
+            self.indexes.pinned.remove(&(version, entries.key.index));
+        }
+        if let Some(backlog_entry) = &entries.backlog_entry {
+            self.indexes.ended.remove(entries.key.index, backlog_entry);
+        }
+        for holder in entries.holders() {
+            if let Some(offer) = &holder.offer {
+                self.indexes.offers.remove(offer);
+            }
+            if let Some(index) = self.indexes.agents.get_mut(&holder.agent) {
+                index.conversations.remove(&entries.key.index);
+                if let Some(units) = holder.units {
+                    index.load.free(&entries.kind.channel, units);
+                }
+            }
+        }
+    }
+
+    fn index_entries(&mut self, entries: &ConversationEntries) {
+        if entries.gauge.is_some() || entries.wait_list.is_some() {
+            let queue = entry(&mut self.indexes.queues, &entries.kind.queue);
+            if let Some(gauge) = entries.gauge {
+                *entry(&mut queue.gauges, &entries.site).slot(gauge) += 1;
+            }
+            if entries.wait_list.is_some() {
+                queue.waiting.insert(entries.key);
+                if queue
+                    .entered
+                    .insert((entries.entered_at, entries.key.index))
+                {
+                    queue.entered_ms += entries.entered_at.0;
+                }
+            }
+        }
+        if let Some(wait_list) = &entries.wait_list {
+            self.indexes
+                .by_class_config
+                .insert((entries.kind.config_version, entries.key.index));
+            match wait_list {
+                WaitList::Shared => {
+                    let class = self.class_for(&entries.kind);
+                    self.indexes.classes.join(class, &entries.kind, entries.key);
+                }
+                WaitList::PersonalQueue(agent) => self.enter_personal_queue(agent, entries.key),
+                WaitList::Parked => {}
+            }
+        }
+        if let Some(version) = entries.pinned {
+            self.indexes.pinned.insert((version, entries.key.index));
+        }
+        if let Some(backlog_entry) = &entries.backlog_entry {
+            self.indexes.ended.insert(entries.key.index, backlog_entry);
+        }
+        for holder in entries.holders() {
+            if let Some(offer) = holder.offer {
+                self.indexes.offers.insert(offer, entries.key.index);
+            }
+            let index = entry(&mut self.indexes.agents, &holder.agent);
+            index.conversations.insert(entries.key.index);
+            if let Some(units) = holder.units {
+                index.load.take(&entries.kind.channel, units);
+            }
+        }
+    }
+
+    /// Adds a conversation to an agent's personal queue.
+    pub(crate) fn enter_personal_queue(&mut self, agent: &AgentId, key: QueueSortKey) {
+        let index = entry(&mut self.indexes.agents, agent);
+        index.personal_queue.insert(key);
+        self.indexes.personal_queues.insert(agent.clone());
+        self.indexes.dirty_personal_queues.insert(agent.clone());
+    }
+
+    /// Removes a conversation from an agent's personal queue.
+    pub(crate) fn leave_personal_queue(&mut self, agent: &AgentId, key: &QueueSortKey) {
+        if let Some(index) = self.indexes.agents.get_mut(agent) {
+            index.personal_queue.remove(key);
+            if index.personal_queue.is_empty() {
+                self.indexes.personal_queues.remove(agent);
+            }
+        }
+    }
+
+    /// Updates an agent's entries in all routing classes and indexes from their record and load.
+    pub(crate) fn reindex_agent(&mut self, name: &AgentId) {
+        let Some(agent) = self.agents.get(name).cloned() else {
+            self.unindex_agent(name);
+            return;
+        };
+        self.indexes
+            .classes
+            .set_short_on_time(name, &agent.no_time_queues);
+        let mut index = self.indexes.agents.remove(name).unwrap_or_default();
+        if index.class_generation != self.indexes.classes.generation() {
+            let classes = self.indexes.classes.iter();
+            let fit = classes.filter(|(_, class)| is_eligible(&agent, &class.key.requires));
+            index.eligible_classes = fit.map(|(id, _)| id).collect();
+            index.class_generation = self.indexes.classes.generation();
+        }
+        self.count_outsourced(&agent, &mut index);
+        self.refresh_agent_costs(&agent, &mut index);
+        let wanted = self.memberships_of(&agent, &index);
+        let classes = &mut self.indexes.classes;
+        for (class, free) in &index.class_memberships {
+            let stays = match (free, wanted.get(class)) {
+                (Some(free), Some(Some(now))) => free.has_same_position(now),
+                (None, Some(None)) => true,
+                _ => false,
+            };
+            if !stays {
+                classes.remove_agent(*class, name, free.as_ref());
+            }
+        }
+        for (class, free) in &wanted {
+            match (index.class_memberships.get(class), free) {
+                (Some(None), None) => {}
+                (Some(Some(before)), Some(now)) if before.has_same_position(now) => {
+                    classes.update_spare_capacity(*class, before, now);
+                }
+                _ => classes.add_agent(*class, name, free.clone()),
+            }
+        }
+        index.class_memberships = wanted;
+        self.update_staffing(&agent, &mut index.staffing_entry);
+        match self.is_absent_for_any(&index.reservations) {
+            true => self.indexes.absent_agents.insert(name.clone()),
+            false => self.indexes.absent_agents.remove(name),
+        };
+        if !index.personal_queue.is_empty() {
+            self.indexes.dirty_personal_queues.insert(name.clone());
+        }
+        self.indexes.agents.insert(name.clone(), index);
+    }
+
+    fn unindex_agent(&mut self, name: &AgentId) {
+        let mut index = self.indexes.agents.remove(name).unwrap_or_default();
+        self.remove_outsourced_usage(&mut index);
+        for (class, free) in std::mem::take(&mut index.class_memberships) {
+            self.indexes
+                .classes
+                .remove_agent(class, name, free.as_ref());
+        }
+        self.indexes
+            .staffing
+            .remove(&std::mem::take(&mut index.staffing_entry));
+        self.indexes.absent_agents.remove(name);
+        self.indexes.classes.set_short_on_time(name, &[]);
+        if index.is_idle() {
+            self.indexes.personal_queues.remove(name);
+            self.indexes.dirty_personal_queues.remove(name);
+        } else {
+            // A remote agent may have work here before this cell has a routing configuration that
+            // lists them.
+            self.indexes.agents.insert(name.clone(), index);
+        }
+    }
+
+    /// Computes the routing classes that a signed-in agent belongs to, and their availability in
+    /// each.
+    fn memberships_of(
+        &self,
+        agent: &Agent,
+        index: &AgentIndex,
+    ) -> BTreeMap<ClassId, Option<AvailableAgent>> {
+        let mut memberships_of = BTreeMap::new();
+        if agent.session.is_none() {
+            return memberships_of;
+        }
+        let is_outsourced = agent.profile.pool == Pool::Outsourcer;
+        let mut channels: Vec<(&ChannelId, u32)> = Vec::new();
+        for id in &index.eligible_classes {
+            let Some(class) = self.indexes.classes.get(*id) else {
+                continue;
+            };
+            let channel = &class.key.channel;
+            let spare = match channels.iter().find(|(name, _)| *name == channel) {
+                Some((_, spare)) => *spare,
+                None => {
+                    let spare = own_spare_capacity(self, agent, &index.load, channel);
+                    channels.push((channel, spare));
+                    spare
+                }
+            };
+            // An agent outside the allowed sites is never available for the class, but stays listed
+            // so that the exclusion can be explained.
+            let free = spare > 0 && class.key.residency.allows(&agent.profile.site);
+            let free = free.then(|| AvailableAgent {
+                key: AgentRank::new(&class.key, agent, &index.load),
+                spare_capacity: spare,
+                contract: is_outsourced.then(|| agent.profile.site.clone()),
+                costs: index.costs.clone(),
+            });
+            memberships_of.insert(*id, free);
+        }
+        memberships_of
+    }
+
+    /// Rebuilds all indexes from the stored state.
+    pub(crate) fn rebuild(&mut self) {
+        self.indexes = CellIndexes::default();
+        let agents: Vec<Arc<Agent>> = self.agents.values().cloned().collect();
+        for agent in &agents {
+            self.indexes
+                .agents
+                .insert(agent.name.clone(), AgentIndex::default());
+            if let Some(at) = agent.deadline {
+                self.indexes
+                    .agent_deadlines
+                    .insert((at, agent.name.clone()));
+            }
+        }
+        let conversations: Vec<Arc<Conversation>> = self.conversations().cloned().collect();
+        for conversation in &conversations {
+            if let Some(at) = conversation.deadline {
+                self.indexes.deadlines.insert((at, conversation.id.index));
+            }
+            let entries = ConversationEntries::from_conversation(self, conversation);
+            self.index_entries(&entries);
+        }
+        let customers: Vec<_> = self.customers.iter().map(|(at, _)| at.clone()).collect();
+        for at in customers {
+            self.schedule_customer_eviction(at);
+        }
+        self.rebuild_cross_cell_indexes();
+        for agent in &agents {
+            self.reindex_agent(&agent.name);
+        }
+        self.refresh_contracts();
+        let overridden = self
+            .queues
+            .values()
+            .filter(|record| record.parked_from != record.target_parked_from());
+        self.indexes.queues_to_park = overridden.map(|record| record.name.clone()).collect();
+    }
+}
+
+/// Returns the value for a key, inserting a default if it is missing. Clones the key only when
+/// inserting.
+fn entry<'a, K: Ord + Clone, V: Default>(map: &'a mut BTreeMap<K, V>, key: &K) -> &'a mut V {
+    if !map.contains_key(key) {
+        map.insert(key.clone(), V::default());
+    }
+    map.get_mut(key)
+        .expect("the key was just inserted if it was missing")
+}

@@ -1,0 +1,72 @@
+//! Interns a conversation's strings when it is loaded from a snapshot.
+//!
+//! Equal strings are replaced by shared ones and no values change, so a restored cell uses no more
+//! memory than one that never restarted. `decide::intake` shares the same strings for new
+//! conversations.
+
+use std::sync::Arc;
+
+use super::conversation::Conversation;
+use super::state::{CustomerRecordKey, State};
+use types::ids::AgentId;
+use types::routing_config::RoutingConfig;
+
+impl State {
+    /// Makes a loaded conversation share strings with the routing configuration, agent records and
+    /// customer record. All of these precede conversations in a snapshot.
+    pub(crate) fn intern_strings(&self, conversation: &mut Conversation) {
+        let at = CustomerRecordKey::new(&conversation.account, &conversation.customer);
+        if let Some(entry) = self.customers.get(&at) {
+            conversation.customer = entry.customer.clone();
+        }
+        if let Some(plan) = self
+            .routing_config_at(conversation.pinned)
+            .or_else(|| self.routing_config())
+        {
+            intern_from_config(conversation, plan);
+        }
+        let agent = |text: &Arc<str>| {
+            let name = AgentId::from_shared(text.clone());
+            let (interned, _) = self.agents.get_key_value(&name)?;
+            Some(interned.text().clone())
+        };
+        conversation.items.intern_strings(agent);
+    }
+}
+
+fn intern_from_config(conversation: &mut Conversation, plan: &RoutingConfig) {
+    if conversation.tenant == plan.tenant {
+        conversation.tenant = plan.tenant.clone();
+    }
+    if let Some((interned, _)) = plan.channel_accounts.get_key_value(&conversation.account) {
+        conversation.account = interned.clone();
+    }
+    if let Some((interned, _)) = plan.channels.get_key_value(&conversation.channel) {
+        conversation.channel = interned.clone();
+    }
+    if let Some((interned, _)) = plan.sites.get_key_value(&conversation.site) {
+        conversation.site = interned.clone();
+    }
+    if let Some(tag) = &mut conversation.language
+        && let Some((interned, _)) = plan.languages.get_key_value(tag)
+    {
+        *tag = interned.clone();
+    }
+    for attribute in conversation.attributes.iter_mut() {
+        if let Some((interned, _)) = plan.attributes.get_key_value(&attribute.name) {
+            attribute.name = interned.clone();
+        }
+    }
+    let Some((interned, queue)) = plan.queues.get_key_value(&conversation.queue) else {
+        return;
+    };
+    conversation.queue = interned.clone();
+    let texts = [&queue.texts.greeting, &queue.texts.no_agents];
+    let notice = |text: &Arc<str>| {
+        texts
+            .into_iter()
+            .find(|interned| *interned == text)
+            .cloned()
+    };
+    conversation.items.intern_strings(notice);
+}

@@ -1,0 +1,336 @@
+//! A naive reference implementation of the capacity, eligibility and ordering rules.
+//!
+//! It recomputes everything from the stored records and avoids the state machine's decision code,
+//! because a bug in shared code would go undetected. The invariants and the property test compare
+//! the state machine with it.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+
+use super::super::agent::{Agent, Shift};
+use super::super::command::{AgentStatus, LeaseState};
+use super::super::conversation::{Conversation, Exclusivity, Phase};
+use super::super::routing_classes::ClassKey;
+use super::super::state::State;
+use types::ids::{AgentId, CellTime, ChannelId, LogIndex, RoutingConfigVersion};
+use types::routing_config::{Priority, QueueConfig, Requirement, Residency, Strategy};
+
+/// The capacity that an agent has in use: the channel and units of each conversation.
+pub(crate) type AgentWorkload = Vec<(ChannelId, u32)>;
+
+/// Returns the capacity in use by every agent who has work.
+///
+/// Units are reserved at the offer, kept through wrap-up and freed on hold. Reservations for other
+/// cells count until they are released.
+pub(crate) fn work(state: &State) -> BTreeMap<AgentId, AgentWorkload> {
+    let mut all = BTreeMap::<AgentId, AgentWorkload>::new();
+    for conversation in state.conversations() {
+        let mut take = |agent: &AgentId, units: u32| {
+            let cell_for_agent = all.entry(agent.clone()).or_default();
+            cell_for_agent.push((conversation.channel.clone(), units));
+        };
+        match &conversation.phase {
+            Phase::Offered(offered) => {
+                for offer in &offered.to {
+                    take(&offer.agent, offer.units);
+                }
+            }
+            Phase::Active(active) => take(&active.agent, active.units),
+            Phase::WrapUp(wrap_up) => take(&wrap_up.agent, wrap_up.units),
+            Phase::Bot | Phase::Queued(_) | Phase::OnHold(_) | Phase::Closed(_) => {}
+        }
+    }
+    let slots = state.cross_cell.reservations.values();
+    for slot in slots.flat_map(|of_cell| of_cell.live.values()) {
+        let cell_for_agent = all.entry(slot.agent.clone()).or_default();
+        cell_for_agent.push((slot.channel.clone(), slot.units));
+    }
+    all
+}
+
+/// Returns the total number of units in use.
+pub(crate) fn units(work: &AgentWorkload) -> u64 {
+    work.iter().map(|(_, units)| u64::from(*units)).sum()
+}
+
+/// Returns true if an agent meets all requirements, such as each skill and language at or above the
+/// required level.
+///
+/// Custom conditions from the routing configuration use the state machine's evaluator, because
+/// there is no second implementation.
+pub(crate) fn meets_requirements(agent: &Agent, requires: &[Requirement]) -> bool {
+    let profile = &agent.profile;
+    for requirement in requires {
+        let has = match requirement {
+            Requirement::Skill(skill, need) => {
+                profile.skills.get(skill).map_or(0, |have| have.0) >= need.0.max(1)
+            }
+            Requirement::Language(language, need) => {
+                profile.languages.get(language).map_or(0, |have| have.0) >= need.0.max(1)
+            }
+            Requirement::Sites(sites) => sites.iter().any(|site| *site == profile.site),
+            Requirement::Tier(tier) => profile.tier <= *tier,
+            Requirement::Pools(pools) => pools.iter().any(|pool| *pool == profile.pool),
+            Requirement::Condition(condition) => condition.evaluate(&**profile),
+        };
+        if !has {
+            return false;
+        }
+    }
+    true
+}
+
+/// Returns the agent requirements for a conversation: those carried over from an earlier routing
+/// configuration, if any, or else those of its current overflow step.
+pub(crate) fn requires<'s>(
+    rules: Option<&'s QueueConfig>,
+    conversation: &'s Conversation,
+) -> &'s [Requirement] {
+    if let Some(let_in) = &conversation.carried_requirements {
+        return let_in;
+    }
+    let Some(rules) = rules else {
+        return &[];
+    };
+    let mut last = &rules.requires;
+    for step in rules
+        .overflow
+        .iter()
+        .take(conversation.overflow_steps.into())
+    {
+        last = &step.requires;
+    }
+    last
+}
+
+/// Returns true if an agent would accept new work, regardless of capacity.
+pub(crate) fn is_ready(agent: &Agent) -> bool {
+    let is_connected =
+        agent.session.is_some() && agent.lease == LeaseState::Alive && !agent.retired;
+    let leaves_next = matches!(agent.next_status, Some(AgentStatus::NotReady { .. }));
+    let ready = agent.status == AgentStatus::Ready && !leaves_next;
+    let ramps = agent.ramp.is_some_and(|until| until.0 != 0);
+    is_connected && ready && agent.shift == Shift::On && !ramps
+}
+
+/// Returns true if an agent is available on a channel: ready, with a live lease and free capacity,
+/// and not in backoff. Per-conversation exclusions are ignored.
+pub(crate) fn is_available(
+    state: &State,
+    agent: &Agent,
+    work: &AgentWorkload,
+    channel: &ChannelId,
+) -> bool {
+    // A backoff lasts until a tick clears it.
+    let pauses = agent
+        .backoffs
+        .iter()
+        .any(|pause| pause.channel == *channel && (pause.not_responding || pause.until.0 != 0));
+    // This uses the indexed count of outsourced work, which `indexes_consistent` checks against the
+    // records.
+    let within_contract = !state.is_contract_full(agent);
+    is_ready(agent) && !pauses && within_contract && has_capacity(state, agent, work, channel)
+}
+
+/// Returns how many more conversations on a channel an agent could take, up to 64.
+pub(crate) fn remaining_capacity(
+    state: &State,
+    agent: &Agent,
+    work: &AgentWorkload,
+    channel: &ChannelId,
+) -> usize {
+    let (mut held, cost) = (work.clone(), state.channel(channel).cost);
+    while held.len() < work.len() + 64 && is_available(state, agent, &held, channel) {
+        held.push((channel.clone(), cost));
+    }
+    held.len() - work.len()
+}
+
+/// Returns true if the conversation is expected to end within the agent's shift.
+pub(crate) fn fits_in_shift(agent: &Agent, conversation: &Conversation) -> bool {
+    !agent.no_time_queues.contains(&conversation.queue)
+}
+
+/// Returns true if an agent has capacity for one more conversation on a channel.
+fn has_capacity(state: &State, agent: &Agent, work: &AgentWorkload, channel: &ChannelId) -> bool {
+    let plan = state.channel(channel);
+    let exclusive = |name: &ChannelId| {
+        let known = state
+            .routing_config()
+            .and_then(|floor| floor.channels.get(name));
+        known.is_some_and(|channel| channel.exclusive)
+    };
+    let alone = if plan.exclusive {
+        work.is_empty()
+    } else {
+        !work.iter().any(|(name, _)| exclusive(name))
+    };
+    let count_for_channel = work.iter().filter(|(name, _)| name == channel).count() as u64;
+    let limits = [
+        plan.count_max,
+        agent.profile.count_max.get(channel).copied(),
+    ];
+    let within = limits
+        .into_iter()
+        .flatten()
+        .all(|limit| count_for_channel < u64::from(limit));
+    let fits = units(work) + u64::from(plan.cost) <= u64::from(agent.profile.capacity);
+    fits && within && alone
+}
+
+/// Returns the rules of the conversation's queue in a routing configuration version, or the queue's
+/// last rules if that version omits it.
+pub(crate) fn rules<'s>(
+    state: &'s State,
+    version: RoutingConfigVersion,
+    conversation: &Conversation,
+) -> Option<&'s QueueConfig> {
+    let known = state.routing_config_at(version);
+    let known = known.and_then(|plan| plan.queues.get(&conversation.queue));
+    let last = state.queues.get(&conversation.queue);
+    known.or(last.map(|record| &*record.config))
+}
+
+/// Returns true if a routing configuration version pauses the conversation's queue.
+pub(crate) fn is_paused_by_config(
+    state: &State,
+    version: RoutingConfigVersion,
+    conversation: &Conversation,
+) -> bool {
+    let plan = state.routing_config_at(version);
+    let queue = plan.and_then(|plan| plan.queues.get(&conversation.queue));
+    queue.is_some_and(|queue| queue.paused)
+}
+
+/// Returns true if a supervisor has paused the conversation's queue.
+pub(crate) fn is_paused_by_supervisor(state: &State, conversation: &Conversation) -> bool {
+    let queue = state.queues.get(&conversation.queue);
+    let steered = queue.and_then(|queue| queue.supervisor_override.as_ref());
+    steered.is_some_and(|steered| steered.paused)
+}
+
+/// Returns true if the conversation is suspended from matching, according to its queue's record.
+pub(crate) fn is_suspended(state: &State, conversation: &Conversation) -> bool {
+    let queue = state.queues.get(&conversation.queue);
+    queue
+        .and_then(|queue| queue.parked_from)
+        .is_some_and(|from| {
+            let from = (priority(from.priority), i128::from(from.rank), from.index);
+            queue_position(conversation) >= from
+        })
+}
+
+/// Returns the sort key of a conversation's queue position: priority, boosted arrival time and log
+/// index.
+pub(crate) fn queue_position(conversation: &Conversation) -> (u8, i128, LogIndex) {
+    let aged_from = i128::from(conversation.first_queued_at.0);
+    let boost_ms = i128::from(conversation.boost_ms);
+    let rank = aged_from - boost_ms;
+    (priority(conversation.priority), rank, conversation.id.index)
+}
+
+fn priority(priority: Priority) -> u8 {
+    match priority {
+        Priority::Emergency => 0,
+        Priority::Normal => 1,
+        Priority::Background => 2,
+    }
+}
+
+/// Returns the agent that a queued conversation waits for exclusively, if any.
+pub(crate) fn exclusive_agent(conversation: &Conversation) -> Option<&AgentId> {
+    match &conversation.phase {
+        Phase::Queued(waiting) if waiting.exclusivity != Exclusivity::No => waiting.prefer.as_ref(),
+        _ => None,
+    }
+}
+
+/// Returns a conversation's residency restriction in a routing configuration version. If that
+/// version omits the channel account, the restriction saved at its adoption applies.
+pub(crate) fn residency<'s>(
+    state: &'s State,
+    version: RoutingConfigVersion,
+    found: &Conversation,
+) -> Option<&'s Residency> {
+    let plan = state.routing_config_at(version);
+    let account = plan.and_then(|plan| plan.channel_accounts.get(&found.account));
+    let noted = state.meta.retained_residency.get(&version);
+    let noted = noted.and_then(|noted| noted.get(&found.account));
+    account.map(|account| &account.residency).or(noted)
+}
+
+/// Returns true if a routing configuration version allows the agent's site to serve the
+/// conversation.
+pub(crate) fn satisfies_residency(
+    state: &State,
+    version: RoutingConfigVersion,
+    (agent, found): (&Agent, &Conversation),
+) -> bool {
+    residency(state, version, found).is_none_or(|bound| {
+        let mut sites = bound.sites();
+        bound.is_anywhere() || sites.any(|site| *site == agent.profile.site)
+    })
+}
+
+/// Returns true if the conversation is queued and not quarantined.
+pub(crate) fn is_queued(conversation: &Conversation) -> bool {
+    matches!(conversation.phase, Phase::Queued(_)) && conversation.quarantined.is_none()
+}
+
+/// Orders two available agents by which one gets the first offer in a routing class.
+pub(crate) fn compare_agents(
+    class: &ClassKey,
+    (one, of_one): (&Agent, &AgentWorkload),
+    (other, of_other): (&Agent, &AgentWorkload),
+) -> Ordering {
+    // An agent with zero capacity counts as fully loaded.
+    let share = |agent: &Agent, work: &AgentWorkload| match agent.profile.capacity {
+        0 => (1, 1),
+        capacity => (u128::from(units(work)), u128::from(capacity)),
+    };
+    let idle = |agent: &Agent| -> (CellTime, AgentId) { (agent.idle_since, agent.name.clone()) };
+    let level = |agent: &Agent| -> i128 {
+        let mut sum = 0;
+        for requirement in &class.compares {
+            let have = match requirement {
+                Requirement::Skill(skill, _) => agent.profile.skills.get(skill),
+                Requirement::Language(language, _) => agent.profile.languages.get(language),
+                _ => None,
+            };
+            sum += i128::from(have.map_or(0, |level| level.0));
+        }
+        sum
+    };
+    let by_strategy = match class.strategy {
+        Strategy::LongestIdle => Ordering::Equal,
+        Strategy::RoundRobin => one.last_offer_index.cmp(&other.last_offer_index),
+        Strategy::BestSkill => level(other).cmp(&level(one)),
+        Strategy::TierOrder => one.profile.tier.cmp(&other.profile.tier),
+        Strategy::Weighted => {
+            let weigh = |agent: &Agent, work: &AgentWorkload| -> i128 {
+                let (used, all) = share(agent, work);
+                let permille = i128::try_from(used * 1_000 / all).unwrap_or(0);
+                let weights = &class.weights;
+                i128::from(agent.idle_since.0)
+                    + i128::from(weights.load_ms) * permille / 1_000
+                    + i128::from(weights.tier_ms) * i128::from(agent.profile.tier.max(1) - 1)
+                    - i128::from(weights.skill_ms) * level(agent)
+            };
+            weigh(one, of_one).cmp(&weigh(other, of_other))
+        }
+        Strategy::LeastLoad => {
+            let (used, all) = share(one, of_one);
+            let (other_used, other_all) = share(other, of_other);
+            (used * other_all).cmp(&(other_used * all))
+        }
+    };
+    let by_work = match class.strategy {
+        Strategy::LeastLoad | Strategy::RoundRobin | Strategy::Weighted => Ordering::Equal,
+        Strategy::LongestIdle | Strategy::BestSkill | Strategy::TierOrder => {
+            of_one.len().cmp(&of_other.len())
+        }
+    };
+    by_strategy
+        .then(by_work)
+        .then_with(|| idle(one).cmp(&idle(other)))
+}

@@ -1,0 +1,88 @@
+//! The names of a cell's invariants, as reported by verification and simulation.
+//!
+//! Names are stable. Each invariant is implemented in its own file.
+
+use std::fmt;
+
+/// An invariant that is true in every cell at every log index.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum InvariantKind {
+    /// At most one agent owns a conversation in each owner epoch.
+    OneOwnerPerEpoch,
+    /// A conversation's owner epoch never decreases.
+    EpochsMonotonic,
+    /// An open offer carries the current owner epoch and targets an agent with a live session.
+    OffersMatchEpoch,
+    /// No entry that reserves capacity units takes an agent over their capacity.
+    WithinCapacity,
+    /// Outsourced agents get no more work than their contract allows.
+    WithinContractLimit,
+    /// A conversation is in exactly one state and at most one queue, and is counted once.
+    OneState,
+    /// No eligible agent is available while a conversation could be offered to them, unless
+    /// matching is still in progress.
+    WorkConserving,
+    /// Matching that spans several entries terminates within a bounded number of them.
+    MatchingTerminates,
+    /// A conversation's queue position never moves back.
+    QueuePositionKept,
+    /// A newer conversation can overtake an older one only by the difference between their boosts.
+    OvertakesBounded,
+    /// A transcript has no gaps, is append-only, and matches its counters.
+    TranscriptsGapless,
+    /// A request ID is processed once, and idempotency tables are bounded.
+    RequestsIdempotent,
+    /// Every deadline either fires exactly once, when it is due, or is canceled by an event.
+    DeadlinesFireOnce,
+    /// Cell time never decreases.
+    TimeMonotonic,
+    /// Derived indexes match the stored records.
+    IndexesConsistent,
+    /// A queue that a supervisor has paused makes no offers.
+    PausedOffersNothing,
+    /// An agent who declines a conversation is excluded from it for a limited time.
+    DeclinesRespected,
+    /// A conversation is only offered to agents at sites that its residency restriction allows.
+    ResidencyRespected,
+    /// A sealed conversation never changes, and is removed from the state only after it has been
+    /// archived.
+    SealedImmutable,
+    /// A server-side outage never counts against a customer or an agent.
+    NoOutagePenalty,
+    /// Every list in a record or in the cell stays within its size limit.
+    MemoryBounded,
+    /// A remote agent's capacity is used exactly while the request for it is held, and a released
+    /// reservation uses none.
+    RemoteRequestsConsistent,
+}
+
+impl fmt::Display for InvariantKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::OneOwnerPerEpoch => "one owner per owner epoch",
+            Self::EpochsMonotonic => "owner epochs never decrease",
+            Self::OffersMatchEpoch => "an open offer carries the current owner epoch",
+            Self::WithinCapacity => "agents never exceed their capacity",
+            Self::WithinContractLimit => "outsourced agents stay within their contract limit",
+            Self::OneState => "a conversation is in exactly one state and queue",
+            Self::WorkConserving => "no eligible agent is idle while work is waiting",
+            Self::MatchingTerminates => "matching terminates in a bounded number of steps",
+            Self::QueuePositionKept => "queue positions never move back",
+            Self::OvertakesBounded => "overtaking is bounded by the boost",
+            Self::TranscriptsGapless => "transcripts have no gaps",
+            Self::RequestsIdempotent => "a request id is answered once",
+            Self::DeadlinesFireOnce => "every deadline fires once",
+            Self::TimeMonotonic => "cell time never decreases",
+            Self::IndexesConsistent => "indexes match the records",
+            Self::PausedOffersNothing => "a paused queue makes no offers",
+            Self::DeclinesRespected => "an agent who declined is temporarily excluded",
+            Self::ResidencyRespected => "offers respect residency restrictions",
+            Self::SealedImmutable => {
+                "a sealed conversation is immutable and removed only after archiving"
+            }
+            Self::NoOutagePenalty => "outages never count against customers or agents",
+            Self::MemoryBounded => "memory is bounded",
+            Self::RemoteRequestsConsistent => "every remote agent request is released",
+        })
+    }
+}

@@ -1,0 +1,220 @@
+//! Computes all timers of a conversation from its record.
+//!
+//! The state machine's deadline index holds only the earliest timer. This module computes all of
+//! them, independently of that index. `deadlines_fire_once` checks that they fire.
+
+use super::leader_history::LeaderHistory;
+use super::reference;
+use crate::agent::Agent;
+use crate::command::LeaseState;
+use crate::conversation::{Active, Conversation, Exclusivity, Phase};
+use crate::deadlines::Timer;
+use crate::idempotency::IDEMPOTENCY_TTL_MS;
+use crate::state::State;
+use types::ids::CellTime;
+use types::routing_config::{OnAgentLost, QueueTimers, WrapUpMode};
+
+/// A running timer, with its start time and due time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct ArmedTimer {
+    pub(super) timer: Timer,
+    pub(super) since: CellTime,
+    pub(super) due: CellTime,
+}
+
+impl ArmedTimer {
+    /// Returns true if both timers have the same kind and start time.
+    pub(super) fn is_same_timer(&self, other: &Self) -> bool {
+        self.timer == other.timer && self.since == other.since
+    }
+}
+
+/// Collects the timers of one conversation.
+struct TimerCollector<'l> {
+    leaders: &'l LeaderHistory,
+    all: Vec<ArmedTimer>,
+}
+
+impl TimerCollector<'_> {
+    /// Adds a timer that leader changes extend.
+    fn add_extendable(&mut self, timer: Timer, since: CellTime, period_ms: u64) {
+        let due = self.leaders.due_at(since, period_ms);
+        self.all.push(ArmedTimer { timer, since, due });
+    }
+
+    fn add_fixed(&mut self, timer: Timer, since: CellTime, period_ms: u64) {
+        let due = since.plus_ms(period_ms);
+        self.all.push(ArmedTimer { timer, since, due });
+    }
+}
+
+/// Returns all running timers of a conversation.
+pub(super) fn armed(
+    state: &State,
+    leaders: &LeaderHistory,
+    found: &Conversation,
+) -> Vec<ArmedTimer> {
+    let all = Vec::new();
+    let mut timers = TimerCollector { leaders, all };
+    if found.quarantined.is_some() {
+        return timers.all;
+    }
+    if let Phase::Closed(closed) = &found.phase {
+        if closed.sealed.is_none() {
+            let since = closed.at.max(last_request_time(state, found));
+            timers.add_fixed(Timer::Seal, since, IDEMPOTENCY_TTL_MS);
+        }
+        return timers.all;
+    }
+    let Some(rules) = reference::rules(state, found.pinned, found) else {
+        return timers.all;
+    };
+    match &found.phase {
+        Phase::Bot | Phase::Closed(_) => {}
+        Phase::Queued(waiting) => {
+            if let Exclusivity::For { since, ms } = waiting.exclusivity {
+                timers.add_extendable(Timer::PreferenceEnds, since, ms);
+            }
+            let passes = found.skipped_agents.iter();
+            passes.for_each(|passed| timers.add_fixed(Timer::SkipEnds, passed.until, 0));
+            let classed = reference::rules(state, found.class_config_version, found);
+            let next =
+                classed.and_then(|rules| rules.overflow.get(usize::from(found.overflow_steps)));
+            if let (Some(next), Exclusivity::No) = (next, waiting.exclusivity) {
+                let at = found.entered_at.plus_ms(next.after_ms);
+                timers.add_fixed(Timer::Overflow, at, 0);
+            }
+        }
+        Phase::Offered(offer) => {
+            timers.add_extendable(Timer::OfferExpiry, offer.made_at, offer.period_ms);
+        }
+        Phase::Active(active) => {
+            let is_remote = state.remote_agent_of(found).is_some();
+            let owner = state.agents.get(&active.agent).filter(|_| !is_remote);
+            add_active_timers(
+                owner.map(|owner| &**owner),
+                &rules.timers,
+                active,
+                &mut timers,
+            );
+        }
+        Phase::OnHold(hold) => {
+            timers.add_fixed(Timer::HoldTimeout, hold.since, rules.timers.hold_close_ms);
+            let should_requeue_when_agent_lost = rules.on_agent_lost == OnAgentLost::Requeue
+                && found.is_held_awaiting_reply()
+                && state.remote_agent_of(found).is_none();
+            let holder = state
+                .agents
+                .get(&hold.agent)
+                .filter(|_| should_requeue_when_agent_lost);
+            add_lost_timer(holder.map(|holder| &**holder), &rules.timers, &mut timers);
+        }
+        Phase::WrapUp(wrap_up) if wrap_up.mode != WrapUpMode::Mandatory => {
+            timers.add_fixed(Timer::WrapUpTimeout, wrap_up.since, wrap_up.limit_ms);
+        }
+        Phase::WrapUp(_) => {}
+    }
+    if let Some((since, period_ms)) = disconnection(state, found) {
+        timers.add_extendable(Timer::AbandonTimeout, since, period_ms);
+    }
+    timers.all
+}
+
+/// Returns the time of the newest idempotency record that a retry could still need.
+fn last_request_time(state: &State, found: &Conversation) -> CellTime {
+    let customer = state.customer(&found.account, &found.customer);
+    let last = customer.filter(|customer| customer.last == Some(found.id));
+    let opens = last.map_or(&[][..], |customer| &customer.requests);
+    let rows = found.requests.iter().chain(opens);
+    rows.map(|row| row.at).max().unwrap_or_default()
+}
+
+fn add_active_timers(
+    owner: Option<&Agent>,
+    periods: &QueueTimers,
+    active: &Active,
+    timers: &mut TimerCollector<'_>,
+) {
+    if !active.replied {
+        // Time spent before the last hold counts, unless a leader change has fully restarted the
+        // timeouts since.
+        let spent_ms = match timers.leaders.full_since > active.since {
+            true => 0,
+            false => active.first_reply_spent_ms,
+        };
+        let left = |period_ms: u64| period_ms.saturating_sub(spent_ms);
+        let (warn, reclaim) = (periods.first_reply_warn_ms, periods.first_reply_reclaim_ms);
+        timers.add_extendable(Timer::FirstReplyReclaim, active.since, left(reclaim));
+        if !active.first_reply_warned {
+            timers.add_extendable(Timer::FirstReplyWarn, active.since, left(warn));
+        }
+    }
+    if let Some(since) = active.awaiting_customer {
+        timers.add_extendable(Timer::SilenceHold, since, periods.customer_idle_hold_ms);
+        if !active.silence_warned {
+            timers.add_extendable(Timer::SilenceWarn, since, periods.customer_idle_warning_ms);
+        }
+    }
+    add_lost_timer(owner.filter(|_| !active.lost_handled), periods, timers);
+}
+
+/// Adds the queue's lost-agent timer if the agent is lost.
+fn add_lost_timer(agent: Option<&Agent>, periods: &QueueTimers, timers: &mut TimerCollector<'_>) {
+    if let Some(lost) = agent.filter(|agent| agent.lease == LeaseState::Lost) {
+        timers.add_extendable(Timer::OwnerLost, lost.silent_since, periods.agent_lost_ms);
+    }
+}
+
+/// Returns the start and length in milliseconds of a waiting customer's abandon timeout, if it is
+/// running.
+pub(super) fn disconnection(state: &State, found: &Conversation) -> Option<(CellTime, u64)> {
+    if !matches!(
+        found.phase,
+        Phase::Bot | Phase::Queued(_) | Phase::Offered(_)
+    ) {
+        return None;
+    }
+    abandon_timeout_in_any_phase(state, found)
+}
+
+/// Returns the start and length in milliseconds of the abandon timeout, regardless of the
+/// conversation's phase.
+pub(super) fn abandon_timeout_in_any_phase(
+    state: &State,
+    found: &Conversation,
+) -> Option<(CellTime, u64)> {
+    let plan = state.routing_config_at(found.pinned);
+    let pinned = plan.and_then(|plan| plan.channels.get(&found.channel));
+    let channel = pinned.unwrap_or_else(|| state.channel(&found.channel));
+    let (at, period_ms) = match found.disconnect {
+        Some(disconnection) if disconnection.our_fault => {
+            (disconnection.at, channel.abandon_timeout_outage_ms)
+        }
+        Some(disconnection) => (disconnection.at, channel.abandon_timeout_ms),
+        None if found.attached_once => return None,
+        None => (found.customer_acted_at(), channel.abandon_timeout_outage_ms),
+    };
+    Some((at.max(found.returned_at), period_ms))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::fixtures::*;
+    use super::*;
+    use crate::deadlines::first_due;
+
+    #[test]
+    fn earliest_timer_matches_state_machine_deadline() {
+        let (mut floor, ann, bob) = cell_with_busy_agent();
+        floor.disconnect_customer(bob, false);
+        let state = floor.state();
+        let leaders = LeaderHistory::from_state(state);
+        for id in [ann, bob] {
+            let found = floor.conversation(id);
+            let all = armed(state, &leaders, found);
+            let first = all.iter().map(|armed| (armed.due, armed.timer)).min();
+            assert!(first.is_some());
+            assert_eq!(first, first_due(state, found));
+        }
+    }
+}

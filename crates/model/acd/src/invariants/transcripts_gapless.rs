@@ -1,0 +1,138 @@
+//! Invariant: a transcript has no gaps, is append-only, and matches its counters.
+
+use super::InvariantKind;
+use super::framework::{AppliedEntry, CheckResult, FullState, Invariant, violated};
+use super::shadow::ShadowState;
+use crate::conversation::{Conversation, ITEMS_MAX, ITEMS_RESERVE};
+use crate::transcript::Item;
+use types::ids::ConversationId;
+
+#[derive(Default)]
+pub(super) struct TranscriptsGapless;
+
+impl Invariant for TranscriptsGapless {
+    fn check_state(&self, whole: &FullState<'_>) -> CheckResult {
+        whole.state.conversations().try_for_each(|found| {
+            if is_consistent(found) {
+                return Ok(());
+            }
+            fail(found.id)
+        })
+    }
+
+    fn check_transition(&self, before: &FullState<'_>, after: &FullState<'_>) -> CheckResult {
+        before.state.conversations().try_for_each(|old| {
+            let new = after.state.conversation(old.id);
+            match new.is_none_or(|new| new.items.starts_with(&old.items)) {
+                true => Ok(()),
+                false => fail(old.id),
+            }
+        })
+    }
+
+    fn on_conversation_touched(
+        &mut self,
+        known: &ShadowState,
+        _: &AppliedEntry<'_>,
+        is: &Conversation,
+    ) -> CheckResult {
+        let Some(was) = known.tracked(is.id.index) else {
+            return Ok(());
+        };
+        let mut new_items = is.items.after(was.items).zip(was.items as u64 + 1..);
+        let gapless = new_items.all(|(item, n)| item.sequence.0 == n);
+        match is.items.len() >= was.items && gapless {
+            true => Ok(()),
+            false => fail(is.id),
+        }
+    }
+}
+
+fn fail(id: ConversationId) -> CheckResult {
+    let what = format!(
+        "the transcript of conversation {id} has a gap, lost items or does not match its counters"
+    );
+    violated(InvariantKind::TranscriptsGapless, id, what)
+}
+
+fn is_consistent(conversation: &Conversation) -> bool {
+    let items: Vec<Item> = conversation.items.iter().collect();
+    let gapless = items
+        .iter()
+        .zip(1_u64..)
+        .all(|(item, n)| item.sequence.0 == n);
+    let remarks = &conversation.remarks;
+    let numbered = remarks
+        .iter()
+        .zip(1_u64..)
+        .all(|(remark, n)| remark.number == n);
+    let messages = items.iter().filter_map(|item| item.message());
+    let (count, bytes) = messages.fold((0, 0), |(n, bytes), message| {
+        (n + 1, bytes + message.body.bytes.len() as u64)
+    });
+    let noted: u64 = remarks
+        .iter()
+        .map(|remark| remark.body.bytes.len() as u64)
+        .sum();
+    let tags = items
+        .iter()
+        .map(|item| item.message().map_or(0, |message| message.id.tag()));
+    let counts = conversation.messages == count && conversation.message_bytes == bytes + noted;
+    let bounded = conversation.entries() <= ITEMS_MAX + ITEMS_RESERVE + 2;
+    let tagged = tags.eq(conversation.items.tags().iter().copied());
+    gapless && numbered && counts && tagged && bounded
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::fixtures::*;
+    use super::*;
+
+    #[test]
+    fn allows_appending_to_transcript() {
+        let (mut floor, ann, _) = cell_with_busy_agent();
+        let before = floor.state().clone();
+        floor.agent_sends(ann, "hello");
+        let mut fixture = EntryFixture::no_op(&floor);
+        fixture.before = before;
+        fixture.touch(ann);
+        assert_eq!(fixture.check_with(TranscriptsGapless), Ok(()));
+        assert_eq!(check_state(&TranscriptsGapless, &fixture.after), Ok(()));
+        assert_eq!(
+            check_transition(&TranscriptsGapless, &fixture.before, &fixture.after),
+            Ok(())
+        );
+    }
+
+    #[test]
+    fn detects_lost_or_out_of_sequence_items() {
+        let (floor, ann, _) = cell_with_busy_agent();
+        let mut fixture = EntryFixture::no_op(&floor);
+        fixture.touch(ann);
+        let found = fixture.after(ann);
+        found.items = found.items.iter().take(found.items.len() - 1).collect();
+        assert_eq!(fixture.violated_rule(), InvariantKind::TranscriptsGapless);
+        let found = check_transition(&TranscriptsGapless, &fixture.before, &fixture.after);
+        assert_eq!(rule_of(found), Some(InvariantKind::TranscriptsGapless));
+        let mut fixture = EntryFixture::no_op(&floor);
+        fixture.touch(ann);
+        let last = fixture.after(ann).items.last().unwrap();
+        fixture.after(ann).items.push(&last);
+        assert_eq!(fixture.violated_rule(), InvariantKind::TranscriptsGapless);
+        assert_eq!(
+            violated_rule(&fixture.after),
+            InvariantKind::TranscriptsGapless
+        );
+    }
+
+    #[test]
+    fn detects_counters_that_differ_from_items() {
+        let (floor, ann, _) = cell_with_busy_agent();
+        let mut state = floor.state().clone();
+        conversation_mut(&mut state, ann).messages += 1;
+        assert_eq!(violated_rule(&state), InvariantKind::TranscriptsGapless);
+        let mut state = floor.state().clone();
+        conversation_mut(&mut state, ann).message_bytes += 1;
+        assert_eq!(violated_rule(&state), InvariantKind::TranscriptsGapless);
+    }
+}

@@ -1,0 +1,171 @@
+//! Invariant: no entry that gives work to outsourced agents takes their site over its contract
+//! limit. Agents keep work that exceeds the limit only because the contract or their pool changed.
+
+use std::collections::BTreeMap;
+
+use super::InvariantKind;
+use super::framework::{
+    AppliedEntry, CheckResult, Invariant, TouchedRecords, ViolationSubject, violated,
+};
+use super::shadow::ShadowState;
+use crate::event::Event;
+use crate::state::State;
+use types::ids::{AgentId, SiteId};
+use types::routing_config::Pool;
+
+#[derive(Default)]
+pub(super) struct WithinContractLimit {
+    /// The number of conversations that each site's outsourced agents had before the current entry
+    /// gave them more.
+    count_before: BTreeMap<SiteId, usize>,
+}
+
+impl Invariant for WithinContractLimit {
+    fn on_entry_start(&mut self, _: &ShadowState, _: &AppliedEntry<'_>) -> CheckResult {
+        self.count_before.clear();
+        Ok(())
+    }
+
+    fn on_event(
+        &mut self,
+        known: &ShadowState,
+        at: &AppliedEntry<'_>,
+        event: &Event,
+    ) -> CheckResult {
+        match event {
+            Event::ReservationAnswered {
+                reservation: Some(slot),
+                ..
+            } => self.record_count(known, at.state, &slot.agent),
+            Event::PhaseChanged {
+                conversation,
+                phase,
+                ..
+            } => {
+                let found = at.state.conversation(*conversation);
+                // Remote agents are subject to their own cell's routing configuration.
+                let is_in_test_trace =
+                    found.is_some_and(|found| at.state.remote_agent_of(found).is_none());
+                let taken = phase.capacity_users().filter(|_| is_in_test_trace);
+                taken.for_each(|(agent, _)| self.record_count(known, at.state, agent));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn on_entry_end(
+        &mut self,
+        known: &ShadowState,
+        at: &AppliedEntry<'_>,
+        _: &TouchedRecords<'_>,
+    ) -> CheckResult {
+        self.count_before
+            .iter()
+            .try_for_each(|(site, count_before)| {
+                let has = count_outsourced(known, at.state, site);
+                match allowed(at.state, site) {
+                    Some(allowed) if has > *count_before && has > allowed => {
+                        let what = format!(
+                            "outsourced agents at {site} have {has} conversations, but their \
+                         contract allows {allowed}"
+                        );
+                        violated(
+                            InvariantKind::WithinContractLimit,
+                            ViolationSubject::Cell,
+                            what,
+                        )
+                    }
+                    _ => Ok(()),
+                }
+            })
+    }
+}
+
+impl WithinContractLimit {
+    /// Records how many conversations counted against this agent's contract before the event.
+    fn record_count(&mut self, known: &ShadowState, state: &State, name: &AgentId) {
+        let Some(agent) = state.agents.get(name) else {
+            return;
+        };
+        let site = &agent.profile.site;
+        let is_limited = agent.profile.pool == Pool::Outsourcer && allowed(state, site).is_some();
+        if is_limited && !self.count_before.contains_key(site) {
+            let count_before = count_outsourced(known, state, site);
+            self.count_before.insert(site.clone(), count_before);
+        }
+    }
+}
+
+/// Returns the number of concurrent conversations that a site's outsourcer contract allows, or
+/// `None` if there is no limit.
+fn allowed(state: &State, site: &SiteId) -> Option<usize> {
+    let allowed = state.routing_config()?.sites.get(site)?.outsourced_max?;
+    Some(allowed as usize)
+}
+
+/// Counts the conversations of a site's outsourced agents from the records.
+fn count_outsourced(known: &ShadowState, state: &State, site: &SiteId) -> usize {
+    let agents = state.agents.values().filter(|agent| {
+        let profile = &agent.profile;
+        profile.pool == Pool::Outsourcer && profile.site == *site
+    });
+    agents
+        .map(|agent| known.capacity_in_use(&agent.name).len())
+        .sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::super::fixtures::*;
+    use super::*;
+    use crate::command::Command;
+    use crate::tests::support::*;
+
+    /// Builds an entry in which Ana has one conversation and Ben is offered another, under a
+    /// contract limit of `allowed`.
+    fn offer_second_conversation(allowed: u32) -> EntryFixture {
+        let mut floor = TestAcd::with(|plan| {
+            for name in ["ana", "ben"] {
+                let profile = plan.agents.get_mut(&agent(name)).unwrap();
+                profile.pool = Pool::Outsourcer;
+                profile.capacity = 25;
+            }
+        });
+        floor.log_in("ana");
+        floor.open_and_accept("ann");
+        floor.log_in("ben");
+        let open = floor.open_command("bob");
+        let mut fixture = EntryFixture::apply(&mut floor, Command::Open(open));
+        let active_version = fixture.after.meta.config_version;
+        let plan = fixture
+            .after
+            .routing_configs
+            .get_mut(&active_version)
+            .unwrap();
+        let fra = Arc::make_mut(plan).sites.get_mut(&site("fra")).unwrap();
+        fra.outsourced_max = Some(allowed);
+        fixture
+    }
+
+    #[test]
+    fn detects_work_over_contract_limit() {
+        let within = offer_second_conversation(2).check_with(WithinContractLimit::default());
+        assert_eq!(within, Ok(()));
+        let beyond = offer_second_conversation(1).check_with(WithinContractLimit::default());
+        assert_eq!(rule_of(beyond), Some(InvariantKind::WithinContractLimit));
+    }
+
+    #[test]
+    fn allows_existing_work_after_contract_limit_is_lowered() {
+        let mut fixture = offer_second_conversation(1);
+        fixture.before = fixture.after.clone();
+        // Nothing changes: Ben's offer already existed.
+        fixture
+            .events
+            .retain(|event| matches!(event, Event::PhaseChanged { .. }));
+        assert_eq!(fixture.check_with(WithinContractLimit::default()), Ok(()));
+    }
+}

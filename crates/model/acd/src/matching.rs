@@ -1,0 +1,500 @@
+//! Matching: chooses the next conversation to offer and the agent to offer it to.
+//!
+//! Conversations are served by strict priority, then by boosted age, then by log index. When
+//! matching finishes, no available agent is eligible for a conversation that could be offered. See
+//! `event_batch` and `evolve` for the effects of an offer.
+
+use std::cell::Cell as Noted;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap, btree_set};
+use std::sync::Arc;
+
+use mutants::{Mutant, mutant_enabled};
+
+use super::capacity::{AgentRank, can_take};
+use super::cell_selection::CellSelection;
+use super::conversation::{Conversation, Exclusivity, Phase};
+use super::costs::CostBudget;
+use super::cross_cell::{QUEUED_REQUEST_TTL_MS, Reservation};
+use super::defects;
+use super::indexes::QueueSortKey;
+use super::routing_classes::{ClassId, ClassKey, RoutingClass, WorkKind};
+use super::routing_decisions::{
+    CONSIDERED_MAX, EXCLUSIONS_MAX, Exclusion, RoutingAlternatives, RoutingDirective, RoutingMethod,
+};
+use super::state::State;
+use types::ids::{AgentId, LogIndex, OfferId, QueueId, Session};
+
+/// Maximum number of matches made at the end of one log entry. `MatchMore` continues with the rest.
+pub const MATCHES_MAX: usize = 64;
+
+/// An agent who is to receive an offer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct OfferTarget {
+    pub(crate) agent: AgentId,
+    pub(crate) session: Session,
+    pub(crate) units: u32,
+}
+
+/// The agent, or agents for simultaneous offers, matched to a conversation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Match {
+    pub(crate) target: OfferTarget,
+    /// Additional local agents who receive a simultaneous offer.
+    pub(crate) simultaneous: Vec<OfferTarget>,
+    pub(crate) method: RoutingMethod,
+    pub(crate) alternatives: RoutingAlternatives,
+    pub(crate) directive: Option<Box<RoutingDirective>>,
+    /// The remote agent request that found the agent, if the agent is remote.
+    pub(crate) remote_request: Option<OfferId>,
+    /// Why the remote agent's cell was selected.
+    pub(crate) selection: Option<Arc<CellSelection>>,
+}
+
+/// The result of one search for a match.
+#[derive(Debug, Default)]
+pub(crate) struct MatchSearch {
+    /// The next conversation to offer, with its agent.
+    pub(crate) hit: Option<(LogIndex, Match)>,
+    /// The next queued request of another cell to serve, with its reservation. Never set together
+    /// with `hit`.
+    pub(crate) reservation: Option<(OfferId, Box<Reservation>)>,
+    /// The routing classes that have no match until something changes.
+    pub(crate) closed: Vec<ClassId>,
+    /// For each routing class, the number of its waiting lists that may still have a match.
+    lists_left: BTreeMap<ClassId, usize>,
+    /// The agents whose personal queue has no match until something changes.
+    pub(crate) closed_personal_queues: Vec<AgentId>,
+}
+
+impl MatchSearch {
+    /// Records that one waiting list of a routing class has no match.
+    fn exhausted(&mut self, class: ClassId) {
+        let left = self.lists_left.entry(class).or_default();
+        *left = left.saturating_sub(1);
+        if *left == 0 {
+            self.closed.push(class);
+        }
+    }
+}
+
+/// Holds the conversation that is being matched, so that the right one is quarantined after a
+/// panic.
+pub(crate) type CurrentConversation = Noted<Option<LogIndex>>;
+
+impl State {
+    /// Returns true if any routing class or personal queue may have a match.
+    pub(crate) fn may_match(&self) -> bool {
+        !self.indexes.classes.dirty().is_empty() || !self.indexes.dirty_personal_queues.is_empty()
+    }
+
+    /// Finds the next conversation to offer across all queues.
+    ///
+    /// Candidates are examined in global service order, whichever list they are in, so that a
+    /// defect affects the same conversation on every replica.
+    pub(crate) fn match_next(&self, current: &CurrentConversation) -> MatchSearch {
+        let mut search = MatchSearch::default();
+        let mut cursors = self.wait_list_cursors(&mut search);
+        let mut heads: BinaryHeap<Reverse<(QueueSortKey, usize)>> = BinaryHeap::new();
+        for (at, line) in cursors.iter_mut().enumerate() {
+            line.advance(at, &mut heads, &mut search);
+        }
+        while let Some(Reverse((key, at))) = heads.pop() {
+            current.set(Some(key.index));
+            if let Some(offer) = self.indexes.queued_requests.get(&key.index) {
+                if let Some(slot) = self.reservation_for(*offer, cursors[at].source) {
+                    search.reservation = Some((*offer, Box::new(slot)));
+                    return search;
+                }
+                cursors[at].advance(at, &mut heads, &mut search);
+                continue;
+            }
+            let found = match cursors[at].source {
+                WaitListSource::Class(id, class) => self
+                    .conversations
+                    .get(&key.index)
+                    .and_then(|conversation| self.pick(id, class, conversation)),
+                WaitListSource::PersonalQueue(agent) => self
+                    .can_take_from_personal_queue(agent, key.index)
+                    .then(|| (agent.clone(), RoutingMethod::Preferred)),
+            };
+            if let Some((agent, found)) = found {
+                search.hit = self
+                    .build_match(key.index, agent, found)
+                    .map(|hit| (key.index, hit));
+                return search;
+            }
+            cursors[at].advance(at, &mut heads, &mut search);
+        }
+        search
+    }
+
+    /// Returns a cursor for each waiting list that may have a match. Classes without an available
+    /// agent are marked as having no match immediately.
+    ///
+    /// Each queue has its own list, because an agent may have enough shift time left for one queue
+    /// but not for another.
+    fn wait_list_cursors(&self, search: &mut MatchSearch) -> Vec<WaitListCursor<'_>> {
+        let mut cursors = Vec::new();
+        let classes = &self.indexes.classes;
+        for id in classes.dirty() {
+            let before = cursors.len();
+            if let Some(class) = classes.get(*id) {
+                let kinds = class.kinds.iter();
+                let served = kinds
+                    .filter(|((queue, _), _)| classes.available_for(class, queue).next().is_some());
+                cursors.extend(served.map(|(_, line)| WaitListCursor {
+                    source: WaitListSource::Class(*id, class),
+                    keys: line.iter(),
+                }));
+            }
+            match cursors.len() - before {
+                0 => search.closed.push(*id),
+                left => drop(search.lists_left.insert(*id, left)),
+            }
+        }
+        for agent in &self.indexes.dirty_personal_queues {
+            match self.indexes.agents.get(agent) {
+                Some(index) => cursors.push(WaitListCursor {
+                    source: WaitListSource::PersonalQueue(agent),
+                    keys: index.personal_queue.iter(),
+                }),
+                None => search.closed_personal_queues.push(agent.clone()),
+            }
+        }
+        cursors
+    }
+
+    /// Builds a reservation for another cell's queued request, if an agent is available for it.
+    fn reservation_for(&self, offer: OfferId, line: WaitListSource<'_>) -> Option<Reservation> {
+        let peer = self.cross_cell.reservations.get(&offer.cell)?;
+        let request = peer.queued.get(&offer.n)?;
+        let request = Some(request)
+            .filter(|request| request.is_refreshed_within(self.meta.now, QUEUED_REQUEST_TTL_MS))?;
+        let (chosen, alternatives) = match line {
+            WaitListSource::Class(id, class) => {
+                // Use the wait as of the last refresh. If time alone could create a match, a
+                // replica that just loaded a snapshot and rescans every list would find it earlier
+                // than the others.
+                let budget = CostBudget::QueuedWait(request.key.waited_ms(request.refreshed_at));
+                let wanted = (&request.queue, &request.skipped_agents[..]);
+                let chosen = self.cheapest_agent(class, wanted, budget)?;
+                let declined: Vec<&AgentId> = request.skipped_agents.iter().collect();
+                (
+                    chosen,
+                    self.alternatives_in((id, class), &request.queue, &declined),
+                )
+            }
+            WaitListSource::PersonalQueue(agent) => {
+                self.units_available_for(agent, &request.queue, &request.channel)
+                    .ok()?;
+                (agent, RoutingAlternatives::single_candidate())
+            }
+        };
+        Some(Reservation {
+            agent: chosen.clone(),
+            session: self.agents.get(chosen)?.session?,
+            conversation: request.conversation,
+            queue: request.queue.clone(),
+            channel: request.channel.clone(),
+            units: self.channel(&request.channel).cost,
+            since: self.meta.now,
+            alternatives: Arc::new(alternatives),
+        })
+    }
+
+    /// Selects the available agent of a routing class to offer a conversation to.
+    fn pick(
+        &self,
+        id: ClassId,
+        class: &RoutingClass,
+        conversation: &Conversation,
+    ) -> Option<(AgentId, RoutingMethod)> {
+        defects::trip(
+            defects::InjectionPoint::Matching,
+            conversation.display_name.as_bytes(),
+        );
+        if self.is_paused(&conversation.queue) && !mutant_enabled(Mutant::PauseForgotten) {
+            return None;
+        }
+        let Phase::Queued(waiting) = &conversation.phase else {
+            return None;
+        };
+        let may_offer = |agent: &AgentId| {
+            !is_skipped(conversation, agent) && self.is_site_allowed(agent, conversation)
+        };
+        if let Some(agent) = &waiting.prefer
+            && self.is_available_in(id, agent, &conversation.queue)
+            && may_offer(agent)
+        {
+            return Some((agent.clone(), RoutingMethod::Preferred));
+        }
+        let free = self
+            .indexes
+            .classes
+            .available_for(class, &conversation.queue);
+        let mut target = free.filter(|agent| may_offer(agent));
+        let first = match mutant_enabled(Mutant::OrderByHash) {
+            true => mutants::first_by_hash(target.clone().count()),
+            false => 0,
+        };
+        let chosen = target.nth(first)?;
+        Some((
+            chosen.clone(),
+            RoutingMethod::ByStrategy(class.key.strategy),
+        ))
+    }
+
+    /// Returns true if an agent's site may serve a conversation. This must be rechecked while a
+    /// long queue is still classified under an older routing configuration.
+    fn is_site_allowed(&self, agent: &AgentId, conversation: &Conversation) -> bool {
+        let is_known = conversation.class_config_version == self.meta.config_version;
+        is_known
+            || self.agents.get(agent).is_some_and(|agent| {
+                let site = &agent.profile.site;
+                self.may_serve_at(site, conversation)
+            })
+    }
+
+    /// Returns true if an agent is available in a routing class and has enough shift time left for
+    /// `queue`.
+    pub(crate) fn is_available_in(&self, id: ClassId, agent: &AgentId, queue: &QueueId) -> bool {
+        let (index, classes) = (self.indexes.agents.get(agent), &self.indexes.classes);
+        let free = index.and_then(|index| index.class_memberships.get(&id)?.as_ref());
+        free.is_some_and(|free| classes.is_within_contract(free))
+            && !classes.is_short_on_time(agent, queue)
+    }
+
+    /// Returns true if an agent can take a conversation from their personal queue.
+    fn can_take_from_personal_queue(&self, name: &AgentId, index: LogIndex) -> bool {
+        let (Some(found), Some(agent), Some(conversation)) = (
+            self.indexes.agents.get(name),
+            self.agents.get(name),
+            self.conversations.get(&index),
+        ) else {
+            return false;
+        };
+        defects::trip(
+            defects::InjectionPoint::Matching,
+            conversation.display_name.as_bytes(),
+        );
+        !is_skipped(conversation, name)
+            && !self.is_paused(&conversation.queue)
+            && self.may_serve_at(&agent.profile.site, conversation)
+            && can_take(self, agent, &found.load, &conversation.channel).is_ok()
+    }
+
+    /// Builds the match for a chosen agent, including the data for its routing decision.
+    pub(crate) fn build_match(
+        &self,
+        index: LogIndex,
+        chosen: AgentId,
+        method: RoutingMethod,
+    ) -> Option<Match> {
+        let conversation = self.conversations.get(&index)?;
+        let agent = self.agents.get(&chosen)?;
+        let load = self
+            .indexes
+            .agents
+            .get(&chosen)
+            .map(|method| method.load.clone())
+            .unwrap_or_default();
+        let plan = self.channel(&conversation.channel);
+        let alternatives = self.alternatives(conversation, method);
+        // A corrupt index of available agents must not overbook an agent. The panic quarantines the
+        // conversation instead.
+        assert!(
+            method.is_by_name() || can_take(self, agent, &load, &conversation.channel).is_ok(),
+            "agent {chosen} is indexed as available but cannot take the conversation"
+        );
+        let units = plan.cost * u32::from(!mutant_enabled(Mutant::OfferWithoutUnits));
+        let session = agent.session?;
+        Some(Match {
+            simultaneous: self.simultaneous_targets(conversation, (&chosen, method), units),
+            target: OfferTarget {
+                agent: chosen,
+                session,
+                units,
+            },
+            method,
+            alternatives,
+            directive: None,
+            remote_request: None,
+            selection: None,
+        })
+    }
+
+    /// Returns the additional agents for a queue with simultaneous offers: available agents, in
+    /// offer order, who are not needed for other waiting conversations.
+    fn simultaneous_targets(
+        &self,
+        conversation: &Conversation,
+        (first, found): (&AgentId, RoutingMethod),
+        units: u32,
+    ) -> Vec<OfferTarget> {
+        let rules = self.rules(conversation);
+        let more = rules.map_or(0, |rules| {
+            usize::from(rules.simultaneous_offers).saturating_sub(1)
+        });
+        if more == 0 || !matches!(found, RoutingMethod::ByStrategy(_)) {
+            return Vec::new();
+        }
+        let kind = WorkKind::from_conversation(self, conversation);
+        let id = self.indexes.classes.cached(&kind);
+        let Some((id, class)) = id.and_then(|id| Some((id, self.indexes.classes.get(id)?))) else {
+            return Vec::new();
+        };
+        // The conversation is itself in the waiting list, which accounts for the first agent.
+        let classes = &self.indexes.classes;
+        let spare = classes.count_available(class, &conversation.queue);
+        let spare = spare.saturating_sub(class.waiting.len());
+        let free = classes.available_for(class, &conversation.queue);
+        let target = free.filter(|agent| {
+            *agent != first
+                && !is_skipped(conversation, agent)
+                && !self.is_needed_by_other_class(agent, id)
+                && !self.has_contract(agent)
+                && self.is_site_allowed(agent, conversation)
+        });
+        let target = target.filter_map(|agent| {
+            Some(OfferTarget {
+                agent: agent.clone(),
+                session: self.agents.get(agent)?.session?,
+                units,
+            })
+        });
+        target.take(more.min(spare)).collect()
+    }
+
+    /// Returns true if an available agent could serve a waiting conversation of another routing
+    /// class.
+    fn is_needed_by_other_class(&self, agent: &AgentId, class: ClassId) -> bool {
+        let index = self.indexes.agents.get(agent);
+        let memberships = index.into_iter().flat_map(|index| &index.class_memberships);
+        let mut alternatives = memberships.filter(|(id, key)| **id != class && key.is_some());
+        alternatives.any(|(id, _)| {
+            let other = self.indexes.classes.get(*id);
+            other.is_some_and(|other| !other.waiting.is_empty())
+        })
+    }
+
+    /// Returns the available agents for a conversation, and the signed-in, eligible agents who were
+    /// excluded with their reasons.
+    fn alternatives(
+        &self,
+        conversation: &Conversation,
+        found: RoutingMethod,
+    ) -> RoutingAlternatives {
+        let held = matches!(&conversation.phase, Phase::Queued(waiting) if waiting.exclusivity != Exclusivity::No);
+        let classes = &self.indexes.classes;
+        let id = classes.cached(&WorkKind::from_conversation(self, conversation));
+        let Some(class) = id.and_then(|id| Some((id, classes.get(id)?))) else {
+            return RoutingAlternatives::single_candidate();
+        };
+        if found.is_by_name() || held {
+            return RoutingAlternatives::single_candidate();
+        }
+        let declined = conversation.skipped_agents.iter();
+        let declined: Vec<&AgentId> = declined.map(|declined| &declined.agent).collect();
+        self.alternatives_in(class, &conversation.queue, &declined)
+    }
+
+    /// Returns the available agents of a routing class for `queue`, and the excluded agents with
+    /// their reasons.
+    pub(crate) fn alternatives_in(
+        &self,
+        (id, class): (ClassId, &RoutingClass),
+        queue: &QueueId,
+        declined: &[&AgentId],
+    ) -> RoutingAlternatives {
+        let (mut alternatives, classes) = (RoutingAlternatives::default(), &self.indexes.classes);
+        let late = classes.short_on_time_for(queue);
+        let skipped = declined.iter().copied().chain(late);
+        let skipped = skipped.filter_map(|agent| {
+            let index = self.indexes.agents.get(agent)?;
+            let free = index.class_memberships.get(&id)?.as_ref()?;
+            classes.is_within_contract(free).then_some(&free.key)
+        });
+        let skipped: BTreeSet<&AgentRank> = skipped.collect();
+        alternatives.candidates = (classes.count_available_in(class) - skipped.len()) as u32;
+        let target = classes
+            .available_in(class)
+            .filter(|key| !skipped.contains(key));
+        let target = target.take(CONSIDERED_MAX);
+        alternatives.considered = target
+            .map(|key| key.to_candidate(class.key.strategy))
+            .collect();
+        for AgentRank { agent, .. } in skipped {
+            let why = match declined.contains(&agent) {
+                true => Exclusion::RecentlyDeclined,
+                false => Exclusion::OffShift,
+            };
+            alternatives.exclude(agent, why);
+        }
+        let room = EXCLUSIONS_MAX - alternatives.excluded.len();
+        let all = class.busy.len() + classes.count_blocked_by_contract(class);
+        alternatives.excluded.reserve_exact(room.min(all));
+        let busy = class.busy.iter().chain(classes.blocked_by_contract(class));
+        for name in busy.take(room) {
+            let why = self.exclusion_reason(name, &class.key);
+            alternatives.exclude(name, why);
+        }
+        alternatives.excluded_more += all.saturating_sub(room) as u32;
+        alternatives
+    }
+
+    fn exclusion_reason(&self, name: &AgentId, class: &ClassKey) -> Exclusion {
+        let (agent, index) = (self.agents.get(name), self.indexes.agents.get(name));
+        let (Some(agent), Some(index)) = (agent, index) else {
+            return Exclusion::Unreachable;
+        };
+        if !class.residency.allows(&agent.profile.site) {
+            return Exclusion::Residency;
+        }
+        can_take(self, agent, &index.load, &class.channel)
+            .err()
+            .unwrap_or(Exclusion::OffShift)
+    }
+}
+
+/// Returns true if an agent declined a conversation and is still skipped for it.
+pub(super) fn is_skipped(conversation: &Conversation, agent: &AgentId) -> bool {
+    let mut declined = conversation.skipped_agents.iter();
+    declined.any(|declined| declined.agent == *agent)
+}
+
+/// The routing class or agent that a waiting list belongs to.
+#[derive(Clone, Copy)]
+enum WaitListSource<'a> {
+    Class(ClassId, &'a RoutingClass),
+    PersonalQueue(&'a AgentId),
+}
+
+/// A cursor over a waiting list, starting at its head.
+struct WaitListCursor<'a> {
+    source: WaitListSource<'a>,
+    keys: btree_set::Iter<'a, QueueSortKey>,
+}
+
+impl WaitListCursor<'_> {
+    /// Pushes the list's next candidate onto the heap. At the end of the list, records that it has
+    /// no match.
+    fn advance(
+        &mut self,
+        at: usize,
+        heads: &mut BinaryHeap<Reverse<(QueueSortKey, usize)>>,
+        search: &mut MatchSearch,
+    ) {
+        let next = match mutant_enabled(Mutant::YoungestFirst) {
+            true => self.keys.next_back(),
+            false => self.keys.next(),
+        };
+        match (next, self.source) {
+            (Some(key), _) => heads.push(Reverse((*key, at))),
+            (None, WaitListSource::Class(id, _)) => search.exhausted(id),
+            (None, WaitListSource::PersonalQueue(agent)) => {
+                search.closed_personal_queues.push(agent.clone())
+            }
+        }
+    }
+}

@@ -1,0 +1,234 @@
+//! Read-only queries for cross-cell routing: which waiting conversations a remote agent could
+//! serve, and how much idle capacity this cell has.
+//!
+//! Conversations are returned in service order. The `router` crate chooses the target cell. See
+//! `cross_cell` for the request protocol.
+
+use super::agent::Agent;
+use super::capacity::{may_serve, spare_capacity};
+use super::conversation::{Conversation, Exclusivity, Phase};
+use super::indexes::QueueSortKey;
+use super::routing_classes::{ClassId, RoutingClass};
+use super::staffing_index::DutyLevel;
+use super::state::State;
+use types::ids::{AgentId, CellTime, ChannelId, ConversationId, LogIndex, OfferId, QueueId};
+use types::routing_config::{Priority, Residency};
+
+/// Maximum number of queue positions that one search scans. A search may have to skip conversations
+/// that wait for a specific agent or already have a pending request.
+const SCAN_MAX: usize = 1_024;
+
+/// A kind of work: the queue, channel, number of overflow steps and residency restriction.
+pub type KindOfWork<'s> = (&'s QueueId, &'s ChannelId, u8, &'s Residency);
+
+/// A waiting conversation and its queue sort key.
+pub type WaitingConversation<'s> = (QueueSortKey, &'s Conversation);
+
+/// The load that a cell reports to other cells for one kind of work.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct CellLoad {
+    /// How many more conversations the cell's agents could take now.
+    pub idle: u32,
+    /// The number of conversations waiting in the queue in this cell.
+    pub waiting: u32,
+    /// The fewest overflow steps at which an eligible agent is signed in, or `None` if there is no
+    /// such agent.
+    pub staffed_from: Option<u8>,
+    /// The fewest overflow steps at which an eligible agent is ready, even if busy, or `None` if
+    /// there is no such agent.
+    pub served_from: Option<u8>,
+    /// The priority of the conversation at the head of the queue, or `None` if the queue is empty.
+    pub priority: Option<Priority>,
+    /// The wait of the conversation at the head of the queue, including its boost, in milliseconds.
+    /// 0 if the queue is empty.
+    pub waited_ms: u64,
+    /// The routing cost of the cheapest idle agent, in milliseconds of waiting. `None` if all
+    /// agents have the cost that the queue sets for their site.
+    pub cost_ms: Option<u64>,
+}
+
+impl State {
+    /// Returns the load to report to other cells for a kind of work.
+    pub fn cell_load_for(&self, kind: KindOfWork<'_>, now: CellTime) -> CellLoad {
+        let (queue, _, _, residency) = kind;
+        let (head, idle) = (self.queue_head(queue), self.idle_for(kind));
+        CellLoad {
+            idle,
+            waiting: u32::try_from(self.waiting(queue)).unwrap_or(u32::MAX),
+            staffed_from: self.staffed_from(queue, residency),
+            served_from: self.served_from(queue, residency),
+            priority: head.map(|head| head.priority),
+            waited_ms: head.map_or(0, |head| head.waited_ms(now)),
+            cost_ms: self.least_cost_ms(kind).filter(|_| idle > 0),
+        }
+    }
+
+    /// Returns a conversation's wait, including its boost, in milliseconds.
+    pub fn waited_ms(&self, conversation: &Conversation, now: CellTime) -> u64 {
+        QueueSortKey::from_conversation(conversation).waited_ms(now)
+    }
+
+    /// Returns the sort key of the first conversation in a queue that is not waiting for a specific
+    /// agent.
+    pub fn queue_head(&self, queue: &QueueId) -> Option<QueueSortKey> {
+        let index = self.indexes.queues.get(queue);
+        let line = index.into_iter().flat_map(|index| &index.waiting);
+        let mut line = line.take(SCAN_MAX);
+        let head = line.find(|key| {
+            let found = self.conversations.get(&key.index);
+            found.is_some_and(|found| found.exclusive_agent().is_none())
+        });
+        head.copied()
+    }
+
+    /// Returns the waiting conversations for which a remote agent may be requested, grouped by kind
+    /// of work and in service order.
+    ///
+    /// Grouping keeps an unstaffed kind of work from blocking the others. Returns nothing while
+    /// local matching is still in progress, because it may find a local agent.
+    pub fn remote_candidates(
+        &self,
+    ) -> impl Iterator<
+        Item = (
+            KindOfWork<'_>,
+            impl Iterator<Item = WaitingConversation<'_>>,
+        ),
+    > {
+        let classes = self.indexes.classes.iter();
+        let classes = classes.filter(move |_| !self.meta.more_due);
+        classes.flat_map(move |(_, class)| {
+            let kinds = class.kinds.iter();
+            kinds.map(move |((queue, overflow_steps), line)| {
+                let waiting = line.iter().take(SCAN_MAX).filter_map(move |key| {
+                    let found = self.conversations.get(&key.index)?;
+                    let for_any_agent =
+                        found.exclusive_agent().is_none() && self.may_request_remote_agent(found);
+                    for_any_agent.then_some((*key, &**found))
+                });
+                (
+                    (
+                        queue,
+                        &class.key.channel,
+                        *overflow_steps,
+                        &class.key.residency,
+                    ),
+                    waiting,
+                )
+            })
+        })
+    }
+
+    /// Returns up to `limit` conversations that wait for a specific agent who is not signed in here
+    /// and have no pending request, each with that agent.
+    ///
+    /// The agent may be signed in to another cell. Only the head of each personal queue is
+    /// returned, so that later conversations cannot overtake it.
+    pub fn remote_candidates_by_agent(&self, limit: usize) -> Vec<(ConversationId, AgentId)> {
+        let kept = self.indexes.personal_queues.iter().filter(|name| {
+            let agent = self.agents.get(*name);
+            agent.is_none_or(|agent| agent.session.is_none())
+        });
+        let kept = kept.filter_map(|name| Some((name, self.indexes.agents.get(name)?)));
+        let heads = kept.filter_map(|(name, index)| {
+            let mut line = index.personal_queue.iter();
+            let first = line.find_map(|key| {
+                let conversation = self.conversations.get(&key.index)?;
+                let waits = self.needs_agent(conversation, Some(name));
+                waits.then_some(conversation.id)
+            })?;
+            (!self.has_pending_request(first.index)).then(|| (first, name.clone()))
+        });
+        heads.take(limit).collect()
+    }
+
+    /// Returns how many more conversations of a queue and channel this cell's agents could take
+    /// now, at the given overflow step and with no residency restriction.
+    pub fn idle_slots(&self, queue: &QueueId, channel: &ChannelId, overflow_steps: u8) -> u32 {
+        self.idle_for((queue, channel, overflow_steps, Residency::ANYWHERE))
+    }
+
+    fn idle_for(&self, kind: KindOfWork<'_>) -> u32 {
+        let (queue, ..) = kind;
+        if !self.can_report_idle_capacity(queue) {
+            return 0;
+        }
+        let Some((id, class)) = self.existing_class(kind) else {
+            return self.sum_within_contracts(self.spare_capacities(kind));
+        };
+        self.class_spare_capacity(id, class, queue)
+    }
+
+    /// Returns true if any local agent could take another conversation of a queue and channel at
+    /// the given overflow step.
+    pub fn is_idle_for(&self, queue: &QueueId, channel: &ChannelId, overflow_steps: u8) -> bool {
+        let kind = (queue, channel, overflow_steps, Residency::ANYWHERE);
+        let is_idle = || match self.existing_class(kind) {
+            Some((_, class)) => {
+                let mut free = self.indexes.classes.available_for(class, queue);
+                free.next().is_some()
+            }
+            None => self.spare_capacities(kind).any(|(_, spare)| spare > 0),
+        };
+        self.can_report_idle_capacity(queue) && is_idle()
+    }
+
+    /// Returns true if idle capacity for a queue can be reported reliably: the queue is in the
+    /// routing configuration and no matching is in progress.
+    fn can_report_idle_capacity(&self, queue: &QueueId) -> bool {
+        let plan = self.routing_config().filter(|_| !self.meta.more_due);
+        plan.is_some_and(|plan| plan.queues.contains_key(queue))
+    }
+
+    /// Returns each eligible agent's spare capacity for a kind of work by scanning all agents. Used
+    /// when the work has no routing class yet.
+    pub(crate) fn spare_capacities<'s>(
+        &'s self,
+        kind: KindOfWork<'s>,
+    ) -> impl Iterator<Item = (&'s Agent, u32)> + 's {
+        let (queue, channel, overflow_steps, residency) = kind;
+        let rules = self
+            .routing_config()
+            .and_then(|plan| plan.queues.get(queue));
+        let work = (queue, overflow_steps, residency);
+        let rules = rules.filter(|_| self.has_agent_on_duty(work, DutyLevel::Ready, &[]));
+        rules.into_iter().flat_map(move |rules| {
+            let requires = rules.requirements_at(overflow_steps.into());
+            let eligible = self.agents.values().filter(move |agent| {
+                residency.allows(&agent.profile.site) && may_serve(agent, queue, requires)
+            });
+            eligible.map(move |agent| {
+                let spare = spare_capacity(self, agent, &self.load_of(&agent.name), channel);
+                (&**agent, spare)
+            })
+        })
+    }
+
+    /// Returns the routing class for a kind of work under the active routing configuration, if one
+    /// exists.
+    pub(crate) fn existing_class(&self, kind: KindOfWork<'_>) -> Option<(ClassId, &RoutingClass)> {
+        let classes = &self.indexes.classes;
+        let id = classes.find(self.meta.config_version, kind, None)?;
+        Some((id, classes.get(id)?))
+    }
+
+    /// Returns the pending remote agent requests that could be redirected to another cell, with
+    /// their start times.
+    ///
+    /// Requests for conversations in a personal queue are omitted, because they would only be sent
+    /// to the same agent again.
+    pub fn redirectable_requests(&self) -> impl Iterator<Item = (OfferId, CellTime)> {
+        let pending = self.indexes.pending_requests.iter();
+        let others = pending.filter(|(index, _)| !self.waits_in_personal_queue(**index));
+        others
+            .filter_map(|(_, offer)| Some((*offer, self.cross_cell.remote_request(*offer)?.since)))
+    }
+
+    /// Returns true if a transfer or assignment put a conversation in an agent's personal queue,
+    /// where it waits until that agent is available.
+    pub fn waits_in_personal_queue(&self, index: LogIndex) -> bool {
+        let found = self.conversations.get(&index);
+        found.is_some_and(
+            |found| matches!(&found.phase, Phase::Queued(waiting) if waiting.exclusivity == Exclusivity::PersonalQueue),
+        )
+    }
+}

@@ -1,0 +1,568 @@
+//! Routing classes: conversations with the same requirements, channel and strategy share one
+//! waiting list and one set of available agents.
+//!
+//! A class is dropped when no conversation or routing configuration needs it. Class IDs are local
+//! to a replica and never affect a decision. `indexes` keeps the members of each class up to date.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::available_agents::{AvailableAgent, AvailableAgents, is_full};
+use super::capacity::AgentRank;
+use super::conversation::{Conversation, Phase};
+use super::cross_cell::{AgentSelector, RemoteAgentCriteria};
+use super::indexes::QueueSortKey;
+use super::remote_routing::KindOfWork;
+use super::staffing_index::DutyLevel;
+use super::state::State;
+use types::ids::{AgentId, ChannelId, QueueId, RoutingConfigVersion, SiteId};
+use types::routing_config::{QueueConfig, Requirement, Residency, Strategy, StrategyWeights};
+
+/// Maximum number of routing classes that one routing configuration may produce; `antiphon routing
+/// check` rejects more. Older configurations that are still pinned may add to the total.
+pub const CLASSES_MAX: usize = 256;
+
+/// The in-memory ID of a routing class. It is local to this replica, is never stored and never
+/// affects a decision.
+pub(crate) type ClassId = u16;
+
+/// The properties that define a routing class.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ClassKey {
+    /// The requirements that an agent must meet.
+    pub requires: Vec<Requirement>,
+    /// The channel of the conversations.
+    pub channel: ChannelId,
+    /// The agent selection strategy.
+    pub strategy: Strategy,
+    /// The weights used by the weighted strategy.
+    pub weights: StrategyWeights,
+    /// The skills and languages whose levels are compared to rank agents.
+    pub compares: Vec<Requirement>,
+    /// The sites whose agents may serve the class.
+    pub residency: Residency,
+}
+
+impl ClassKey {
+    /// Returns the class key for a queue and channel at the given overflow step.
+    pub fn for_queue(rules: &QueueConfig, channel: &ChannelId, step: u8) -> Self {
+        Self {
+            requires: rules.requirements_at(step.into()).to_vec(),
+            channel: channel.clone(),
+            strategy: rules.strategy,
+            weights: rules.weights,
+            compares: rules.ranking_requirements(),
+            residency: Residency::default(),
+        }
+    }
+
+    /// Returns the class key for a queue that no retained routing configuration defines. Any agent
+    /// may serve it.
+    pub fn without_rules(channel: &ChannelId) -> Self {
+        Self {
+            requires: Vec::new(),
+            channel: channel.clone(),
+            strategy: Strategy::LongestIdle,
+            weights: StrategyWeights::default(),
+            compares: Vec::new(),
+            residency: Residency::default(),
+        }
+    }
+
+    /// Returns this key restricted to the given sites.
+    #[must_use]
+    pub fn within(self, residency: &Residency) -> Self {
+        Self {
+            residency: residency.clone(),
+            ..self
+        }
+    }
+}
+
+/// The inputs that determine a conversation's routing class, including the routing configuration
+/// version and overflow step.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct WorkKind {
+    pub(crate) queue: QueueId,
+    pub(crate) channel: ChannelId,
+    pub(crate) config_version: RoutingConfigVersion,
+    pub(crate) overflow_steps: u8,
+    /// Requirements carried over from an earlier routing configuration, which replace those of the
+    /// overflow step.
+    pub(crate) carried_requirements: Option<Arc<[Requirement]>>,
+    pub(crate) residency: Residency,
+}
+
+impl WorkKind {
+    pub(crate) fn from_conversation(state: &State, conversation: &Conversation) -> Self {
+        // Residency only matters while the conversation is queued.
+        let residency = match conversation.phase {
+            Phase::Queued(_) => {
+                state.residency_at_version(conversation.class_config_version, &conversation.account)
+            }
+            _ => Residency::ANYWHERE,
+        };
+        Self {
+            queue: conversation.queue.clone(),
+            channel: conversation.channel.clone(),
+            config_version: conversation.class_config_version,
+            overflow_steps: conversation.overflow_steps,
+            carried_requirements: conversation.carried_requirements.clone(),
+            residency: residency.clone(),
+        }
+    }
+}
+
+/// A routing class with its waiting conversations and eligible agents.
+#[derive(Debug, Clone)]
+pub(crate) struct RoutingClass {
+    pub(crate) key: ClassKey,
+    pub(crate) waiting: BTreeSet<QueueSortKey>,
+    /// The waiting conversations grouped by queue and overflow step, so that one queue cannot block
+    /// another.
+    pub(crate) kinds: BTreeMap<(QueueId, u8), BTreeSet<QueueSortKey>>,
+    /// The agents with spare capacity for this class, ignoring outsourcer contract limits.
+    pub(crate) available: AvailableAgents,
+    /// The signed-in, eligible agents who are not available.
+    pub(crate) busy: BTreeSet<AgentId>,
+    /// Whether anything has changed since a search last found no match in this class.
+    pub(crate) dirty: bool,
+}
+
+/// All routing classes of a cell.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct RoutingClasses {
+    slots: Vec<Option<RoutingClass>>,
+    ids: BTreeMap<ClassKey, ClassId>,
+    cache: BTreeMap<QueueId, Vec<(WorkKind, ClassId)>>,
+    /// The IDs of the classes whose `dirty` flag is set.
+    dirty: Vec<ClassId>,
+    /// For each queue, the agents whose shift would end before another of its conversations.
+    /// Usually almost empty.
+    short_on_time: BTreeMap<QueueId, BTreeSet<AgentId>>,
+    /// The sites whose outsourced agents have reached their contract limit.
+    at_contract_limit: BTreeSet<SiteId>,
+    /// A counter that increases whenever the set of classes or an agent profile changes.
+    generation: u64,
+}
+
+impl RoutingClasses {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (ClassId, &RoutingClass)> {
+        self.slots
+            .iter()
+            .enumerate()
+            .filter_map(|(id, slot)| slot.as_ref().map(|class| (id as ClassId, class)))
+    }
+
+    pub(crate) fn get(&self, id: ClassId) -> Option<&RoutingClass> {
+        self.slots.get(usize::from(id)).and_then(Option::as_ref)
+    }
+
+    fn get_mut(&mut self, id: ClassId) -> Option<&mut RoutingClass> {
+        self.slots.get_mut(usize::from(id)).and_then(Option::as_mut)
+    }
+
+    pub(crate) fn cached(&self, kind: &WorkKind) -> Option<ClassId> {
+        let work = (
+            &kind.queue,
+            &kind.channel,
+            kind.overflow_steps,
+            &kind.residency,
+        );
+        self.find(
+            kind.config_version,
+            work,
+            kind.carried_requirements.as_deref(),
+        )
+    }
+
+    /// Returns the cached class for a kind of work under a routing configuration version.
+    pub(crate) fn find(
+        &self,
+        plan: RoutingConfigVersion,
+        (queue, channel, overflow_steps, residency): KindOfWork<'_>,
+        carried_requirements: Option<&[Requirement]>,
+    ) -> Option<ClassId> {
+        let mut rows = self.cache.get(queue)?.iter();
+        let found = rows.find(|(known, _)| {
+            (known.config_version, known.overflow_steps) == (plan, overflow_steps)
+                && known.channel == *channel
+                && known.residency == *residency
+                && known.carried_requirements.as_deref() == carried_requirements
+        });
+        found.map(|(_, id)| *id)
+    }
+
+    pub(crate) fn cache(&mut self, kind: &WorkKind, id: ClassId) {
+        let row = (kind.clone(), id);
+        self.cache.entry(kind.queue.clone()).or_default().push(row);
+    }
+
+    /// Returns the ID of the class with this key, creating it if needed, and whether it was
+    /// created.
+    pub(crate) fn intern(&mut self, key: ClassKey) -> (ClassId, bool) {
+        if let Some(id) = self.ids.get(&key) {
+            return (*id, false);
+        }
+        let class = RoutingClass {
+            key: key.clone(),
+            waiting: BTreeSet::new(),
+            kinds: BTreeMap::new(),
+            available: AvailableAgents::default(),
+            busy: BTreeSet::new(),
+            dirty: false,
+        };
+        let id = match self.slots.iter().position(Option::is_none) {
+            Some(slot) => slot,
+            None => {
+                self.slots.push(None);
+                self.slots.len() - 1
+            }
+        };
+        self.slots[id] = Some(class);
+        self.ids.insert(key, id as ClassId);
+        self.generation += 1;
+        (id as ClassId, true)
+    }
+
+    /// Drops the classes with no waiting conversations and returns their IDs. A dropped class is
+    /// recreated when it is needed.
+    pub(crate) fn drop_empty(&mut self) -> Vec<ClassId> {
+        let empty: Vec<ClassId> = self
+            .iter()
+            .filter(|(_, class)| class.waiting.is_empty())
+            .map(|(id, _)| id)
+            .collect();
+        for id in &empty {
+            if let Some(class) = self.slots[usize::from(*id)].take() {
+                self.ids.remove(&class.key);
+            }
+        }
+        self.dirty.retain(|id| !empty.contains(id));
+        for rows in self.cache.values_mut() {
+            rows.retain(|(_, id)| !empty.contains(id));
+        }
+        self.cache.retain(|_, rows| !rows.is_empty());
+        self.generation += 1;
+        empty
+    }
+
+    /// Invalidates the cached classes of these queues, because their rules have changed.
+    pub(crate) fn invalidate_queues(&mut self, queues: &BTreeSet<QueueId>) {
+        self.cache.retain(|queue, _| !queues.contains(queue));
+    }
+
+    /// Invalidates the cached classes of routing configurations that were dropped.
+    pub(crate) fn invalidate_dropped_configs(
+        &mut self,
+        is_known: impl Fn(RoutingConfigVersion) -> bool,
+    ) {
+        for rows in self.cache.values_mut() {
+            rows.retain(|(kind, _)| is_known(kind.config_version));
+        }
+    }
+
+    fn mark_dirty_if_matchable(&mut self, id: ClassId) {
+        let full = &self.at_contract_limit;
+        let slot = self.slots.get_mut(usize::from(id));
+        let Some(class) = slot.and_then(Option::as_mut) else {
+            return;
+        };
+        if class.dirty
+            || class.waiting.is_empty()
+            || class.available.unblocked(full).next().is_none()
+        {
+            return;
+        }
+        class.dirty = true;
+        self.dirty.push(id);
+    }
+
+    pub(crate) fn join(&mut self, id: ClassId, kind: &WorkKind, key: QueueSortKey) {
+        if let Some(class) = self.get_mut(id) {
+            class.waiting.insert(key);
+            let of_kind = class.kinds.entry((kind.queue.clone(), kind.overflow_steps));
+            of_kind.or_default().insert(key);
+            self.mark_dirty_if_matchable(id);
+        }
+    }
+
+    pub(crate) fn leave(&mut self, id: ClassId, kind: &WorkKind, key: &QueueSortKey) {
+        if let Some(class) = self.get_mut(id) {
+            class.waiting.remove(key);
+            let of_kind = (kind.queue.clone(), kind.overflow_steps);
+            if let Some(line) = class.kinds.get_mut(&of_kind) {
+                line.remove(key);
+                if line.is_empty() {
+                    class.kinds.remove(&of_kind);
+                }
+            }
+        }
+    }
+
+    /// Adds an agent to a class, as available if `free` is present and as busy otherwise.
+    pub(crate) fn add_agent(&mut self, id: ClassId, agent: &AgentId, free: Option<AvailableAgent>) {
+        let Some(class) = self.get_mut(id) else {
+            return;
+        };
+        match free {
+            None => drop(class.busy.insert(agent.clone())),
+            Some(free) => {
+                class.available.insert(free);
+                self.mark_dirty_if_matchable(id);
+            }
+        }
+    }
+
+    /// Updates the spare capacity of an available agent in a class.
+    pub(crate) fn update_spare_capacity(
+        &mut self,
+        id: ClassId,
+        before: &AvailableAgent,
+        now: &AvailableAgent,
+    ) {
+        if let Some(class) = self.get_mut(id) {
+            class.available.update_spare_capacity(before, now);
+        }
+    }
+
+    /// Removes an agent from a class. `free` must be the value that the agent was added with.
+    pub(crate) fn remove_agent(
+        &mut self,
+        id: ClassId,
+        agent: &AgentId,
+        free: Option<&AvailableAgent>,
+    ) {
+        let Some(class) = self.get_mut(id) else {
+            return;
+        };
+        match free {
+            None => drop(class.busy.remove(agent)),
+            Some(free) => class.available.remove(free),
+        }
+    }
+
+    /// Returns the available agents of a class who have enough shift time left for `queue`, in
+    /// offer order.
+    pub(crate) fn available_for<'c>(
+        &'c self,
+        class: &'c RoutingClass,
+        queue: &QueueId,
+    ) -> impl Iterator<Item = &'c AgentId> + Clone + use<'c> {
+        let late = self.short_on_time.get(queue);
+        let free = class
+            .available
+            .in_order(&self.at_contract_limit)
+            .map(|key| &key.agent);
+        free.filter(move |agent| late.is_none_or(|late| !late.contains(*agent)))
+    }
+
+    /// Returns the cheapest available agent of a class for a queue, with the routing cost in
+    /// milliseconds of waiting.
+    ///
+    /// Ties are broken by offer order. `cost_index` is the queue's index in each agent's cost
+    /// vector.
+    pub(crate) fn cheapest_for<'c>(
+        &'c self,
+        class: &'c RoutingClass,
+        (queue, cost_index): (&QueueId, usize),
+        skipped_agents: &[AgentId],
+    ) -> Option<(u64, &'c AgentId)> {
+        let late = self.short_on_time.get(queue);
+        let has_pending_request = |key: &&AgentRank| {
+            late.is_none_or(|late| !late.contains(&key.agent))
+                && !skipped_agents.contains(&key.agent)
+        };
+        let priced = class.available.grouped_by_costs(&self.at_contract_limit);
+        let firsts = priced.filter_map(|(price, keys)| {
+            let first = keys.iter().find(has_pending_request)?;
+            Some((*price.get(cost_index)?, first))
+        });
+        let (cost_ms, first) = firsts.min()?;
+        Some((cost_ms, &first.agent))
+    }
+
+    /// Returns the available agents of a class in offer order, regardless of their remaining shift
+    /// time.
+    pub(crate) fn available_in<'c>(
+        &'c self,
+        class: &'c RoutingClass,
+    ) -> impl Iterator<Item = &'c AgentRank> {
+        class.available.in_order(&self.at_contract_limit)
+    }
+
+    /// Returns the number of available agents in a class, regardless of their remaining shift time.
+    pub(crate) fn count_available_in(&self, class: &RoutingClass) -> usize {
+        let open = class.available.unblocked(&self.at_contract_limit);
+        open.map(|set| set.keys.len()).sum()
+    }
+
+    /// Returns the agents who would be available for a class if their contract limit had not been
+    /// reached.
+    pub(crate) fn blocked_by_contract<'c>(
+        &'c self,
+        class: &'c RoutingClass,
+    ) -> impl Iterator<Item = &'c AgentId> {
+        let kept = class.available.blocked(&self.at_contract_limit);
+        kept.flat_map(|set| set.keys.iter().map(|key| &key.agent))
+    }
+
+    /// Returns the number of agents in a class who are blocked by a contract limit.
+    pub(crate) fn count_blocked_by_contract(&self, class: &RoutingClass) -> usize {
+        let kept = class.available.blocked(&self.at_contract_limit);
+        kept.map(|set| set.keys.len()).sum()
+    }
+
+    /// Returns true if an available agent is not blocked by a contract limit.
+    pub(crate) fn is_within_contract(&self, free: &AvailableAgent) -> bool {
+        !is_full(&free.contract, &self.at_contract_limit)
+    }
+
+    /// Returns the number of available agents in a class who have enough shift time left for
+    /// `queue`.
+    pub(crate) fn count_available(&self, class: &RoutingClass, queue: &QueueId) -> usize {
+        match self.is_any_short_on_time(queue) {
+            true => self.available_for(class, queue).count(),
+            false => self.count_available_in(class),
+        }
+    }
+
+    /// Returns the agents whose shift would end before another conversation from `queue`.
+    pub(crate) fn short_on_time_for(&self, queue: &QueueId) -> impl Iterator<Item = &AgentId> {
+        self.short_on_time.get(queue).into_iter().flatten()
+    }
+
+    /// Returns true if an agent's shift would end before another conversation from `queue`.
+    pub(crate) fn is_short_on_time(&self, agent: &AgentId, queue: &QueueId) -> bool {
+        let late = self.short_on_time.get(queue);
+        late.is_some_and(|late| late.contains(agent))
+    }
+
+    pub(crate) fn is_any_short_on_time(&self, queue: &QueueId) -> bool {
+        self.short_on_time.contains_key(queue)
+    }
+
+    /// Records the queues for which an agent has too little shift time left. If the agent has time
+    /// for a queue again, all classes are searched again.
+    pub(crate) fn set_short_on_time(&mut self, agent: &AgentId, queues: &[QueueId]) {
+        let mut has_time_again = false;
+        self.short_on_time.retain(|queue, late| {
+            has_time_again |= !queues.contains(queue) && late.remove(agent);
+            !late.is_empty()
+        });
+        for queue in queues {
+            let late = self.short_on_time.entry(queue.clone()).or_default();
+            late.insert(agent.clone());
+        }
+        if has_time_again {
+            self.mark_all_dirty();
+        }
+    }
+
+    /// Returns the sites whose outsourced agents have reached their contract limit.
+    pub(crate) fn full_contracts(&self) -> &BTreeSet<SiteId> {
+        &self.at_contract_limit
+    }
+
+    /// Records that a site's outsourced agents have reached their contract limit.
+    pub(crate) fn contract_filled(&mut self, site: SiteId) {
+        self.at_contract_limit.insert(site);
+    }
+
+    /// Records that a site's outsourced agents are below their contract limit again, and marks
+    /// their classes for matching.
+    pub(crate) fn contract_freed(&mut self, site: &SiteId) {
+        self.at_contract_limit.remove(site);
+        let classes = self.iter();
+        let theirs = classes.filter(|(_, class)| class.available.has_outsourcers(site));
+        let theirs: Vec<ClassId> = theirs.map(|(id, _)| id).collect();
+        for id in theirs {
+            self.mark_dirty_if_matchable(id);
+        }
+    }
+
+    /// Returns a counter that changes whenever agents' eligibility for the classes must be
+    /// recomputed.
+    pub(crate) fn generation(&self) -> u64 {
+        self.generation
+    }
+
+    /// Records that agent profiles have changed.
+    pub(crate) fn profiles_changed(&mut self) {
+        self.generation += 1;
+    }
+
+    /// Marks a class for matching because its conversations have changed.
+    pub(crate) fn mark_dirty(&mut self, id: ClassId) {
+        self.mark_dirty_if_matchable(id);
+    }
+
+    /// Marks every class for matching.
+    pub(crate) fn mark_all_dirty(&mut self) {
+        let ids: Vec<ClassId> = self.iter().map(|(id, _)| id).collect();
+        for id in ids {
+            self.mark_dirty_if_matchable(id);
+        }
+    }
+
+    pub(crate) fn dirty(&self) -> &[ClassId] {
+        &self.dirty
+    }
+
+    /// Clears the `dirty` flag of classes in which a search found no match.
+    pub(crate) fn mark_clean(&mut self, ids: &[ClassId]) {
+        for id in ids {
+            if let Some(class) = self.get_mut(*id) {
+                class.dirty = false;
+            }
+        }
+        self.dirty.retain(|id| !ids.contains(id));
+    }
+}
+
+impl State {
+    /// Creates the routing class for another cell's request if a local agent could serve it, so
+    /// that available agents can be looked up.
+    pub(crate) fn ensure_class_for_request(&mut self, criteria: &RemoteAgentCriteria) {
+        let work = (
+            &criteria.queue,
+            criteria.overflow_steps,
+            &criteria.residency,
+        );
+        if criteria.selector == AgentSelector::Any
+            && self.has_agent_on_duty(work, DutyLevel::Ready, &[])
+        {
+            self.class_for(&WorkKind {
+                queue: criteria.queue.clone(),
+                channel: criteria.channel.clone(),
+                config_version: self.meta.config_version,
+                carried_requirements: None,
+                overflow_steps: criteria.overflow_steps,
+                residency: criteria.residency.clone(),
+            });
+        }
+    }
+
+    /// Returns the routing class for a kind of work, creating it on first use.
+    pub(crate) fn class_for(&mut self, kind: &WorkKind) -> ClassId {
+        if let Some(found) = self.indexes.classes.cached(kind) {
+            return found;
+        }
+        let mut key = match self.queue_config(kind.config_version, &kind.queue) {
+            Some(rules) => ClassKey::for_queue(rules, &kind.channel, kind.overflow_steps),
+            None => ClassKey::without_rules(&kind.channel),
+        };
+        if let Some(carried_requirements) = &kind.carried_requirements {
+            key.requires = carried_requirements.to_vec();
+        }
+        let (id, is_new) = self.indexes.classes.intern(key.within(&kind.residency));
+        self.indexes.classes.cache(kind, id);
+        if is_new {
+            let names: Vec<AgentId> = self.agents.keys().cloned().collect();
+            for name in names {
+                self.reindex_agent(&name);
+            }
+        }
+        id
+    }
+}

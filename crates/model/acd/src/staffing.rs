@@ -1,0 +1,264 @@
+//! Queue staffing: how many eligible agents are signed in, broken down by availability.
+//!
+//! Each agent who is eligible at any overflow step is counted once per queue. Agent availability is
+//! computed once and reused for all queues. See `explain` for why a particular conversation is
+//! waiting.
+
+use std::collections::BTreeMap;
+
+use super::agent::{Agent, Availability};
+use super::capacity::{Load, can_take, is_eligible};
+use super::queue_stats::QueueRecord;
+use super::state::State;
+use types::ids::{CellTime, ChannelId, QueueId, SiteId};
+
+/// Agent occupancy: capacity units in use relative to the units available.
+///
+/// A ready agent contributes their full capacity to the available units. Any other agent
+/// contributes only the units that are still in use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Occupancy {
+    /// The number of capacity units in use.
+    pub used: u32,
+    /// The number of capacity units available.
+    pub units: u32,
+}
+
+impl Occupancy {
+    /// Returns the occupancy of an agent with `used` units in use.
+    fn for_agent(agent: &Agent, used: u32) -> Self {
+        let units = match agent.availability() {
+            Some(Availability::Ready) => agent.profile.capacity.max(used),
+            _ => used,
+        };
+        Self { used, units }
+    }
+
+    /// Returns the sum of two occupancies.
+    #[must_use]
+    pub fn plus(self, other: Self) -> Self {
+        Self {
+            used: self.used.saturating_add(other.used),
+            units: self.units.saturating_add(other.units),
+        }
+    }
+}
+
+/// The number of signed-in agents who are eligible for a queue, by availability.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct QueueStaffing {
+    /// Agents who accept work, now or after their current work.
+    pub ready: u32,
+    /// Agents whose status is not ready.
+    pub not_ready: u32,
+    /// Agents whose offers are suspended on a channel because they missed too many (RONA).
+    pub not_responding: u32,
+    /// Agents whose clients have stopped responding.
+    pub unreachable: u32,
+    /// Agents whose shift is over or ends too soon for this queue's conversations.
+    pub off_shift: u32,
+    /// The combined occupancy of these agents, including work from other queues.
+    pub occupancy: Occupancy,
+}
+
+/// The queue-independent staffing data of a signed-in agent.
+pub(crate) struct StaffedAgent<'s> {
+    agent: &'s Agent,
+    availability: Availability,
+    occupancy: Occupancy,
+    /// Whether the agent could take another conversation on any channel.
+    is_free: bool,
+}
+
+impl QueueStaffing {
+    /// Computes a queue's staffing from all signed-in agents.
+    pub(crate) fn for_queue(queue: &QueueRecord, staffed_agents: &[StaffedAgent<'_>]) -> Self {
+        let mut staffing = Self::default();
+        let serving = staffed_agents
+            .iter()
+            .filter(|staffed_agent| queue.config.is_eligible(&staffed_agent.agent.profile));
+        for staffed_agent in serving {
+            let availability = staffed_agent.availability;
+            let is_late = availability == Availability::Ready
+                && !staffed_agent.agent.has_time_for(&queue.name);
+            let counted = match availability {
+                _ if is_late => &mut staffing.off_shift,
+                Availability::Ready => &mut staffing.ready,
+                Availability::NotReady => &mut staffing.not_ready,
+                Availability::NotResponding => &mut staffing.not_responding,
+                Availability::Unreachable => &mut staffing.unreachable,
+                Availability::OffShift => &mut staffing.off_shift,
+            };
+            *counted += 1;
+            staffing.occupancy = staffing.occupancy.plus(staffed_agent.occupancy);
+        }
+        staffing
+    }
+}
+
+/// Returns the number of present agents who are eligible for a queue without overflow, and how many
+/// of them are available on at least one channel.
+pub(crate) fn staffed_and_free(
+    queue: &QueueRecord,
+    staffed_agents: &[StaffedAgent<'_>],
+) -> (u32, u32) {
+    let (mut staffed, mut free) = (0, 0);
+    for staffed_agent in staffed_agents {
+        if staffed_agent.agent.is_present()
+            && is_eligible(staffed_agent.agent, &queue.config.requires)
+        {
+            staffed += 1;
+            free += u32::from(staffed_agent.is_free);
+        }
+    }
+    (staffed, free)
+}
+
+impl State {
+    /// Returns the staffing data of all signed-in agents.
+    pub(crate) fn staffed_agents(&self) -> Vec<StaffedAgent<'_>> {
+        let channels = self.routing_config().into_iter();
+        let channels: Vec<&ChannelId> = channels.flat_map(|plan| plan.channels.keys()).collect();
+        let nothing = Load::default();
+        let staffed_agents = self.agents.values().filter_map(|agent| {
+            let availability = agent.availability()?;
+            let index = self.indexes.agents.get(&agent.name);
+            let load = index.map_or(&nothing, |index| &index.load);
+            let mut channels = channels.iter();
+            Some(StaffedAgent {
+                agent,
+                availability,
+                occupancy: Occupancy::for_agent(agent, load.used),
+                is_free: channels.any(|channel| can_take(self, agent, load, channel).is_ok()),
+            })
+        });
+        staffed_agents.collect()
+    }
+
+    /// Returns the staffing of each queue in this cell.
+    pub fn queue_staffings(&self) -> impl Iterator<Item = (&QueueRecord, QueueStaffing)> {
+        let staffed_agents = self.staffed_agents();
+        let queues = self.queues.values();
+        queues.map(move |queue| (&**queue, QueueStaffing::for_queue(queue, &staffed_agents)))
+    }
+
+    /// Returns an agent's current occupancy.
+    pub fn occupancy(&self, agent: &Agent) -> Occupancy {
+        let index = self.indexes.agents.get(&agent.name);
+        Occupancy::for_agent(agent, index.map_or(0, |index| index.load.used))
+    }
+
+    /// Returns, for each customer site, when its longest-waiting conversation entered `queue`.
+    pub fn oldest_waiting_by_site(&self, queue: &QueueId) -> BTreeMap<SiteId, CellTime> {
+        let mut longest = BTreeMap::new();
+        let Some(index) = self.indexes.queues.get(queue) else {
+            return longest;
+        };
+        let waiting = index.gauges.values().filter(|site| site.waiting > 0);
+        let sites = waiting.count();
+        for (since, at) in &index.entered {
+            // Stop once the oldest conversation of every site is found, to avoid scanning a long
+            // queue.
+            if longest.len() >= sites {
+                break;
+            }
+            if let Some(found) = self.conversations.get(at) {
+                longest.entry(found.site.clone()).or_insert(*since);
+            }
+        }
+        longest
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::LeaseState;
+    use crate::tests::support::*;
+    use types::routing_config::{OverflowStep, OverflowTrigger, Requirement};
+
+    /// Computes one queue's staffing by checking each agent directly, as a reference for the
+    /// batched version.
+    fn reference_staffing(state: &State, name: &QueueId) -> (u32, u32, QueueStaffing) {
+        let (record, active_config) = (state.queue(name).unwrap(), state.routing_config().unwrap());
+        let (mut staffed, mut free, mut staffing) = (0, 0, QueueStaffing::default());
+        for agent in state.agents() {
+            let load = state.load_of(&agent.name);
+            let mut channels = active_config.channels.keys();
+            let fits = channels.any(|channel| can_take(state, agent, &load, channel).is_ok());
+            let is_staff = agent.is_present() && is_eligible(agent, &record.config.requires);
+            staffed += u32::from(is_staff);
+            free += u32::from(is_staff && fits);
+            if !record.config.is_eligible(&agent.profile) {
+                continue;
+            }
+            match agent.availability() {
+                None => continue,
+                Some(Availability::Ready) => staffing.ready += 1,
+                Some(Availability::NotReady) => staffing.not_ready += 1,
+                Some(Availability::NotResponding) => staffing.not_responding += 1,
+                Some(Availability::Unreachable) => staffing.unreachable += 1,
+                Some(Availability::OffShift) => staffing.off_shift += 1,
+            }
+            staffing.occupancy = staffing.occupancy.plus(state.occupancy(agent));
+        }
+        (staffed, free, staffing)
+    }
+
+    fn check(floor: &TestAcd) {
+        let state = floor.state();
+        let views = state.queue_views(state.now());
+        let reported: Vec<_> = views
+            .map(|view| (view.queue, (view.staffed, view.free, view.staffing)))
+            .collect();
+        let names = state.queues().map(|record| record.name.clone());
+        let counted: Vec<_> = names
+            .map(|name| {
+                let counted = reference_staffing(state, &name);
+                (name, counted)
+            })
+            .collect();
+        assert_eq!(reported, counted);
+        let queue_staffings: Vec<QueueStaffing> = state
+            .queue_staffings()
+            .map(|(_, staffing)| staffing)
+            .collect();
+        let counted: Vec<QueueStaffing> = counted
+            .into_iter()
+            .map(|(_, (.., staffing))| staffing)
+            .collect();
+        assert_eq!(queue_staffings, counted);
+    }
+
+    /// Ana becomes eligible for the billing queue through overflow after five minutes.
+    #[test]
+    fn batched_staffing_matches_per_queue_computation() {
+        let mut floor = TestAcd::with(|plan| {
+            plan.agents.get_mut(&agent("ana")).unwrap().tier = 2;
+            let billing = plan.queues.get_mut(&queue("billing")).unwrap();
+            billing.requires = vec![Requirement::Tier(1)];
+            billing.overflow = vec![OverflowStep {
+                after_ms: 300_000,
+                trigger: OverflowTrigger::default(),
+                requires: Vec::new(),
+            }];
+        });
+        check(&floor);
+        floor.log_in("ana");
+        for customer in ["a", "b", "c", "d"] {
+            floor.open_and_accept(customer);
+        }
+        check(&floor);
+        floor.log_in("ben");
+        floor.log_in("cem");
+        check(&floor);
+        let free = ["sales", "billing"].map(|name| {
+            let view = floor.queue_view(name);
+            (view.staffed, view.free, view.staffing.ready)
+        });
+        assert_eq!(free, [(3, 2, 3), (2, 2, 3)], "ana is at capacity");
+        floor.not_ready("cem");
+        floor.lease("ben", LeaseState::Suspect).unwrap();
+        check(&floor);
+    }
+}

@@ -1,0 +1,173 @@
+//! The content of a conversation: transcript items and internal notes.
+//!
+//! An item never changes once it is added. Items have gapless sequence numbers, and notes are
+//! numbered separately. `decide` controls who may add them.
+
+use std::sync::Arc;
+
+use super::command::ClientInstance;
+use types::ids::{AgentId, Body, CellTime, ConversationId, QueueId, RequestId, Sequence, StaffId};
+
+/// The party that wrote a message or performed an action. Unlike `Actor`, it carries no fencing
+/// tokens.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Author {
+    /// The conversation's customer.
+    Customer,
+    /// An agent.
+    Agent(AgentId),
+    /// A bot.
+    Bot,
+    /// A supervisor or operator.
+    Supervisor(StaffId),
+    /// The system, acting on a deadline or a policy.
+    System,
+}
+
+/// A message in a transcript.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Message {
+    /// The ID of the message, which is the ID of the request that sent it.
+    pub id: RequestId,
+    /// The author of the message.
+    pub author: Author,
+    /// The message content.
+    pub body: Body,
+    /// When the message was written according to the client, in Unix milliseconds, or 0 if unknown.
+    pub sent_ms: u64,
+    /// The client device that sent the message.
+    pub instance: Option<Box<ClientInstance>>,
+}
+
+/// The reason that a conversation returned to its queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RequeueReason {
+    /// The agent was unreachable for too long.
+    AgentLost,
+    /// The agent signed out.
+    AgentLeft,
+    /// The agent did not send a first reply in time.
+    NoFirstReply,
+    /// The customer wrote to a conversation on hold, and the agent had no free capacity.
+    AgentBusy,
+    /// The conversation was quarantined after a defect.
+    Quarantined,
+    /// A supervisor took the conversation from its agent.
+    BySupervisor,
+}
+
+/// The reason that a conversation is on hold.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HoldReason {
+    /// The agent put the conversation on hold.
+    ByAgent,
+    /// The customer was idle for too long.
+    CustomerSilent,
+    /// The conversation is waiting for its agent, who is unreachable.
+    AgentLost,
+}
+
+/// Identifies the text from the routing configuration that a notice shows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NoticeKind {
+    /// The queue's greeting.
+    Greeting,
+    /// The notice that no eligible agent is signed in.
+    NoAgents,
+}
+
+/// The content of a transcript item. The customer may see everything except the reason for closing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ItemKind {
+    /// A participant sent a message.
+    Message(Message),
+    /// An agent accepted the conversation.
+    Joined {
+        /// The ID of the agent.
+        agent: AgentId,
+        /// The agent's name as shown to customers.
+        display_name: Arc<str>,
+    },
+    /// The conversation returned to its queue and kept its accumulated wait time.
+    Requeued {
+        /// The reason for requeuing.
+        reason: RequeueReason,
+    },
+    /// The conversation was put on hold.
+    Held {
+        /// The reason for the hold.
+        reason: HoldReason,
+    },
+    /// The conversation was resumed from hold.
+    Resumed,
+    /// The conversation was transferred to another queue.
+    TransferredToQueue {
+        /// The target queue.
+        queue: QueueId,
+    },
+    /// The conversation was transferred to another agent.
+    TransferredToAgent {
+        /// The target agent.
+        agent: AgentId,
+    },
+    /// The conversation became full and was continued in another.
+    Continued {
+        /// The conversation that continues this one.
+        to: ConversationId,
+    },
+    /// An automatic message from the routing configuration.
+    Notice {
+        /// The kind of notice.
+        kind: NoticeKind,
+        /// The text shown to the customer.
+        text: Arc<str>,
+    },
+    /// The conversation ended for the customer.
+    Closed {
+        /// The party that ended the conversation.
+        by: Author,
+        /// The reason given for closing, at most 1 KiB. Never shown to the customer.
+        reason: Option<Box<str>>,
+    },
+}
+
+/// One item of a transcript.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Item {
+    /// The item's sequence number, starting at 1 with no gaps.
+    pub sequence: Sequence,
+    /// When the item was stored, in cell time.
+    pub at: CellTime,
+    /// When the item was stored, on the leader's wall clock in Unix milliseconds, for display.
+    pub wall_ms: u64,
+    /// The content of the item.
+    pub kind: ItemKind,
+}
+
+impl Item {
+    /// Returns the message, if this item is one.
+    pub fn message(&self) -> Option<&Message> {
+        match &self.kind {
+            ItemKind::Message(message) => Some(message),
+            _ => None,
+        }
+    }
+}
+
+/// An internal note, which is stored separately from the transcript and never shown to customers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RemarkItem {
+    /// The note's number within the conversation, starting at 1 with no gaps.
+    pub number: u64,
+    /// The sequence number of the last transcript item when the note was added, or 0 if there was
+    /// none.
+    pub after: Sequence,
+    /// When the note was stored, in cell time.
+    pub at: CellTime,
+    /// When the note was stored, on the leader's wall clock in Unix milliseconds.
+    pub wall_ms: u64,
+    /// The author of the note. Never the customer.
+    pub author: Author,
+    /// The note content.
+    pub body: Body,
+}

@@ -1,0 +1,90 @@
+//! Machine versions: the version that introduced each command, and the check that halts a replica
+//! that cannot apply one.
+//!
+//! An older binary must never guess what an entry means, and a behavior change must take effect at
+//! the same log index on every replica. A new command or a changed decision therefore gets the next
+//! version. The leader raises the active version with a log entry once every voter's binary
+//! supports it, and proposes nothing that needs the version before then. One number describes what
+//! a binary supports, so a new control group command also gets the next version
+//! (`topology::version`).
+//!
+//! The version that an entry needs depends only on the entry and the state, so all replicas agree
+//! on it. The `actors` crate decides when to raise the version, and `codec` defines the stored
+//! format.
+//!
+//! Versioning starts with the first release. Until then, decisions may change without a new
+//! version, and a data directory must not be opened by a later build.
+
+use super::Cell;
+use super::command::Command;
+use super::state::State;
+use types::ids::MachineVersion;
+
+pub use types::version::*;
+
+/// The error for a command that is newer than the active machine version. Such a command must not
+/// be proposed, and halts every replica if it is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the command requires machine version {required}, but version {active} is active")]
+pub struct CommandTooNew {
+    /// The version that introduced the command.
+    pub required: MachineVersion,
+    /// The active version.
+    pub active: MachineVersion,
+}
+
+impl Command {
+    /// Returns the machine version that must be active before this command is proposed.
+    pub fn required_version(&self) -> MachineVersion {
+        match self {
+            Self::AssignBuckets(_) => BUCKETS_SINCE,
+            Self::Checkpoint(_) => CHAIN_SINCE,
+            Self::RequestRemoteAgent(_)
+            | Self::RemoteRequestAnswered(_)
+            | Self::CancelRemoteRequest(_)
+            | Self::RemoteRequestReleased(_)
+            | Self::Reserve(_)
+            | Self::ReleaseReservation(_)
+            | Self::RemoteAgentPresence(_) => CROSS_CELL_SINCE,
+            Self::GiveRegion(_) | Self::TakeRegion(_) | Self::GiveAgents(_) => MIGRATION_SINCE,
+            _ => FIRST_VERSION,
+        }
+    }
+
+    /// Returns the machine version that a binary must support to read this command. This differs
+    /// from `required_version` only for `RaiseVersion`, which is proposed under the previous
+    /// version.
+    pub fn readable_since(&self) -> MachineVersion {
+        match self {
+            Self::RaiseVersion(version) => self.required_version().max(*version),
+            _ => self.required_version(),
+        }
+    }
+}
+
+impl State {
+    /// Returns true if the active machine version is at least `version`.
+    pub(super) fn is_version_at_least(&self, version: MachineVersion) -> bool {
+        self.meta.version >= version
+    }
+}
+
+impl Cell {
+    /// Returns the active machine version.
+    pub fn version(&self) -> MachineVersion {
+        self.state().meta().version
+    }
+
+    /// Checks that a command may be proposed and applied under the active machine version.
+    ///
+    /// # Errors
+    /// Returns `CommandTooNew` with the required version.
+    pub fn check_version(&self, command: &Command) -> Result<(), CommandTooNew> {
+        let (required, active) = (command.required_version(), self.version());
+        if required <= active {
+            Ok(())
+        } else {
+            Err(CommandTooNew { required, active })
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Tests for the state machine's hash chain.
+
+use std::sync::Arc;
+
+use acd::Cell;
+use acd::checkpoint::Digest;
+use acd::command::{Actor, Command, Entry, Open, Send};
+use acd::event::Event;
+use acd::version::{BUCKETS_SINCE, CHAIN_SINCE};
+use types::ids::{
+    Body, CellId, CellTime, ConversationId, LogIndex, RequestId, RoutingConfigVersion,
+};
+use types::routing_config::VersionedRoutingConfig;
+
+use super::hash_chain::HashChainApplier;
+
+struct ChainedCell {
+    cell: Cell,
+    applier: HashChainApplier,
+    index: u64,
+}
+
+impl ChainedCell {
+    fn new() -> Self {
+        Self {
+            cell: Cell::new(CellId(1)),
+            applier: HashChainApplier::default(),
+            index: 0,
+        }
+    }
+
+    /// Returns a cell that has a routing configuration and an active hash chain.
+    fn with_active_chain() -> Self {
+        let mut chained = Self::new();
+        let plan = crate::routing_toml::parse(crate::routing_toml::SAMPLE)
+            .expect("the sample configuration is valid");
+        chained.apply(Command::ActivateRoutingConfig(VersionedRoutingConfig {
+            version: RoutingConfigVersion(1),
+            plan: Arc::new(plan),
+        }));
+        chained.apply(Command::RaiseVersion(CHAIN_SINCE));
+        chained
+    }
+
+    fn apply(&mut self, command: Command) -> Vec<Event> {
+        self.index += 1;
+        let entry = Entry {
+            at: CellTime(self.index),
+            wall_ms: 1_700_000_000_000,
+            command,
+        };
+        let index = LogIndex(self.index);
+        self.applier.apply(&mut self.cell, index, &entry).events
+    }
+
+    fn chain(&self) -> Digest {
+        self.cell.state().meta().chain
+    }
+}
+
+fn open(customer: &str) -> Command {
+    Command::Open(Open {
+        body: Some(Body::plaintext("hello")),
+        ..Open::new(
+            RequestId::new(customer).expect("well formed"),
+            "web-cn".parse().expect("well formed"),
+            customer.parse().expect("well formed"),
+            "sha".parse().expect("well formed"),
+        )
+    })
+}
+
+fn send(index: u64, text: &str) -> Command {
+    Command::Send(Send {
+        conversation: ConversationId {
+            cell: CellId(1),
+            index: LogIndex(index),
+        },
+        request_id: RequestId::new("r-1").expect("well formed"),
+        author: Actor::Customer,
+        body: Body::plaintext(text),
+        sent_ms: 0,
+        instance: None,
+    })
+}
+
+#[test]
+fn chain_starts_at_entry_that_raises_the_version() {
+    let mut early = ChainedCell::new();
+    early.apply(Command::RaiseVersion(BUCKETS_SINCE));
+    early.apply(open("ann"));
+    assert_eq!(early.chain(), Digest::default());
+    early.apply(Command::RaiseVersion(CHAIN_SINCE));
+    assert_ne!(early.chain(), Digest::default());
+}
+
+#[test]
+fn every_entry_advances_chain_including_refusals_and_no_ops() {
+    let mut chained = ChainedCell::with_active_chain();
+    let mut seen = vec![chained.chain()];
+    // The message to an unknown conversation is refused, and the tick has no timers to fire.
+    for command in [
+        open("ann"),
+        send(99, "hi"),
+        Command::tick(),
+        Command::MatchMore,
+    ] {
+        chained.apply(command);
+        assert!(!seen.contains(&chained.chain()));
+        seen.push(chained.chain());
+    }
+}
+
+#[test]
+fn identical_histories_match_and_one_different_byte_diverges_permanently() {
+    let (mut one, mut same, mut other) = (
+        ChainedCell::with_active_chain(),
+        ChainedCell::with_active_chain(),
+        ChainedCell::with_active_chain(),
+    );
+    for (chained, text) in [(&mut one, "hi"), (&mut same, "hi"), (&mut other, "ho")] {
+        chained.apply(open("ann"));
+        chained.apply(send(3, text));
+        for _ in 0..3 {
+            chained.apply(Command::tick());
+        }
+    }
+    assert_eq!(one.chain(), same.chain());
+    assert_ne!(one.chain(), other.chain());
+}
+
+/// If this hash changes and the sample configuration has not, replicas in a mixed-version cluster
+/// would diverge and halt. Such a change requires a new state machine version.
+#[test]
+fn chain_hash_of_known_log_is_stable() {
+    let mut chained = ChainedCell::with_active_chain();
+    chained.apply(open("ann"));
+    chained.apply(send(3, "hi"));
+    chained.apply(send(99, "nobody hears this"));
+    assert_eq!(
+        chained.chain().to_string(),
+        "c0feccab7bfe3acb3270f20264fed780"
+    );
+}

@@ -1,0 +1,407 @@
+//! Encodes cell commands into their protobuf form.
+//!
+//! Every field is written. The reverse conversion is in `from_wire`.
+
+use acd::archive::ArchivedUpto;
+use acd::command::{
+    Accept, AgentStatus, Assign, Classify, Close, Command, CustomerPresence, Decline, Entry,
+    HandOff, LeaderStarted, Lease, LeaseState, LogIn, LogOut, Note, OfferRef, Open, OwnerAction,
+    QueueAction, Rate, Requeue, Send, SetStatus, Transfer, TransferTarget, Unquarantine,
+};
+use proto_internal::store::v1::{self as pb, entry::Command as Stored};
+use types::buckets::OwnedBuckets;
+use types::ids::SiteId;
+use types::routing_config::VersionedRoutingConfig;
+
+use super::{ENTRY_FORMAT, assignment, cross_cell, migration};
+use crate::error::machine_version_to_wire;
+use crate::ids::{
+    actor_to_wire, attributes_to_wire, body_to_wire, checkpoint_to_wire, conversation_to_wire,
+    digest_to_wire, instance_to_wire, offer_to_wire, request_id_to_wire,
+};
+use crate::routing_config::residency_to_wire;
+use crate::routing_config::to_wire::optional_priority;
+use crate::snapshot::cell_to_wire::shift;
+
+pub(super) fn entry(entry: &Entry) -> pb::Entry {
+    pb::Entry {
+        format: ENTRY_FORMAT,
+        at_ms: entry.at.0,
+        wall_ms: entry.wall_ms,
+        machine_version: machine_version_to_wire(entry.command.readable_since()),
+        traceparent: String::new(),
+        command: Some(command(&entry.command)),
+    }
+}
+
+fn command(command: &Command) -> Stored {
+    match command {
+        Command::LeaderStarted(started) => Stored::LeaderStarted(leader_started(*started)),
+        Command::Tick(tick) => Stored::Tick(pb::Tick {
+            unreachable: tick.unreachable.iter().map(ToString::to_string).collect(),
+        }),
+        Command::MatchMore => Stored::MatchMore(pb::MatchMore {}),
+        Command::RaiseVersion(version) => {
+            Stored::RaiseVersion(pb::RaiseVersion { version: version.0 })
+        }
+        Command::AssignBuckets(held) => Stored::OwnBuckets(owned_buckets(held)),
+        Command::ActivateRoutingConfig(adopt) => {
+            Stored::AdoptRoutingConfig(versioned_routing_config(adopt))
+        }
+        Command::Open(cmd) => Stored::Open(open(cmd)),
+        Command::Classify(cmd) => Stored::Classify(classify(cmd)),
+        Command::Send(cmd) => Stored::Send(send(cmd)),
+        Command::CustomerPresence(seen) => Stored::CustomerPresence(customer_presence(seen)),
+        Command::Close(cmd) => Stored::Close(close(cmd)),
+        Command::Rate(cmd) => Stored::Rate(rate(cmd)),
+        Command::HandOff(cmd) => Stored::HandOff(hand_off(cmd)),
+        Command::LogIn(cmd) => Stored::LogIn(log_in(cmd)),
+        Command::LogOut(cmd) => Stored::LogOut(log_out(cmd)),
+        Command::SetStatus(cmd) => Stored::SetStatus(set_status(cmd)),
+        Command::SetNextStatus(cmd) => Stored::SetNextStatus(set_status(cmd)),
+        Command::ReassignAgent(act) => {
+            Stored::ReassignAgent(assignment::reassign_agent_to_wire(act))
+        }
+        Command::Lease(changed) => Stored::Lease(lease(changed)),
+        Command::AckOffer(shown) => Stored::OfferShown(offer_ref(shown)),
+        Command::Accept(cmd) => Stored::Accept(accept(cmd)),
+        Command::Decline(cmd) => Stored::Decline(decline(cmd)),
+        Command::Note(cmd) => Stored::Note(note(cmd)),
+        Command::Hold(act) => Stored::Hold(owner_action(act)),
+        Command::Resume(act) => Stored::Resume(owner_action(act)),
+        Command::Transfer(cmd) => Stored::Transfer(transfer(cmd)),
+        Command::FinishWrapUp(act) => Stored::FinishWrapUp(owner_action(act)),
+        Command::Unquarantine(cmd) => Stored::Unquarantine(unquarantine(cmd)),
+        Command::ArchivedUpto(next) => Stored::ArchivedUpto(archived_upto(next)),
+        Command::Checkpoint(found) => Stored::Checkpoint(checkpoint_to_wire(*found)),
+        Command::Requeue(cmd) => Stored::Requeue(requeue(cmd)),
+        Command::Assign(cmd) => Stored::Assign(assign(cmd)),
+        Command::PauseQueue(cmd) => Stored::PauseQueue(queue_action(cmd)),
+        Command::ResumeQueue(cmd) => Stored::ResumeQueue(queue_action(cmd)),
+        Command::SetShift(set) => Stored::SetShift(pb::SetShift {
+            agent: set.agent.to_string(),
+            shift: shift(set.shift).into(),
+            blocked_queues: set.no_time_queues.iter().map(ToString::to_string).collect(),
+        }),
+        Command::OverflowQueue(act) => Stored::OverflowQueue(pb::OverflowQueue {
+            queue: act.queue.to_string(),
+            config_version: act.config_version.0,
+            steps: act.steps.into(),
+            residency: residency_to_wire(&act.within),
+        }),
+        Command::RequestRemoteAgent(act) => {
+            Stored::StartRemoteRequest(cross_cell::request_remote_agent_to_wire(act))
+        }
+        Command::RemoteRequestAnswered(said) => {
+            Stored::RemoteRequestAnswered(cross_cell::remote_request_answered_to_wire(said))
+        }
+        Command::CancelRemoteRequest(offer) => Stored::AbandonRemoteRequest(offer_to_wire(*offer)),
+        Command::RemoteRequestReleased(offer) => Stored::ReservationReleased(offer_to_wire(*offer)),
+        Command::Reserve(cmd) => Stored::ReserveAgent(cross_cell::reserve_to_wire(cmd)),
+        Command::ReleaseReservation(said) => {
+            Stored::ReleaseReservation(cross_cell::release_reservation_to_wire(*said))
+        }
+        Command::RemoteAgentPresence(away) => {
+            Stored::RemoteAgentPresence(cross_cell::remote_agent_presence_to_wire(away))
+        }
+        Command::GiveRegion(region) => Stored::HandOverRegion(give_region(region)),
+        Command::TakeRegion(taken) => Stored::TakeOverRegion(migration::take_region_to_wire(taken)),
+        Command::GiveAgents(given) => Stored::HandOverAgents(migration::give_agents_to_wire(given)),
+    }
+}
+
+pub(super) fn give_region(region: &SiteId) -> pb::HandOverRegion {
+    pb::HandOverRegion {
+        region: region.to_string(),
+    }
+}
+
+pub(super) fn archived_upto(next: &ArchivedUpto) -> pb::ArchivedUpto {
+    pb::ArchivedUpto {
+        upto: next.upto.0,
+        count: next.count,
+        day: next.day,
+        digest: digest_to_wire(next.digest),
+        keep_from_day: next.keep_from_day,
+    }
+}
+
+fn leader_started(started: LeaderStarted) -> pb::LeaderStarted {
+    pb::LeaderStarted {
+        wall_ms: started.wall_ms,
+        without_leader_ms: started.without_leader_ms,
+        after_full_restart: started.after_restart_of_all,
+    }
+}
+
+pub(crate) fn owned_buckets(held: &OwnedBuckets) -> pb::OwnedBuckets {
+    let regions = held.regions.iter();
+    pb::OwnedBuckets {
+        regions: regions
+            .map(|(region, set)| pb::OwnedRegion {
+                region: region.to_string(),
+                bitmap: set.as_bytes().to_vec().into(),
+            })
+            .collect(),
+        others: held.owns_unlisted_regions,
+    }
+}
+
+pub(crate) fn versioned_routing_config(adopt: &VersionedRoutingConfig) -> pb::AdoptRoutingConfig {
+    pb::AdoptRoutingConfig {
+        version: adopt.version.0,
+        config: Some(crate::routing_config::plan_to_wire(&adopt.plan)),
+    }
+}
+
+fn open(open: &Open) -> pb::Open {
+    pb::Open {
+        request_id: Some(request_id_to_wire(&open.request_id)),
+        account: open.account.to_string(),
+        customer: open.customer.to_string(),
+        display_name: open.display_name.clone(),
+        site: open.site.to_string(),
+        queue: open.queue.as_ref().map(ToString::to_string),
+        language: open.language.as_ref().map(ToString::to_string),
+        topics: open.topics.clone(),
+        attributes: attributes_to_wire(&open.attributes),
+        boost_ms: open.boost_ms,
+        bot_first: open.bot_first,
+        body: open.body.as_ref().map(body_to_wire),
+        sent_ms: open.sent_ms,
+        instance: open.instance.as_ref().map(instance_to_wire),
+        previous: open.previous.map(conversation_to_wire),
+        cleared_by_cell: open.cleared_by_cell.map_or(0, |cell| cell.0),
+        last_agent: open.last_agent.as_ref().map(ToString::to_string),
+        staffed_elsewhere: open.staffed_elsewhere,
+        intake_matches: open
+            .intake_matches
+            .as_ref()
+            .map(|intake_matches| pb::IntakeMatches {
+                config_version: intake_matches.config_version.0,
+                rows: intake_matches.rows.clone(),
+            }),
+        hook_decision: open
+            .hook_result
+            .as_ref()
+            .map(|hook_result| pb::HookDecision {
+                queue: hook_result.queue.as_ref().map(ToString::to_string),
+                priority: optional_priority(hook_result.priority).into(),
+                boost_ms: hook_result.boost_ms,
+            }),
+        closed: open.closed.as_ref().map(|closed| pb::OutOfHours {
+            queue: closed.queue.to_string(),
+            opens_wall_ms: closed.opens_wall_ms,
+        }),
+    }
+}
+
+fn classify(classify: &Classify) -> pb::Classify {
+    pb::Classify {
+        conversation: Some(conversation_to_wire(classify.conversation)),
+        open: Some(open(&classify.open)),
+    }
+}
+
+fn send(send: &Send) -> pb::Send {
+    pb::Send {
+        conversation: Some(conversation_to_wire(send.conversation)),
+        request_id: Some(request_id_to_wire(&send.request_id)),
+        author: Some(actor_to_wire(&send.author)),
+        body: Some(body_to_wire(&send.body)),
+        sent_ms: send.sent_ms,
+        instance: send.instance.as_ref().map(instance_to_wire),
+    }
+}
+
+fn customer_presence(cmd: &CustomerPresence) -> pb::CustomerPresence {
+    pb::CustomerPresence {
+        conversation: Some(conversation_to_wire(cmd.conversation)),
+        attached: cmd.attached,
+        server_fault: cmd.our_fault,
+    }
+}
+
+fn close(close: &Close) -> pb::Close {
+    pb::Close {
+        conversation: Some(conversation_to_wire(close.conversation)),
+        request_id: Some(request_id_to_wire(&close.request_id)),
+        by: Some(actor_to_wire(&close.by)),
+        reason: close.reason.clone(),
+        wrap_up: close.wrap_up,
+    }
+}
+
+fn rate(rate: &Rate) -> pb::Rate {
+    pb::Rate {
+        conversation: Some(conversation_to_wire(rate.conversation)),
+        request_id: Some(request_id_to_wire(&rate.request_id)),
+        score: rate.score,
+        comment: rate.comment.clone(),
+    }
+}
+
+fn hand_off(hand_off: &HandOff) -> pb::HandOff {
+    pb::HandOff {
+        conversation: Some(conversation_to_wire(hand_off.conversation)),
+        request_id: Some(request_id_to_wire(&hand_off.request_id)),
+        owner_epoch: hand_off.owner_epoch.0,
+    }
+}
+
+pub(crate) fn agent_status(agent_status: &AgentStatus) -> pb::AgentStatus {
+    match agent_status {
+        AgentStatus::Ready => pb::AgentStatus {
+            ready: true,
+            reason: String::new(),
+        },
+        AgentStatus::NotReady { reason } => pb::AgentStatus {
+            ready: false,
+            reason: reason.clone(),
+        },
+    }
+}
+
+fn log_in(log_in: &LogIn) -> pb::LogIn {
+    pb::LogIn {
+        agent: log_in.agent.to_string(),
+        request_id: Some(request_id_to_wire(&log_in.request_id)),
+        device: log_in.device.to_string(),
+        session: log_in.session.map(|session| session.0),
+        status: Some(agent_status(&log_in.status)),
+        site: log_in.site.to_string(),
+        placement: log_in.placement.0,
+    }
+}
+
+fn log_out(log_out: &LogOut) -> pb::LogOut {
+    pb::LogOut {
+        agent: log_out.agent.to_string(),
+        request_id: Some(request_id_to_wire(&log_out.request_id)),
+        session: log_out.session.0,
+        device: log_out.device.as_ref().map(ToString::to_string),
+    }
+}
+
+fn set_status(set: &SetStatus) -> pb::SetStatus {
+    pb::SetStatus {
+        agent: set.agent.to_string(),
+        request_id: Some(request_id_to_wire(&set.request_id)),
+        session: set.session.map(|session| session.0),
+        supervisor: set.supervisor.as_ref().map(ToString::to_string),
+        status: Some(agent_status(&set.status)),
+        reason: set.reason.clone(),
+    }
+}
+
+pub(crate) fn lease_state(state: LeaseState) -> pb::LeaseState {
+    match state {
+        LeaseState::Alive => pb::LeaseState::Alive,
+        LeaseState::Suspect => pb::LeaseState::Suspect,
+        LeaseState::Lost => pb::LeaseState::Lost,
+        LeaseState::Gone => pb::LeaseState::Gone,
+    }
+}
+
+fn lease(lease: &Lease) -> pb::Lease {
+    pb::Lease {
+        agent: lease.agent.to_string(),
+        session: lease.session.0,
+        state: lease_state(lease.state).into(),
+        server_fault: lease.our_fault,
+    }
+}
+
+fn offer_ref(offer: &OfferRef) -> pb::OfferRef {
+    pb::OfferRef {
+        offer: Some(offer_to_wire(offer.offer)),
+        agent: offer.agent.to_string(),
+        session: offer.session.0,
+    }
+}
+
+fn accept(accept: &Accept) -> pb::Accept {
+    pb::Accept {
+        request_id: Some(request_id_to_wire(&accept.request_id)),
+        offer: Some(offer_ref(&accept.offer)),
+        owner_epoch: accept.owner_epoch.0,
+    }
+}
+
+fn decline(decline: &Decline) -> pb::Decline {
+    pb::Decline {
+        request_id: Some(request_id_to_wire(&decline.request_id)),
+        offer: Some(offer_ref(&decline.offer)),
+        reason: decline.reason.clone(),
+    }
+}
+
+fn note(note: &Note) -> pb::Note {
+    pb::Note {
+        conversation: Some(conversation_to_wire(note.conversation)),
+        request_id: Some(request_id_to_wire(&note.request_id)),
+        author: Some(actor_to_wire(&note.author)),
+        body: Some(body_to_wire(&note.body)),
+    }
+}
+
+fn owner_action(cmd: &OwnerAction) -> pb::OwnerAction {
+    pb::OwnerAction {
+        conversation: Some(conversation_to_wire(cmd.conversation)),
+        request_id: Some(request_id_to_wire(&cmd.request_id)),
+        by: Some(actor_to_wire(&cmd.by)),
+    }
+}
+
+fn transfer(transfer: &Transfer) -> pb::Transfer {
+    let target = match &transfer.target {
+        TransferTarget::Agent(to) => {
+            pb::transfer::Target::Agent(cross_cell::agent_target_to_wire(to))
+        }
+        TransferTarget::Queue(queue) => pb::transfer::Target::Queue(queue.to_string()),
+    };
+    pb::Transfer {
+        conversation: Some(conversation_to_wire(transfer.conversation)),
+        request_id: Some(request_id_to_wire(&transfer.request_id)),
+        by: Some(actor_to_wire(&transfer.by)),
+        target: Some(target),
+        note: transfer.note.as_ref().map(body_to_wire),
+    }
+}
+
+fn unquarantine(unquarantine: &Unquarantine) -> pb::Unquarantine {
+    pb::Unquarantine {
+        conversation: Some(conversation_to_wire(unquarantine.conversation)),
+        request_id: Some(request_id_to_wire(&unquarantine.request_id)),
+        supervisor: unquarantine.supervisor.to_string(),
+        reason: unquarantine.reason.clone(),
+    }
+}
+
+fn requeue(requeue: &Requeue) -> pb::Requeue {
+    pb::Requeue {
+        conversation: Some(conversation_to_wire(requeue.conversation)),
+        request_id: Some(request_id_to_wire(&requeue.request_id)),
+        supervisor: requeue.supervisor.to_string(),
+        reason: requeue.reason.clone(),
+    }
+}
+
+fn assign(assign: &Assign) -> pb::Assign {
+    pb::Assign {
+        conversation: Some(conversation_to_wire(assign.conversation)),
+        request_id: Some(request_id_to_wire(&assign.request_id)),
+        supervisor: assign.supervisor.to_string(),
+        target: Some(cross_cell::agent_target_to_wire(&assign.to)),
+        reason: assign.reason.clone(),
+    }
+}
+
+fn queue_action(cmd: &QueueAction) -> pb::QueueAction {
+    pb::QueueAction {
+        queue: cmd.queue.to_string(),
+        request_id: Some(request_id_to_wire(&cmd.request_id)),
+        supervisor: cmd.supervisor.to_string(),
+        reason: cmd.reason.clone(),
+    }
+}

@@ -1,0 +1,69 @@
+//! Tests for the `when` conditions of intake rules in `routing.toml`.
+
+use types::routing_config::RoutingConfig;
+
+use super::{RoutingTomlError, SAMPLE, parse};
+
+/// Parses the sample configuration with an added first intake rule that has this condition.
+fn parse_with_condition(condition: &str) -> Result<RoutingConfig, Vec<RoutingTomlError>> {
+    let declared =
+        "[attribute.level]\nvalues = [\"gold\"]\n\n[attribute.orders]\ntype = \"number\"";
+    let row = format!("[[intake]]\nwhen = '{condition}'\nqueue = \"account-en\"");
+    let first = format!("{declared}\n\n{row}\n\n[[intake]]");
+    parse(&SAMPLE.replacen("[[intake]]", &first, 1))
+}
+
+#[test]
+fn condition_supports_and_or_and_not() {
+    let condition =
+        "customer.level has \"gold\" and not channel == \"voice\" or number.orders >= 3";
+    let plan = parse_with_condition(condition).expect("the configuration is valid");
+    let words = plan.intake[0]
+        .criteria
+        .as_ref()
+        .expect("the rule has criteria");
+    let found = words.condition.as_ref().map(|found| found.source());
+    assert_eq!(found, Some(condition));
+}
+
+#[test]
+fn unsatisfiable_condition_is_reported_at_its_position() {
+    let messages = |condition: &str| {
+        let errors = parse_with_condition(condition).expect_err("the configuration is invalid");
+        let messages = errors.iter().map(|error| {
+            let message = error.message.trim_start_matches("intake[0].when");
+            (error.column, message.to_owned())
+        });
+        messages.collect::<Vec<_>>()
+    };
+    for (condition, column, message) in [
+        (
+            "customer.levle has \"gold\"",
+            9,
+            ": unknown attribute \"levle\"",
+        ),
+        (
+            "customer.level has \"golden\"",
+            28,
+            ": unknown value \"golden\"",
+        ),
+        (
+            "customer.orders has \"3\"",
+            9,
+            ": \"orders\" is a number: use number.orders >= 1",
+        ),
+        (
+            "number.level >= 3",
+            9,
+            ": \"level\" is not a number: use customer.level has \"a value\"",
+        ),
+        ("region == \"far\"", 19, ": unknown site \"far\""),
+        (
+            "topics == \"refund\"",
+            19,
+            " at \"refund\": use \"has\" to test a set: tags has \"refunds\"",
+        ),
+    ] {
+        assert_eq!(messages(condition), [(column, message.to_owned())]);
+    }
+}

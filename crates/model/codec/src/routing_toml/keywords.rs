@@ -1,0 +1,86 @@
+//! The keywords for enum values in `routing.toml`.
+//!
+//! The parser and the renderer share these tables, so they cannot disagree.
+
+use types::routing_config::{
+    AttributeType, OnAgentLost, Priority, ServiceLevelDefinition, StickyCondition, Strategy,
+    WhenIsolated, WrapUpMode,
+};
+
+pub(super) const PRIORITY: &[(&str, Priority)] = &[
+    ("emergency", Priority::Emergency),
+    ("normal", Priority::Normal),
+    ("background", Priority::Background),
+];
+
+pub(super) const ATTRIBUTE_TYPE: &[(&str, AttributeType)] = &[
+    ("number", AttributeType::Number),
+    ("flag", AttributeType::Flag),
+    ("text", AttributeType::Text),
+];
+
+pub(super) const STRATEGY: &[(&str, Strategy)] = &[
+    ("longest-idle", Strategy::LongestIdle),
+    ("least-load", Strategy::LeastLoad),
+    ("round-robin", Strategy::RoundRobin),
+    ("best-skill", Strategy::BestSkill),
+    ("tier-order", Strategy::TierOrder),
+    ("weighted", Strategy::Weighted),
+];
+
+pub(super) const STICKY_CONDITION: &[(&str, StickyCondition)] = &[
+    ("free", StickyCondition::Free),
+    ("ready", StickyCondition::Ready),
+    ("logged-in", StickyCondition::LoggedIn),
+];
+
+pub(super) const ON_AGENT_LOST: &[(&str, OnAgentLost)] = &[
+    ("hold", OnAgentLost::Hold),
+    ("requeue", OnAgentLost::Requeue),
+    ("notify", OnAgentLost::Notify),
+];
+
+pub(super) const WHEN_ISOLATED: &[(&str, WhenIsolated)] = &[
+    ("refuse", WhenIsolated::Refuse),
+    ("spool", WhenIsolated::Spool),
+];
+
+pub(super) const WRAP_UP: &[(&str, WrapUpMode)] = &[
+    ("optional", WrapUpMode::Optional),
+    ("mandatory", WrapUpMode::Mandatory),
+    ("time-boxed", WrapUpMode::TimeBoxed),
+    ("time-boxed-without-exit", WrapUpMode::TimeBoxedWithoutExit),
+    ("on-request", WrapUpMode::OnRequest),
+];
+
+pub(super) const SERVICE_LEVEL_DEFINITION: &[(&str, ServiceLevelDefinition)] = &[
+    (
+        "early-abandons-positive",
+        ServiceLevelDefinition::AbandonedInCount,
+    ),
+    ("answered-only", ServiceLevelDefinition::AnsweredOnly),
+    (
+        "all-abandons-negative",
+        ServiceLevelDefinition::AllAbandonedAgainst,
+    ),
+    (
+        "late-abandons-negative",
+        ServiceLevelDefinition::LateAbandonedAgainst,
+    ),
+    (
+        "short-abandons-positive",
+        ServiceLevelDefinition::ShortAbandonedFor,
+    ),
+    (
+        "short-abandons-excluded",
+        ServiceLevelDefinition::ShortAbandonedOut,
+    ),
+];
+
+/// Returns the keyword for `value`.
+pub(super) fn keyword_for<T: PartialEq>(keywords: &[(&'static str, T)], value: &T) -> &'static str {
+    keywords
+        .iter()
+        .find(|(_, known)| known == value)
+        .map_or("", |(keyword, _)| *keyword)
+}

@@ -1,0 +1,568 @@
+//! Proptest strategies for every serialized type, used by this crate's tests.
+//!
+//! They generate every command variant and every optional field. The submodules cover `Open`
+//! commands, routing configurations and remote agent requests.
+
+mod cross_cell;
+mod opens;
+mod routing_configs;
+
+use std::fmt::Debug;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use acd::agent::Shift;
+use acd::archive::ArchivedUpto;
+use acd::checkpoint::{ChainHashes, Digest};
+use acd::command::{
+    Accept, Actor, AgentAssignment, AgentStatus, AgentTarget, Assign, ClientInstance, Close,
+    Command, CustomerPresence, Decline, Entry, GiveAgents, HandOff, LeaderStarted, Lease,
+    LeaseState, LogIn, LogOut, Note, OfferRef, OverflowQueue, OwnerAction, QueueAction, Rate,
+    ReassignAgent, ReleaseReservation, RemoteAgentPresence, RemoteRequestAnswered,
+    RequestRemoteAgent, Requeue, Reserve, Send, SetShift, SetStatus, TakeRegion, Tick, Transfer,
+    TransferTarget, Unquarantine,
+};
+use acd::cross_cell::{ReservationOutcome, ReservationReply};
+use acd::version::NEWEST_VERSION;
+use proptest::collection::vec;
+use proptest::prelude::*;
+use types::buckets::{BucketSet, OwnedBuckets, SET_BYTES};
+use types::ids::{
+    Body, CellId, CellTime, ConversationId, IdError, LogIndex, OfferId, OwnerEpoch, RequestId,
+    RoutingConfigVersion, Session,
+};
+use types::routing_config::{Level, VersionedRoutingConfig};
+
+use cross_cell::{agent_requirements, cell_choices};
+use opens::opening_commands;
+pub(crate) use routing_configs::{empty_routing_config, routing_configs};
+use routing_configs::{pools, priorities, residencies};
+
+/// Generates realistic but awkward IDs, with non-Latin scripts, dots, spaces and quotes.
+pub(crate) fn names<T: FromStr<Err = IdError> + Debug>() -> impl Strategy<Value = T> {
+    let parse = |text: String| text.parse().expect("well formed");
+    prop_oneof![
+        "[a-z]{1,8}(-[a-z0-9]{1,4})?",
+        "[a-zäöü客服\"'. #=\\[\\]]{1,8}",
+        "[0-9]{1,4}"
+    ]
+    .prop_map(parse)
+}
+
+pub(crate) fn texts() -> impl Strategy<Value = String> {
+    prop_oneof![
+        "[a-z ]{0,12}",
+        "\\PC{0,12}",
+        Just("two\nlines \"and\" 引号".to_owned())
+    ]
+}
+
+fn request_ids() -> impl Strategy<Value = RequestId> {
+    let uuid = "[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}";
+    prop_oneof![uuid, "[!-~]{1,36}"].prop_map(|text| RequestId::new(&text).expect("well formed"))
+}
+
+fn conversations() -> impl Strategy<Value = ConversationId> {
+    (any::<u32>(), any::<u64>()).prop_map(|(cell, index)| ConversationId {
+        cell: CellId(cell),
+        index: LogIndex(index),
+    })
+}
+
+fn bodies() -> impl Strategy<Value = Body> {
+    (0_u32..3, vec(any::<u8>(), 0..64)).prop_map(|(key_id, bytes)| Body {
+        key_id,
+        bytes: Arc::from(bytes),
+    })
+}
+
+fn actors() -> impl Strategy<Value = Actor> {
+    prop_oneof![
+        Just(Actor::Customer),
+        (names(), any::<u64>(), any::<u64>()).prop_map(|(agent, session, owner_epoch)| {
+            Actor::Agent {
+                agent,
+                session: Session(session),
+                owner_epoch: OwnerEpoch(owner_epoch),
+            }
+        }),
+        any::<u64>().prop_map(|owner_epoch| Actor::Bot {
+            owner_epoch: OwnerEpoch(owner_epoch)
+        }),
+        names().prop_map(|staff| Actor::Supervisor { supervisor: staff }),
+    ]
+}
+
+fn instances() -> impl Strategy<Value = Option<ClientInstance>> {
+    proptest::option::of(
+        (names(), any::<u64>()).prop_map(|(device, counter)| ClientInstance { device, counter }),
+    )
+}
+
+fn agent_statuses() -> impl Strategy<Value = AgentStatus> {
+    prop_oneof![
+        Just(AgentStatus::Ready),
+        texts().prop_map(|reason| AgentStatus::NotReady { reason })
+    ]
+}
+
+fn offers() -> impl Strategy<Value = OfferRef> {
+    (
+        any::<u32>(),
+        any::<u32>(),
+        any::<u64>(),
+        names(),
+        any::<u64>(),
+    )
+        .prop_map(|(cell, agent_cell, n, agent, session)| OfferRef {
+            offer: OfferId {
+                cell: CellId(cell),
+                agent_cell: CellId(agent_cell),
+                n,
+            },
+            agent,
+            session: Session(session),
+        })
+}
+
+fn sends() -> impl Strategy<Value = Send> {
+    (
+        conversations(),
+        request_ids(),
+        actors(),
+        bodies(),
+        any::<u64>(),
+        instances(),
+    )
+        .prop_map(
+            |(conversation, request_id, author, body, sent_ms, instance)| Send {
+                conversation,
+                request_id,
+                author,
+                body,
+                sent_ms,
+                instance,
+            },
+        )
+}
+
+fn owner_actions() -> impl Strategy<Value = OwnerAction> {
+    (conversations(), request_ids(), actors()).prop_map(|(conversation, request_id, by)| {
+        OwnerAction {
+            conversation,
+            request_id,
+            by,
+        }
+    })
+}
+
+fn set_statuses() -> impl Strategy<Value = SetStatus> {
+    let supervisor = proptest::option::of(names());
+    (
+        names(),
+        request_ids(),
+        any::<Option<u64>>(),
+        supervisor,
+        agent_statuses(),
+        texts(),
+    )
+        .prop_map(
+            |(agent, request_id, session, supervisor, status, reason)| SetStatus {
+                agent,
+                request_id,
+                session: session.map(Session),
+                supervisor,
+                status,
+                reason,
+            },
+        )
+}
+
+fn transfers() -> impl Strategy<Value = Transfer> {
+    let target = prop_oneof![
+        (names(), any::<bool>(), any::<Option<u32>>()).prop_map(|(agent, wait, cell)| {
+            let cell = cell.map(CellId);
+            TransferTarget::Agent(AgentTarget { agent, wait, cell })
+        }),
+        names().prop_map(TransferTarget::Queue),
+    ];
+    (owner_actions(), target, proptest::option::of(bodies())).prop_map(|(action, target, note)| {
+        Transfer {
+            conversation: action.conversation,
+            request_id: action.request_id,
+            by: action.by,
+            target,
+            note,
+        }
+    })
+}
+
+fn conversation_commands() -> impl Strategy<Value = Command> {
+    prop_oneof![
+        opening_commands(),
+        sends().prop_map(Command::Send),
+        (conversations(), any::<bool>(), any::<bool>()).prop_map(
+            |(conversation, attached, our_fault)| {
+                Command::CustomerPresence(CustomerPresence {
+                    conversation,
+                    attached,
+                    our_fault,
+                })
+            }
+        ),
+        (owner_actions(), texts(), any::<bool>()).prop_map(|(action, reason, wrap_up)| {
+            Command::Close(Close {
+                conversation: action.conversation,
+                request_id: action.request_id,
+                by: action.by,
+                reason,
+                wrap_up,
+            })
+        }),
+        (conversations(), request_ids(), any::<u32>(), texts()).prop_map(
+            |(conversation, request_id, score, comment)| Command::Rate(Rate {
+                conversation,
+                request_id,
+                score,
+                comment
+            })
+        ),
+        (conversations(), request_ids(), any::<u64>()).prop_map(
+            |(conversation, request_id, epoch)| {
+                Command::HandOff(HandOff {
+                    conversation,
+                    request_id,
+                    owner_epoch: OwnerEpoch(epoch),
+                })
+            }
+        ),
+        (owner_actions(), bodies()).prop_map(|(action, body)| Command::Note(Note {
+            conversation: action.conversation,
+            request_id: action.request_id,
+            author: action.by,
+            body,
+        })),
+        owner_actions().prop_map(Command::Hold),
+        owner_actions().prop_map(Command::Resume),
+        owner_actions().prop_map(Command::FinishWrapUp),
+        transfers().prop_map(Command::Transfer),
+        (any::<(u64, u64, u32, u32)>(), any::<[u8; 16]>()).prop_map(|(numbers, digest)| {
+            Command::ArchivedUpto(ArchivedUpto {
+                upto: LogIndex(numbers.0),
+                count: numbers.1,
+                day: numbers.2,
+                keep_from_day: numbers.3,
+                digest: Digest(digest),
+            })
+        }),
+        (any::<u64>(), any::<[u8; 16]>(), any::<[u8; 16]>()).prop_map(|(index, log, machine)| {
+            Command::Checkpoint(ChainHashes {
+                index: LogIndex(index),
+                log: Digest(log),
+                machine: Digest(machine),
+            })
+        }),
+    ]
+}
+
+fn supervisor_commands() -> impl Strategy<Value = Command> {
+    let of_conversation = || (conversations(), request_ids(), names(), texts());
+    let queue_request = || {
+        (names(), request_ids(), names(), texts()).prop_map(
+            |(queue, request_id, supervisor, reason)| QueueAction {
+                queue,
+                request_id,
+                supervisor,
+                reason,
+            },
+        )
+    };
+    prop_oneof![
+        of_conversation().prop_map(|(conversation, request_id, supervisor, reason)| {
+            Command::Unquarantine(Unquarantine {
+                conversation,
+                request_id,
+                supervisor,
+                reason,
+            })
+        }),
+        of_conversation().prop_map(|(conversation, request_id, supervisor, reason)| {
+            Command::Requeue(Requeue {
+                conversation,
+                request_id,
+                supervisor,
+                reason,
+            })
+        }),
+        (of_conversation(), names(), any::<bool>()).prop_map(|(of, agent, wait)| {
+            Command::Assign(Assign {
+                conversation: of.0,
+                request_id: of.1,
+                supervisor: of.2,
+                to: AgentTarget::new(agent, wait),
+                reason: of.3,
+            })
+        }),
+        queue_request().prop_map(Command::PauseQueue),
+        queue_request().prop_map(Command::ResumeQueue),
+        (names(), 0_u8..3, vec(names(), 0..3)).prop_map(|(agent, shift, no_time_queues)| {
+            let shift = [Shift::On, Shift::Ending, Shift::Over][usize::from(shift)];
+            Command::SetShift(SetShift {
+                agent,
+                shift,
+                no_time_queues,
+            })
+        }),
+        (names(), any::<u64>(), any::<u8>(), residencies()).prop_map(|overflow| {
+            let (queue, plan, steps, within) = overflow;
+            Command::OverflowQueue(OverflowQueue {
+                queue,
+                config_version: RoutingConfigVersion(plan),
+                steps,
+                within,
+            })
+        }),
+    ]
+}
+
+fn lease_states() -> impl Strategy<Value = LeaseState> {
+    prop_oneof![
+        Just(LeaseState::Alive),
+        Just(LeaseState::Suspect),
+        Just(LeaseState::Lost),
+        Just(LeaseState::Gone),
+    ]
+}
+
+fn offer_ids() -> impl Strategy<Value = OfferId> {
+    offers().prop_map(|named| named.offer)
+}
+
+pub(crate) fn reservation_ends() -> impl Strategy<Value = ReservationOutcome> {
+    prop_oneof![
+        Just(ReservationOutcome::Released),
+        Just(ReservationOutcome::Missed),
+        any::<bool>().prop_map(|handled| ReservationOutcome::Answered { handled }),
+    ]
+}
+
+fn remote_agent_responses() -> impl Strategy<Value = ReservationReply> {
+    prop_oneof![
+        (names(), any::<u64>(), any::<u32>()).prop_map(|(agent, session, units)| {
+            ReservationReply::Reserved {
+                agent,
+                session: Session(session),
+                units,
+                alternatives: Arc::default(),
+            }
+        }),
+        Just(ReservationReply::NoAgentAvailable),
+        Just(ReservationReply::AgentAbsent),
+        Just(ReservationReply::AlreadyReleased),
+        Just(ReservationReply::Queued),
+    ]
+}
+
+fn cross_cell_commands() -> impl Strategy<Value = Command> {
+    let away = (
+        names(),
+        any::<u64>(),
+        vec(offer_ids(), 0..4),
+        lease_states(),
+    );
+    prop_oneof![
+        (conversations(), any::<u32>(), cell_choices()).prop_map(|(conversation, cell, choice)| {
+            Command::RequestRemoteAgent(RequestRemoteAgent {
+                conversation,
+                agent_cell: CellId(cell),
+                queued: cell % 2 == 0,
+                selection: choice.map(Arc::new),
+            })
+        }),
+        (offer_ids(), remote_agent_responses()).prop_map(|(offer, reply)| {
+            Command::RemoteRequestAnswered(RemoteRequestAnswered { offer, reply })
+        }),
+        offer_ids().prop_map(Command::CancelRemoteRequest),
+        offer_ids().prop_map(Command::RemoteRequestReleased),
+        (offer_ids(), any::<u64>(), agent_requirements()).prop_map(
+            |(offer, released_below, criteria)| {
+                Command::Reserve(Reserve {
+                    offer,
+                    released_below,
+                    criteria,
+                })
+            }
+        ),
+        (offer_ids(), reservation_ends()).prop_map(|(offer, outcome)| Command::ReleaseReservation(
+            ReleaseReservation { offer, outcome }
+        )),
+        (away, any::<u64>(), any::<[bool; 2]>()).prop_map(
+            |((agent, session, offers, state), silent_ms, [our_fault, off_shift])| {
+                Command::RemoteAgentPresence(RemoteAgentPresence {
+                    agent,
+                    session: Session(session),
+                    offers,
+                    state,
+                    silent_ms,
+                    our_fault,
+                    off_shift,
+                })
+            }
+        ),
+    ]
+}
+
+fn reassignments() -> impl Strategy<Value = ReassignAgent> {
+    let pool = proptest::option::of(pools());
+    let skills = proptest::collection::btree_map(names(), (0_u8..6).prop_map(Level), 0..3);
+    let assignment = (texts(), pool, skills);
+    let assignment =
+        assignment.prop_map(|(team, pool, skills)| AgentAssignment { team, pool, skills });
+    (names(), request_ids(), names(), assignment, texts()).prop_map(
+        |(agent, request_id, supervisor, assignment, reason)| ReassignAgent {
+            agent,
+            request_id,
+            supervisor,
+            assignment,
+            reason,
+        },
+    )
+}
+
+fn agent_commands() -> impl Strategy<Value = Command> {
+    let states = lease_states();
+    prop_oneof![
+        (
+            names(),
+            request_ids(),
+            names(),
+            any::<Option<u64>>(),
+            agent_statuses(),
+            names(),
+            any::<u64>()
+        )
+            .prop_map(|(agent, request_id, device, session, status, site, seat)| {
+                Command::LogIn(LogIn {
+                    agent,
+                    request_id,
+                    device,
+                    session: session.map(Session),
+                    status,
+                    site,
+                    placement: LogIndex(seat),
+                })
+            }),
+        (
+            names(),
+            request_ids(),
+            any::<u64>(),
+            proptest::option::of(names())
+        )
+            .prop_map(
+                |(agent, request_id, session, device)| Command::LogOut(LogOut {
+                    agent,
+                    request_id,
+                    session: Session(session),
+                    device,
+                })
+            ),
+        set_statuses().prop_map(Command::SetStatus),
+        set_statuses().prop_map(Command::SetNextStatus),
+        reassignments().prop_map(Command::ReassignAgent),
+        (names(), any::<u64>(), states, any::<bool>()).prop_map(
+            |(agent, session, state, our_fault)| {
+                Command::Lease(Lease {
+                    agent,
+                    session: Session(session),
+                    state,
+                    our_fault,
+                })
+            }
+        ),
+        offers().prop_map(Command::AckOffer),
+        (request_ids(), offers(), any::<u64>()).prop_map(|(request_id, offer, epoch)| {
+            Command::Accept(Accept {
+                request_id,
+                offer,
+                owner_epoch: OwnerEpoch(epoch),
+            })
+        }),
+        (request_ids(), offers(), texts()).prop_map(
+            |(request_id, offer, reason)| Command::Decline(Decline {
+                request_id,
+                offer,
+                reason
+            })
+        ),
+    ]
+}
+
+fn owned_buckets() -> impl Strategy<Value = OwnedBuckets> {
+    let sets = vec(any::<u8>(), SET_BYTES).prop_map(|bytes| {
+        BucketSet::from_bytes(bytes.try_into().expect("the length is SET_BYTES"))
+    });
+    let regions = proptest::collection::btree_map(names(), sets, 0..3);
+    (regions, any::<bool>()).prop_map(|(regions, owns_unlisted_regions)| OwnedBuckets {
+        regions,
+        owns_unlisted_regions,
+    })
+}
+
+fn migration_commands() -> impl Strategy<Value = Command> {
+    let customers = vec((names(), names()), 0..3);
+    let taken = (names(), any::<u32>(), customers, any::<bool>());
+    let placements = vec((names(), any::<u64>().prop_map(LogIndex)), 0..3);
+    prop_oneof![
+        names().prop_map(Command::GiveRegion),
+        taken.prop_map(|(region, from, customers, is_last_batch)| {
+            Command::TakeRegion(Arc::new(TakeRegion {
+                region,
+                from: CellId(from),
+                customers,
+                is_last_batch,
+            }))
+        }),
+        placements.prop_map(|agents| Command::GiveAgents(GiveAgents { agents })),
+    ]
+}
+
+fn leader_commands() -> impl Strategy<Value = Command> {
+    prop_oneof![
+        vec(names(), 0..4).prop_map(|unreachable| Command::Tick(Tick { unreachable })),
+        Just(Command::MatchMore),
+        (any::<u64>(), any::<u64>(), any::<bool>()).prop_map(
+            |(wall_ms, without_leader_ms, after_restart_of_all)| {
+                Command::LeaderStarted(LeaderStarted {
+                    wall_ms,
+                    without_leader_ms,
+                    after_restart_of_all,
+                })
+            }
+        ),
+        Just(Command::RaiseVersion(NEWEST_VERSION)),
+        owned_buckets().prop_map(|held| Command::AssignBuckets(Arc::new(held))),
+        migration_commands(),
+        (any::<u64>(), routing_configs()).prop_map(|(version, plan)| {
+            Command::ActivateRoutingConfig(VersionedRoutingConfig {
+                version: RoutingConfigVersion(version),
+                plan: Arc::new(plan),
+            })
+        }),
+    ]
+}
+
+/// Generates log entries with any command.
+pub(crate) fn entries() -> impl Strategy<Value = Entry> {
+    let commands = prop_oneof![
+        conversation_commands(),
+        agent_commands(),
+        cross_cell_commands(),
+        supervisor_commands(),
+        leader_commands()
+    ];
+    (any::<u64>(), any::<u64>(), commands).prop_map(|(at, wall_ms, command)| Entry {
+        at: CellTime(at),
+        wall_ms,
+        command,
+    })
+}

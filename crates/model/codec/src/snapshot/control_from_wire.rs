@@ -1,0 +1,309 @@
+//! Decodes the control state from its snapshot records.
+//!
+//! A snapshot must start with a head record and end with a tail record that has the correct record
+//! count. Every field is validated. The reverse conversion is in `control_to_wire`.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use proto_internal::store::v1::{self as pb, control_record::Record as Body};
+use topology::abandon::AbandonedCell;
+use topology::home::AgentPlacement;
+use topology::idempotency::ControlRequestRecord;
+use topology::lineage::RegionLineage;
+use topology::reply::RequestScope;
+use topology::sites::SiteFailover;
+use topology::state::{
+    CellRecord, ClusterRecord, DecommissionRecord, DrainRecord, NodeRecord, SiteRecord,
+    StoredRoutingConfig,
+};
+use topology::{ControlOutcome, ControlState};
+use types::buckets::BUCKETS;
+use types::ids::{CellId, CellTime, LogIndex, NodeId, RoutingConfigVersion, SiteId};
+
+use super::CONTROL_FORMAT;
+use super::chunks::{ChunkReader, corrupt_snapshot};
+use crate::control::from_wire::{
+    addresses, cluster, layout, members, profile, site_rtts, site_state,
+};
+use crate::error::{CodecError, check_format, machine_version};
+use crate::ids::{name, request_id, required};
+
+type DecodeResult<T> = Result<T, CodecError>;
+
+pub(super) fn control_state<C: AsRef<[u8]>>(chunks: &[C]) -> DecodeResult<ControlState> {
+    let mut reader = ChunkReader::new(chunks);
+    let mut next = || -> DecodeResult<Option<Body>> {
+        let record = reader.next::<pb::ControlRecord>()?;
+        record
+            .map(|record| required(record.record, "record"))
+            .transpose()
+    };
+    let Some(Body::Head(stored)) = next()? else {
+        return Err(corrupt_snapshot("the first record is not a head record"));
+    };
+    let mut control_state = head(&stored)?;
+    let mut records = 1;
+    loop {
+        match next()? {
+            None => return Err(corrupt_snapshot("the tail record is missing")),
+            Some(Body::Tail(tail)) if tail.records == records => break,
+            Some(Body::Tail(_)) => {
+                return Err(corrupt_snapshot(
+                    "the record count does not match the tail record",
+                ));
+            }
+            Some(record) => load(&mut control_state, record)?,
+        }
+        records += 1;
+    }
+    match next()? {
+        None => Ok(control_state),
+        Some(_) => Err(corrupt_snapshot("there is data after the tail record")),
+    }
+}
+
+fn head(stored: &pb::ControlHead) -> DecodeResult<ControlState> {
+    check_format(stored.format, CONTROL_FORMAT)?;
+    let cluster = match &stored.cluster {
+        None => None,
+        Some(id) => Some(ClusterRecord {
+            id: cluster(id)?,
+            name: stored.cluster_name.clone(),
+            profile: profile(stored.profile)?,
+            one_cell: stored.one_cell,
+        }),
+    };
+    let mut control_state = ControlState {
+        applied: LogIndex(stored.applied),
+        now: CellTime(stored.now_ms),
+        wall_ms: stored.wall_ms,
+        cluster,
+        next_node: NodeId(stored.next_node),
+        next_cell: CellId(stored.next_cell),
+        ..ControlState::default()
+    };
+    control_state.buckets.default_cell = stored.first_cell.map(CellId);
+    control_state.layouts.last_version = stored.layout_version;
+    Ok(control_state)
+}
+
+fn load(control_state: &mut ControlState, record: Body) -> DecodeResult<()> {
+    match record {
+        Body::Head(_) | Body::Tail(_) => {
+            return Err(corrupt_snapshot("there is more than one head record"));
+        }
+        Body::Site(site) => {
+            let found = SiteRecord {
+                time_zone: site.time_zone.clone(),
+                state: site_state(site.state)?,
+                since_wall_ms: site.since_wall_ms,
+                since: CellTime(site.since_ms),
+                failover: site_failover(site.failover)?,
+                drained: site.drained.as_ref().map(drained).transpose()?,
+                rtt_ms: site_rtts(&site.rtts)?,
+            };
+            control_state.sites.insert(name(&site.site, "site")?, found);
+        }
+        Body::Node(stored) => drop(
+            control_state
+                .nodes
+                .insert(NodeId(stored.id), node(&stored)?),
+        ),
+        Body::Cell(stored) => {
+            let id = CellId(stored.id);
+            control_state.cells.insert(id, cell(&stored)?);
+            let stranded = stored.former_accounts.iter();
+            let stranded = stranded.map(|account| name(account, "cell.former_accounts"));
+            let stranded = stranded.collect::<DecodeResult<BTreeSet<_>>>()?;
+            if !stranded.is_empty() {
+                control_state.residual_accounts.insert(id, stranded);
+            }
+        }
+        Body::AbandonedCell(stored) => {
+            let abandoned = abandoned_cell(&stored)?;
+            control_state
+                .abandoned_cells
+                .insert(CellId(stored.id), abandoned);
+        }
+        Body::Buckets(stored) => {
+            let cells = buckets(&stored.runs)?;
+            let region: SiteId = name(&stored.region, "region")?;
+            let lineage = RegionLineage {
+                successor: stored.successor.map(CellId),
+                previous_cells: stored.former_cells.iter().copied().map(CellId).collect(),
+            };
+            if lineage != RegionLineage::default() {
+                control_state.lineages.insert(region.clone(), lineage);
+            }
+            control_state.buckets.regions.insert(region, cells);
+        }
+        Body::AgentPlacement(stored) => {
+            let placement = AgentPlacement {
+                cell: CellId(stored.cell),
+                since: LogIndex(stored.since),
+            };
+            control_state
+                .agent_placements
+                .insert(name(&stored.agent, "agent_placement.agent")?, placement);
+        }
+        Body::RoutingConfig(stored) => control_state
+            .routing_configs
+            .push(Arc::new(routing_config(&stored)?)),
+        Body::Layout(stored) => control_state.layouts.applied.push(layout(&stored)?),
+        Body::StagedLayout(stored) => control_state.layouts.staged = Some(layout(&stored)?),
+        Body::Request(stored) => {
+            let (scope, row) = request(&stored)?;
+            control_state
+                .requests
+                .entry(scope)
+                .or_default()
+                .records
+                .push(row);
+        }
+    }
+    Ok(())
+}
+
+fn node(stored: &pb::ControlNode) -> DecodeResult<NodeRecord> {
+    let request_id = match &stored.request_id {
+        None => None,
+        Some(_) => Some(request_id(stored.request_id.as_ref())?),
+    };
+    Ok(NodeRecord {
+        name: name(&stored.name, "node.name")?,
+        site: name(&stored.site, "node.site")?,
+        addresses: addresses(stored.addresses.as_ref())?,
+        software_version: stored.software_version.clone(),
+        machine_version: machine_version(stored.machine_version),
+        request_id,
+        fingerprint: stored.fingerprint,
+        joined_wall_ms: stored.joined_wall_ms,
+        decommissioning: stored
+            .decommissioning
+            .as_ref()
+            .map(decommission_record)
+            .transpose()?,
+        drained: stored.drained.as_ref().map(drained).transpose()?,
+        absent: stored.absent,
+        removed_wall_ms: stored.removed_wall_ms,
+    })
+}
+
+fn site_failover(value: i32) -> DecodeResult<SiteFailover> {
+    match pb::SiteFailover::try_from(value) {
+        Ok(pb::SiteFailover::Unspecified) => Ok(SiteFailover::Inactive),
+        Ok(pb::SiteFailover::Leadership) => Ok(SiteFailover::Leadership),
+        Ok(pb::SiteFailover::Voters) => Ok(SiteFailover::Votes),
+        Err(_) => Err(CodecError::BadValue {
+            field: "site.failover",
+            value: u64::from(value.unsigned_abs()),
+        }),
+    }
+}
+
+fn drained(stored: &pb::Drained) -> DecodeResult<DrainRecord> {
+    Ok(DrainRecord {
+        wall_ms: stored.wall_ms,
+        by: name(&stored.by, "drained.by")?,
+        reason: stored.reason.clone(),
+        spread_ms: stored.spread_ms,
+    })
+}
+
+fn decommission_record(stored: &pb::Decommissioning) -> DecodeResult<DecommissionRecord> {
+    Ok(DecommissionRecord {
+        wall_ms: stored.wall_ms,
+        by: name(&stored.by, "node.decommissioning.by")?,
+        successor: stored.successor.map(NodeId),
+    })
+}
+
+fn cell(stored: &pb::ControlCell) -> DecodeResult<CellRecord> {
+    Ok(CellRecord {
+        name: stored.name.clone(),
+        home: name(&stored.home, "cell.home")?,
+        members: members(&stored.members)?,
+        secondary_voters: members(&stored.secondary_voters)?,
+        running: stored.running,
+    })
+}
+
+fn abandoned_cell(stored: &pb::ControlAbandonedCell) -> DecodeResult<AbandonedCell> {
+    let by = stored.by.as_ref().map(|by| name(by, "abandoned_cell.by"));
+    Ok(AbandonedCell {
+        name: stored.name.clone(),
+        home: name(&stored.home, "abandoned_cell.home")?,
+        wall_ms: stored.wall_ms,
+        by: by.transpose()?,
+    })
+}
+
+fn buckets(runs: &[pb::BucketRun]) -> DecodeResult<Vec<CellId>> {
+    let mut cells = Vec::with_capacity(usize::from(BUCKETS));
+    for run in runs {
+        let length = usize::try_from(run.length).unwrap_or(usize::MAX);
+        if length > usize::from(BUCKETS) - cells.len() {
+            let value = u64::from(run.length);
+            return Err(CodecError::BadValue {
+                field: "buckets.length",
+                value,
+            });
+        }
+        cells.extend(std::iter::repeat_n(CellId(run.cell), length));
+    }
+    if cells.len() < usize::from(BUCKETS) {
+        return Err(corrupt_snapshot("a region has too few buckets"));
+    }
+    Ok(cells)
+}
+
+fn routing_config(stored: &pb::ControlRoutingConfig) -> DecodeResult<StoredRoutingConfig> {
+    Ok(StoredRoutingConfig {
+        version: RoutingConfigVersion(stored.version),
+        wall_ms: stored.wall_ms,
+        by: name(&stored.by, "config.by")?,
+        plan: Arc::new(crate::routing_config::plan_from_wire(required(
+            stored.config.as_ref(),
+            "routing_config.config",
+        )?)?),
+    })
+}
+
+fn request(stored: &pb::ControlRequest) -> DecodeResult<(RequestScope, ControlRequestRecord)> {
+    use pb::control_request::Done;
+    let scope = match stored.scope() {
+        pb::RequestScope::Nodes => RequestScope::Nodes,
+        pb::RequestScope::Cells => RequestScope::Cells,
+        pb::RequestScope::RoutingConfig => RequestScope::RoutingConfig,
+        pb::RequestScope::Unspecified => {
+            let value = u64::from(stored.scope.unsigned_abs());
+            return Err(CodecError::BadValue {
+                field: "request.scope",
+                value,
+            });
+        }
+    };
+    let outcome = match required(stored.done.as_ref(), "request.done")? {
+        Done::Nothing(_) => ControlOutcome::Nothing,
+        Done::Joined(node) => ControlOutcome::Joined {
+            node: NodeId(*node),
+        },
+        Done::CellCreated(cell) => ControlOutcome::CellCreated {
+            cell: CellId(*cell),
+        },
+        Done::Layout(version) => ControlOutcome::Layout { version: *version },
+        Done::ConfigApplied(applied) => ControlOutcome::RoutingConfigApplied {
+            version: RoutingConfigVersion(applied.version),
+            unchanged: applied.unchanged,
+        },
+    };
+    let row = ControlRequestRecord {
+        principal: stored.principal.clone(),
+        request_id: request_id(stored.request_id.as_ref())?,
+        fingerprint: stored.fingerprint,
+        at: CellTime(stored.at_ms),
+        outcome,
+    };
+    Ok((scope, row))
+}

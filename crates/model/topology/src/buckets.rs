@@ -1,0 +1,86 @@
+//! The bucket map, which determines in which cell a customer's conversations are
+//! created.
+//!
+//! Invariant: every edge at every site maps the same customer to the same cell. `home` decides when
+//! a region's buckets move, and the ACD's `TakeRegion` command moves them.
+
+use std::collections::BTreeMap;
+
+use types::buckets::{BUCKETS, Bucket, BucketSet, OwnedBuckets};
+use types::ids::{CellId, SiteId};
+
+/// Maps each bucket of each region to the cell that owns it.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct BucketMap {
+    /// The default cell, which owns every region that `regions` does not list. Initially the first
+    /// cell that was created.
+    pub default_cell: Option<CellId>,
+    /// For each region, the owning cell of each of its `BUCKETS` buckets, indexed by bucket number.
+    pub regions: BTreeMap<SiteId, Vec<CellId>>,
+}
+
+impl BucketMap {
+    /// Returns the cell that owns a bucket, or `None` if no cell exists yet.
+    pub fn cell_of(&self, region: &SiteId, bucket: Bucket) -> Option<CellId> {
+        let named = self
+            .regions
+            .get(region)
+            .and_then(|cells| cells.get(usize::from(bucket.number())));
+        named.copied().or(self.default_cell)
+    }
+
+    /// Returns the cell that owns a region: its customers' conversations start there and its agents
+    /// belong there. All buckets of a region move together.
+    pub fn cell_of_region(&self, region: &SiteId) -> Option<CellId> {
+        self.cell_of(region, Bucket::FIRST)
+    }
+
+    /// Returns the buckets that `cell` owns in each region, and whether it is the default cell for
+    /// unlisted regions.
+    pub fn held_by(&self, cell: CellId) -> OwnedBuckets {
+        let mut held = OwnedBuckets {
+            regions: BTreeMap::new(),
+            owns_unlisted_regions: self.default_cell == Some(cell),
+        };
+        for (region, cells) in &self.regions {
+            let mut set = BucketSet::default();
+            let own = (0..BUCKETS)
+                .zip(cells)
+                .filter(|(_, holder)| **holder == cell);
+            own.filter_map(|(number, _)| Bucket::from_number(number))
+                .for_each(|bucket| set.add(bucket));
+            held.regions.insert(region.clone(), set);
+        }
+        held
+    }
+
+    /// Assigns all buckets of a new region to the default cell. Does nothing if the region is
+    /// already listed or no cell exists.
+    pub(super) fn add_region(&mut self, region: &SiteId) {
+        if let Some(first) = self.default_cell
+            && !self.regions.contains_key(region)
+        {
+            self.regions
+                .insert(region.clone(), vec![first; usize::from(BUCKETS)]);
+        }
+    }
+
+    /// Assigns all buckets of a region to `cell`. Call this only after the cell has taken over the
+    /// region, or before any customer was served.
+    pub(super) fn assign_region(&mut self, region: &SiteId, cell: CellId) {
+        self.regions
+            .insert(region.clone(), vec![cell; usize::from(BUCKETS)]);
+    }
+
+    /// Makes `cell` the default cell and assigns it all buckets of `regions`.
+    pub(super) fn initialize<'a>(
+        &mut self,
+        cell: CellId,
+        regions: impl Iterator<Item = &'a SiteId>,
+    ) {
+        self.default_cell = Some(cell);
+        for region in regions {
+            self.add_region(region);
+        }
+    }
+}

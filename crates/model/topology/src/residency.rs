@@ -1,0 +1,222 @@
+//! Data residency for cells: customer data is stored only at the sites that its channel account
+//! allows.
+//!
+//! Invariant: a cell that serves a restricted account never gets a voter at another site, however
+//! few allowed sites remain. If no cell satisfies the restriction, the account's customers cannot
+//! start conversations. `validate` checks the restrictions themselves, and the `acd` crate
+//! restricts which agents serve these customers.
+
+use std::collections::BTreeSet;
+
+use super::placement::{VOTING_SITES_MIN, candidate_members};
+use super::reply::ControlRefusal;
+use super::state::{CellRecord, ControlState};
+use super::validate::{RoutingKeyPath, RoutingValidationError, ValidationProblem};
+use types::ids::{AccountId, CellId, SiteId};
+use types::routing_config::{Residency, RoutingConfig};
+
+impl CellRecord {
+    /// Returns true if `residency` allows the sites of all of the cell's voters.
+    pub(super) fn is_within(&self, residency: &Residency) -> bool {
+        self.members.keys().all(|site| residency.allows(site))
+    }
+}
+
+impl ControlState {
+    /// Returns the sites where a cell may have voters: the intersection of the residencies of all
+    /// accounts that use or have used the cell. An account whose residency the cell already
+    /// violates has no customers there and is ignored.
+    pub fn residency_of(&self, id: CellId) -> Residency {
+        let Some((cell, stored)) = self.cells.get(&id).zip(self.routing_configs.last()) else {
+            return Residency::default();
+        };
+        let accounts = stored.plan.channel_accounts.iter();
+        let restricted = accounts.filter(|(_, found)| !found.residency.is_anywhere());
+        let here = restricted.filter(|(account, found)| {
+            found.site == cell.home || self.cells_of(account, &stored.plan).contains(&id)
+        });
+        // The cell still stores the data of accounts that were removed from the configuration.
+        let residual = self.residual_accounts.get(&id).into_iter().flatten();
+        let removed =
+            residual.filter(|account| !stored.plan.channel_accounts.contains_key(*account));
+        let removed = removed.filter_map(|account| {
+            let mut plans = self.routing_configs.iter().rev();
+            plans.find_map(|stored| stored.plan.channel_accounts.get(account))
+        });
+        let restrictions = here.map(|(_, found)| found).chain(removed);
+        let restrictions = restrictions.map(|found| &found.residency);
+        let restrictions = restrictions.filter(|residency| cell.is_within(residency));
+        restrictions.fold(Residency::default(), |all, one| all.intersect(one))
+    }
+
+    /// Returns the sites where a future cell of `home` may have voters.
+    pub fn residency_at(&self, home: &SiteId) -> Residency {
+        let accounts = self.routing_configs.last().into_iter();
+        let accounts = accounts.flat_map(|stored| stored.plan.channel_accounts.values());
+        let here = accounts.filter(|account| account.site == *home);
+        here.fold(Residency::default(), |all, one| {
+            all.intersect(&one.residency)
+        })
+    }
+
+    /// Returns the cell in which an account's conversations start under `plan`, and the cells in
+    /// which they started before.
+    fn cells_of(&self, account: &AccountId, plan: &RoutingConfig) -> BTreeSet<CellId> {
+        let found = plan.channel_accounts.get(account);
+        let now = found.and_then(|found| self.cell_for(&found.site));
+        let before = self.residual_accounts.iter();
+        let before = before.filter(|(_, accounts)| accounts.contains(account));
+        before.map(|(cell, _)| *cell).chain(now).collect()
+    }
+
+    /// Returns the residency restrictions in `plan` that the current placement violates, each with
+    /// a suggested fix. Unchanged accounts are skipped, so that the loss of a cell does not block
+    /// unrelated changes.
+    pub fn residency_violations(&self, plan: &RoutingConfig) -> Vec<RoutingValidationError> {
+        let active = self
+            .routing_configs
+            .last()
+            .map(|stored| &stored.plan.channel_accounts);
+        let accounts = plan.channel_accounts.iter().filter(|(account, found)| {
+            let was = active.and_then(|accounts| accounts.get(*account));
+            was.is_none_or(|was| (&was.site, &was.residency) != (&found.site, &found.residency))
+        });
+        let restricted = accounts.filter(|(_, found)| !found.residency.is_anywhere());
+        let errors = restricted.filter_map(|(account, found)| {
+            let mut cells = self.cells_of(account, plan);
+            // Existing data is in the cell of the account's previous site.
+            if let Some(stored) = self.routing_configs.last() {
+                cells.extend(self.cells_of(account, &stored.plan));
+            }
+            let votes = cells.iter().flat_map(|id| {
+                let cell = self.cells.get(id);
+                let members = cell.into_iter().flat_map(|cell| cell.members.keys());
+                let staged = self
+                    .layouts
+                    .voter_sites()
+                    .get(id)
+                    .filter(|_| cell.is_some());
+                let sites = members.chain(staged.into_iter().flatten());
+                sites.map(move |site| (*id, site))
+            });
+            let mut outside = votes.filter(|(_, site)| !found.residency.allows(site));
+            let (cell, site) = outside.next()?;
+            Some(RoutingValidationError {
+                path: RoutingKeyPath::keys(["channel_account", account.as_str(), "residency"]),
+                problem: ValidationProblem::VoterOutsideResidency {
+                    cell: self.cell_name(cell),
+                    site: site.to_string(),
+                    next: self.relocation_advice(cell, &found.residency),
+                },
+                suggestion: None,
+            })
+        });
+        errors.collect()
+    }
+
+    /// Returns instructions for moving a cell's voters to sites that `residency` allows.
+    fn relocation_advice(&self, id: CellId, residency: &Residency) -> String {
+        let candidates = candidate_members(self);
+        let home = self.cells.get(&id).map(|cell| &cell.home);
+        let mut sites: Vec<&SiteId> = residency
+            .sites()
+            .filter(|site| candidates.contains_key(*site))
+            .collect();
+        // Sort the home site first so that it remains a voter site.
+        sites.sort_by_key(|site| Some(*site) != home);
+        let can_stay = home.is_none_or(|home| residency.allows(home));
+        match (can_stay, sites.get(..VOTING_SITES_MIN)) {
+            (true, Some(sites)) => {
+                let name = self.cell_name(id);
+                let sites: Vec<&str> = sites.iter().map(|site| site.as_str()).collect();
+                let sites = sites.join(" --site ");
+                format!(
+                    "run `antiphon layout assign {name} --site {sites}` and `antiphon layout \
+                     apply`, then retry after the cell has moved"
+                )
+            }
+            (true, None) => format!(
+                "only {} of the allowed sites have nodes, but {VOTING_SITES_MIN} are needed: run \
+                 `antiphon join` on a machine at another allowed site",
+                sites.len()
+            ),
+            (false, _) => {
+                let lacks = "the channel account's site has no cell of its own yet";
+                format!("{lacks}: run `antiphon status` to see what is missing")
+            }
+        }
+    }
+
+    /// Records the cells that restricted accounts have moved away from, because those cells still
+    /// store the accounts' data.
+    pub(super) fn update_residual_accounts(&mut self, before: &Self) {
+        if let Some(stored) = before.routing_configs.last() {
+            let accounts = stored.plan.channel_accounts.iter();
+            for (account, found) in accounts.filter(|(_, found)| !found.residency.is_anywhere()) {
+                let from = before.buckets.cell_of_region(&found.site);
+                let Some(from) = from.filter(|from| !self.is_routed_to(account, *from)) else {
+                    continue;
+                };
+                let cell = before.cells.get(&from);
+                if cell.is_some_and(|cell| cell.running && cell.is_within(&found.residency)) {
+                    let residual = self.residual_accounts.entry(from).or_default();
+                    residual.insert(account.clone());
+                }
+            }
+        }
+        let (cells, plans) = (&self.cells, &self.routing_configs);
+        self.residual_accounts.retain(|cell, accounts| {
+            accounts.retain(|account| {
+                let mut kept = plans.iter();
+                kept.any(|stored| stored.plan.channel_accounts.contains_key(account))
+            });
+            cells.contains_key(cell) && !accounts.is_empty()
+        });
+    }
+
+    /// Returns true if the account's conversations currently start in `cell`.
+    fn is_routed_to(&self, account: &AccountId, cell: CellId) -> bool {
+        let stored = self.routing_configs.last();
+        let found = stored.and_then(|stored| stored.plan.channel_accounts.get(account));
+        found.is_some_and(|found| self.buckets.cell_of_region(&found.site) == Some(cell))
+    }
+
+    /// Returns the accounts whose customers cannot start conversations because their cell violates
+    /// their residency.
+    pub fn accounts_without_home(&self) -> impl Iterator<Item = (&AccountId, &Residency)> {
+        let accounts = self.routing_configs.last().into_iter();
+        let accounts = accounts.flat_map(|stored| &stored.plan.channel_accounts);
+        let lost = accounts.filter(|(_, found)| {
+            let cell = self
+                .cell_for(&found.site)
+                .and_then(|id| self.cells.get(&id));
+            cell.is_some_and(|cell| !cell.is_within(&found.residency))
+        });
+        lost.map(|(account, found)| (account, &found.residency))
+    }
+}
+
+/// Checks that the cell's residency allows a voter at each of `sites`.
+pub(super) fn check_sites<'s>(
+    topology: &ControlState,
+    id: CellId,
+    sites: impl IntoIterator<Item = &'s SiteId>,
+) -> Result<(), ControlRefusal> {
+    check_within(&topology.cell_name(id), &topology.residency_of(id), sites)
+}
+
+pub(super) fn check_within<'s>(
+    cell: &str,
+    residency: &Residency,
+    sites: impl IntoIterator<Item = &'s SiteId>,
+) -> Result<(), ControlRefusal> {
+    let mut sites = sites.into_iter();
+    match sites.find(|site| !residency.allows(site)) {
+        None => Ok(()),
+        Some(site) => Err(ControlRefusal::OutsideResidency {
+            cell: cell.to_owned(),
+            site: site.clone(),
+            residency: residency.clone(),
+        }),
+    }
+}

@@ -1,0 +1,567 @@
+//! The control group's state, and how log entries change it.
+//!
+//! Invariants: `evolve` never fails, a refusal or a panic changes nothing, and IDs are never
+//! reused. The decisions are in `decide`, and the serialized form is in the `codec` crate.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use super::abandon::AbandonedCell;
+use super::buckets::BucketMap;
+use super::command::{
+    AnnounceNode, ClusterId, ControlEntry, DrainTarget, FIRST_CELL, FIRST_NODE, ForceNewCluster,
+    NodeAddresses, SiteDescriptor, TimingProfile,
+};
+use super::home::AgentPlacement;
+use super::idempotency::ControlRequestTable;
+use super::layout::LayoutHistory;
+use super::lineage::RegionLineage;
+use super::reply::{ControlApplied, ControlEvent, ControlRefusal, RequestScope};
+use super::rtt::SiteRtts;
+use super::sites::{SiteFailover, SiteState};
+use types::buckets::Bucket;
+use types::ids::{
+    AccountId, AgentId, CellId, CellTime, LogIndex, MachineVersion, NodeId, NodeName, RequestId,
+    RoutingConfigVersion, SiteId, StaffId,
+};
+use types::routing_config::{RoutingConfig, VersionedRoutingConfig};
+
+/// The number of routing configuration versions that are retained: enough to compare with last
+/// week's version and roll back to it. Versions share no data, and each is at most 1 MiB of text,
+/// so together they take at most a few tens of MiB.
+pub const CONFIG_VERSIONS_RETAINED: usize = 16;
+/// Maximum number of nodes in a cluster: enough for five sites with twelve nodes each.
+pub const NODES_MAX: usize = 64;
+/// The number of records of removed nodes that are retained, so that messages can explain what
+/// happened to a node.
+pub const REMOVED_NODES_RETAINED: usize = 256;
+/// Maximum number of cells ever created, including abandoned ones. It keeps the number of Raft
+/// groups per node in the tens.
+pub const CELLS_MAX: usize = 64;
+
+/// The identity and settings of the cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClusterRecord {
+    /// The ID of the cluster.
+    pub id: ClusterId,
+    /// The cluster's display name.
+    pub name: String,
+    /// The cluster's timing profile.
+    pub profile: TimingProfile,
+    /// If true, all sites share one cell. Otherwise each site has its own.
+    pub one_cell: bool,
+}
+
+/// The control group's record of a site.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SiteRecord {
+    /// The site's IANA time zone.
+    pub time_zone: String,
+    /// The site's last recorded health.
+    pub state: SiteState,
+    /// When the site entered this state, in Unix milliseconds, for display.
+    pub since_wall_ms: u64,
+    /// When the site entered this state, in control time. An extended outage counts from when the
+    /// site went down.
+    pub since: CellTime,
+    /// The roles that have moved to other sites because of an outage.
+    pub failover: SiteFailover,
+    /// The details of the drain, if the site is drained.
+    pub drained: Option<DrainRecord>,
+    /// The measured round-trip times to other sites, in milliseconds.
+    pub rtt_ms: SiteRtts,
+}
+
+/// The details of a drain. A drained node or site leads no groups and serves no clients.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DrainRecord {
+    /// When the drain started, in Unix milliseconds, for display.
+    pub wall_ms: u64,
+    /// The operator who requested the drain.
+    pub by: StaffId,
+    /// The reason, for display.
+    pub reason: String,
+    /// The period over which clients are moved to other nodes, in milliseconds.
+    pub spread_ms: u64,
+}
+
+/// The control group's record of a node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NodeRecord {
+    /// The name of the node.
+    pub name: NodeName,
+    /// The node's site.
+    pub site: SiteId,
+    /// The node's listen addresses.
+    pub addresses: NodeAddresses,
+    /// The node's software version.
+    pub software_version: String,
+    /// The newest state machine version that the node supports.
+    pub machine_version: MachineVersion,
+    /// The ID of the node's join request, or `None` for the node that bootstrapped the cluster.
+    pub request_id: Option<RequestId>,
+    /// A hash of the join request. It excludes the addresses and the software version, which can
+    /// change on restart.
+    pub fingerprint: u64,
+    /// When the node joined, in Unix milliseconds, for display.
+    pub joined_wall_ms: u64,
+    /// The details of the decommissioning, once it has started.
+    pub decommissioning: Option<DecommissionRecord>,
+    /// The details of the drain, if the node is drained.
+    pub drained: Option<DrainRecord>,
+    /// Whether the node has been unavailable for so long that other nodes of its site vote instead.
+    pub absent: bool,
+    /// When the node was removed, in Unix milliseconds, for display. `None` for a current member.
+    pub removed_wall_ms: Option<u64>,
+}
+
+impl NodeRecord {
+    /// Returns true if the node is a member and is not being decommissioned.
+    pub fn is_active(&self) -> bool {
+        self.removed_wall_ms.is_none() && self.decommissioning.is_none()
+    }
+}
+
+/// The details of a node's decommissioning.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DecommissionRecord {
+    /// When the decommissioning started, in Unix milliseconds, for display.
+    pub wall_ms: u64,
+    /// The operator who requested the decommissioning.
+    pub by: StaffId,
+    /// The node that takes over the votes, if the operator named one.
+    pub successor: Option<NodeId>,
+}
+
+/// The control group's record of a cell.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CellRecord {
+    /// The name of the cell.
+    pub name: String,
+    /// The cell's home site, where its leader should run.
+    pub home: SiteId,
+    /// The primary voter at each site.
+    pub members: BTreeMap<SiteId, NodeId>,
+    /// The secondary voter at each site that has two voters. It lets leadership stay at the home
+    /// site when one node there fails.
+    pub secondary_voters: BTreeMap<SiteId, NodeId>,
+    /// Whether the cell has held its first election. A node with an empty log for a running cell
+    /// must not bootstrap it again, because the node could vote twice.
+    pub running: bool,
+}
+
+impl CellRecord {
+    /// Returns all voters, primary and secondary.
+    pub fn voters(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.members
+            .values()
+            .chain(self.secondary_voters.values())
+            .copied()
+    }
+
+    /// Returns true if the node is a voter in this cell.
+    pub fn is_voter(&self, node: NodeId) -> bool {
+        self.voters().any(|voter| voter == node)
+    }
+}
+
+/// A version of the routing configuration, with its author and time.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoredRoutingConfig {
+    /// The version number.
+    pub version: RoutingConfigVersion,
+    /// When this version was applied, in Unix milliseconds, for display.
+    pub wall_ms: u64,
+    /// The operator who applied this version.
+    pub by: StaffId,
+    /// The routing configuration.
+    pub plan: Arc<RoutingConfig>,
+}
+
+/// The complete state of the control state machine, as stored in a snapshot.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ControlState {
+    /// The index of the last applied log entry.
+    pub applied: LogIndex,
+    /// Control time: a monotonic clock in milliseconds that advances only with log entries.
+    pub now: CellTime,
+    /// The wall clock of the last applied entry, in Unix milliseconds.
+    pub wall_ms: u64,
+    /// The cluster's identity and settings, or `None` before it is bootstrapped.
+    pub cluster: Option<ClusterRecord>,
+    /// The ID to assign to the next node.
+    pub next_node: NodeId,
+    /// The ID to assign to the next cell.
+    pub next_cell: CellId,
+    /// All sites, by ID.
+    pub sites: BTreeMap<SiteId, SiteRecord>,
+    /// All nodes by ID, including the retained records of removed nodes.
+    pub nodes: BTreeMap<NodeId, NodeRecord>,
+    /// All cells by ID, excluding abandoned ones.
+    pub cells: BTreeMap<CellId, CellRecord>,
+    /// The cells that were permanently abandoned.
+    pub abandoned_cells: BTreeMap<CellId, AbandonedCell>,
+    /// The operator-defined layouts, which specify where cells have voters.
+    pub layouts: LayoutHistory,
+    /// The map from customer buckets to cells.
+    pub buckets: BucketMap,
+    /// The previous owners and the assigned successor of each region that has any.
+    pub lineages: BTreeMap<SiteId, RegionLineage>,
+    /// For each cell, the restricted channel accounts that have moved to another cell but whose
+    /// data it still stores.
+    pub residual_accounts: BTreeMap<CellId, BTreeSet<AccountId>>,
+    /// The explicit placements of agents who belong, or once belonged, to a cell other than their
+    /// site's.
+    pub agent_placements: BTreeMap<AgentId, AgentPlacement>,
+    /// The retained versions of the routing configuration, oldest first. The last one is active.
+    pub routing_configs: Vec<Arc<StoredRoutingConfig>>,
+    /// The idempotency tables, one per scope.
+    pub requests: BTreeMap<RequestScope, ControlRequestTable>,
+}
+
+impl ControlState {
+    /// Returns the nodes that have not been removed, in ID order.
+    pub fn member_nodes(&self) -> impl Iterator<Item = (NodeId, &NodeRecord)> {
+        self.nodes
+            .iter()
+            .filter(|(_, node)| node.removed_wall_ms.is_none())
+            .map(|(id, node)| (*id, node))
+    }
+
+    /// Returns the sites that have at least one member node, in ID order.
+    pub fn member_sites(&self) -> impl Iterator<Item = (&SiteId, &SiteRecord)> {
+        let has_nodes = |id: &SiteId| self.member_nodes().any(|(_, node)| node.site == *id);
+        self.sites.iter().filter(move |(id, _)| has_nodes(id))
+    }
+
+    /// Returns the name of a cell, even an abandoned one. Falls back to the cell's ID if this
+    /// replica does not know the cell yet.
+    pub fn cell_name(&self, id: CellId) -> String {
+        let known = self.cells.get(&id).map(|cell| &cell.name);
+        let known = known.or_else(|| self.abandoned_cells.get(&id).map(|gone| &gone.name));
+        known.cloned().unwrap_or_else(|| id.to_string())
+    }
+
+    /// Returns the version of the active routing configuration, or 0 if there is none.
+    pub fn routing_config_version(&self) -> RoutingConfigVersion {
+        self.routing_configs
+            .last()
+            .map_or(RoutingConfigVersion(0), |stored| stored.version)
+    }
+}
+
+impl Default for ControlState {
+    fn default() -> Self {
+        Self {
+            applied: LogIndex(0),
+            now: CellTime(0),
+            wall_ms: 0,
+            cluster: None,
+            next_node: FIRST_NODE,
+            next_cell: FIRST_CELL,
+            sites: BTreeMap::new(),
+            nodes: BTreeMap::new(),
+            cells: BTreeMap::new(),
+            abandoned_cells: BTreeMap::new(),
+            layouts: LayoutHistory::default(),
+            buckets: BucketMap::default(),
+            lineages: BTreeMap::new(),
+            residual_accounts: BTreeMap::new(),
+            agent_placements: BTreeMap::new(),
+            routing_configs: Vec::new(),
+            requests: BTreeMap::new(),
+        }
+    }
+}
+
+/// The control group's replicated state machine.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct ControlStateMachine {
+    state: ControlState,
+}
+
+impl ControlStateMachine {
+    /// Creates an empty state machine for a cluster that is not bootstrapped yet.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Restores a state machine from a snapshot's state.
+    pub fn from_state(state: ControlState) -> Self {
+        Self { state }
+    }
+
+    /// Returns the current state. A clone of it serves as a snapshot and shares the routing
+    /// configurations.
+    pub fn state(&self) -> &ControlState {
+        &self.state
+    }
+
+    /// Returns the active routing configuration with its version.
+    pub fn routing_config(&self) -> Option<VersionedRoutingConfig> {
+        let stored = self.state.routing_configs.last()?;
+        Some(VersionedRoutingConfig {
+            version: stored.version,
+            plan: stored.plan.clone(),
+        })
+    }
+
+    /// Returns the cell in which this bucket's conversations are created, or `None` if no cell
+    /// exists yet.
+    pub fn cell_of(&self, region: &SiteId, bucket: Bucket) -> Option<CellId> {
+        self.state.buckets.cell_of(region, bucket)
+    }
+
+    /// Applies one committed entry. A panic during the decision is returned as a refusal, and then
+    /// only the time and the applied index advance.
+    pub fn apply(&mut self, index: LogIndex, entry: &ControlEntry) -> ControlApplied {
+        self.state.applied = index;
+        self.state.now = self.state.now.max(entry.at);
+        self.state.wall_ms = entry.wall_ms;
+        let decided = catch_unwind(AssertUnwindSafe(|| {
+            super::decide::decide(&self.state, &entry.command)
+        }));
+        match decided.unwrap_or(Err(ControlRefusal::MachineDefect { index })) {
+            Ok((outcome, events)) => {
+                for event in &events {
+                    self.evolve(event);
+                }
+                ControlApplied {
+                    reply: Ok(outcome),
+                    events,
+                }
+            }
+            Err(refusal) => ControlApplied {
+                reply: Err(refusal),
+                events: Vec::new(),
+            },
+        }
+    }
+
+    fn evolve(&mut self, event: &ControlEvent) {
+        let parts = &mut self.state;
+        match event {
+            ControlEvent::Bootstrapped {
+                cluster,
+                name,
+                profile,
+                one_cell,
+            } => {
+                parts.cluster = Some(ClusterRecord {
+                    id: cluster.clone(),
+                    name: name.clone(),
+                    profile: *profile,
+                    one_cell: *one_cell,
+                });
+            }
+            ControlEvent::NodeJoined { id, node, site } => self.join_node(*id, node, site),
+            ControlEvent::NodeUpdated(moved) => self.update_node(moved),
+            ControlEvent::NodeDecommissioning {
+                node,
+                decommissioning,
+            } => {
+                if let Some(node) = parts.nodes.get_mut(node) {
+                    node.decommissioning = Some(decommissioning.clone());
+                }
+            }
+            ControlEvent::HomeMoved { from, to } => parts.move_home(from, to),
+            ControlEvent::NodeRemoved { node } => self.remove_node(*node),
+            ControlEvent::CellCreated { id, cell } => self.create_cell(*id, cell),
+            ControlEvent::CellPlaced(placed) => {
+                if let Some(cell) = parts.cells.get_mut(&placed.cell) {
+                    cell.members.clone_from(&placed.members);
+                    cell.secondary_voters.clone_from(&placed.secondary_voters);
+                }
+            }
+            ControlEvent::CellStarted { cell } => {
+                if let Some(cell) = parts.cells.get_mut(cell) {
+                    cell.running = true;
+                }
+                parts.assign_successors();
+            }
+            ControlEvent::CellAbandoned { cell, by } => {
+                parts.abandon_cells(&[*cell].into(), Some(by))
+            }
+            ControlEvent::NewClusterForced(force_new_cluster) => {
+                self.force_new_cluster(force_new_cluster)
+            }
+            ControlEvent::LayoutStaged(staged) => parts.layouts.stage(staged.as_ref()),
+            ControlEvent::LayoutApplied(layout) => {
+                let sites = |cell: &CellRecord| cell.members.keys().cloned().collect();
+                let present = parts.cells.iter().map(|(id, cell)| (*id, sites(cell)));
+                parts.layouts.apply(layout, || present.collect());
+            }
+            ControlEvent::RoutingConfigApplied(stored) => self.apply_routing_config(stored),
+            ControlEvent::RegionMoved { region, cell } => parts.move_region(region, *cell),
+            ControlEvent::AgentsMoved(agents) => parts.move_agents(agents),
+            ControlEvent::SiteStateChanged { site, state } => self.set_site_state(site, *state),
+            ControlEvent::NodeAbsenceChanged { node, absent } => {
+                self.set_node_absent(*node, *absent)
+            }
+            ControlEvent::SiteRttsRecorded { site, rtt_ms } => {
+                if let Some(site) = parts.sites.get_mut(site) {
+                    site.rtt_ms.clone_from(rtt_ms);
+                }
+            }
+            ControlEvent::Drained {
+                target: scope,
+                drained,
+            } => self.drain(scope, drained.as_ref()),
+            ControlEvent::RequestRecorded { scope, record } => {
+                parts
+                    .requests
+                    .entry(*scope)
+                    .or_default()
+                    .insert(record.clone());
+            }
+        }
+    }
+
+    fn join_node(&mut self, id: NodeId, node: &NodeRecord, site: &SiteDescriptor) {
+        let state = &mut self.state;
+        let record = SiteRecord {
+            time_zone: site.time_zone.clone(),
+            state: SiteState::Up,
+            since_wall_ms: state.wall_ms,
+            since: state.now,
+            failover: SiteFailover::Inactive,
+            drained: None,
+            rtt_ms: SiteRtts::new(),
+        };
+        state.sites.entry(site.site.clone()).or_insert(record);
+        state.buckets.add_region(&site.site);
+        state.nodes.insert(id, node.clone());
+        state.next_node = NodeId(id.0.saturating_add(1));
+    }
+
+    fn apply_routing_config(&mut self, stored: &Arc<StoredRoutingConfig>) {
+        let state = &mut self.state;
+        let before = state.clone();
+        state.routing_configs.push(stored.clone());
+        let surplus = state
+            .routing_configs
+            .len()
+            .saturating_sub(CONFIG_VERSIONS_RETAINED);
+        state.routing_configs.drain(..surplus);
+        state.update_agent_placements(&before);
+        state.update_residual_accounts(&before);
+    }
+
+    /// Removes all nodes except the survivor, and clears all drains, failovers and layouts.
+    fn force_new_cluster(&mut self, force_new_cluster: &ForceNewCluster) {
+        let others: Vec<NodeId> = self.state.member_nodes().map(|(id, _)| id).collect();
+        for id in others
+            .into_iter()
+            .filter(|id| *id != force_new_cluster.node)
+        {
+            self.remove_node(id);
+        }
+        let state = &mut self.state;
+        if let Some(cluster) = &mut state.cluster {
+            cluster.id = force_new_cluster.cluster.clone();
+        }
+        let Some(node) = state.nodes.get_mut(&force_new_cluster.node) else {
+            return;
+        };
+        (node.decommissioning, node.drained, node.absent) = (None, None, false);
+        let alone = BTreeMap::from([(node.site.clone(), force_new_cluster.node)]);
+        for cell in state.cells.values_mut() {
+            cell.members.clone_from(&alone);
+            cell.secondary_voters.clear();
+        }
+        for site in state.sites.values_mut() {
+            (site.failover, site.drained) = (SiteFailover::Inactive, None);
+        }
+        state.layouts = LayoutHistory {
+            last_version: state.layouts.last_version,
+            ..LayoutHistory::default()
+        };
+        let mut lost: BTreeSet<CellId> = state.cells.keys().copied().collect();
+        lost.retain(|cell| !force_new_cluster.surviving_cells.contains(cell));
+        state.abandon_cells(&lost, None);
+    }
+
+    fn create_cell(&mut self, id: CellId, cell: &CellRecord) {
+        let state = &mut self.state;
+        if state.buckets.default_cell.is_none() {
+            state.buckets.initialize(id, state.sites.keys());
+        } else if state.is_forming() {
+            // No customer of this region has been served yet (see `home_cell`), so no handover is
+            // needed.
+            state.buckets.assign_region(&cell.home, id);
+        }
+        state.cells.insert(id, cell.clone());
+        state.next_cell = CellId(id.0.saturating_add(1));
+    }
+
+    fn set_site_state(&mut self, id: &SiteId, state: SiteState) {
+        let is_out_of_service = self.state.is_site_out_of_service(id);
+        let (now, wall_ms) = (self.state.now, self.state.wall_ms);
+        let Some(site) = self.state.sites.get_mut(id) else {
+            return;
+        };
+        let lost = match state {
+            // A site that was drained before it went down led nothing, so it does not fail over
+            // however long it is down.
+            SiteState::ExtendedOutage if site.failover != SiteFailover::Inactive => {
+                SiteFailover::Votes
+            }
+            SiteState::Down if !is_out_of_service => SiteFailover::Leadership,
+            _ => SiteFailover::Inactive,
+        };
+        site.failover = site.failover.max(lost);
+        if state != SiteState::ExtendedOutage {
+            (site.since, site.since_wall_ms) = (now, wall_ms);
+        }
+        site.state = state;
+    }
+
+    fn set_node_absent(&mut self, id: NodeId, absent: bool) {
+        if let Some(node) = self.state.nodes.get_mut(&id) {
+            node.absent = absent;
+        }
+    }
+
+    fn drain(&mut self, place: &DrainTarget, drained: Option<&DrainRecord>) {
+        match place {
+            DrainTarget::Node(node) => {
+                if let Some(node) = self.state.nodes.get_mut(node) {
+                    node.drained = drained.cloned();
+                }
+            }
+            DrainTarget::Site(site) => {
+                if let Some(site) = self.state.sites.get_mut(site) {
+                    site.drained = drained.cloned();
+                    site.failover = SiteFailover::Inactive;
+                }
+            }
+        }
+    }
+
+    fn update_node(&mut self, moved: &AnnounceNode) {
+        if let Some(node) = self.state.nodes.get_mut(&moved.node) {
+            node.addresses = moved.addresses.clone();
+            node.software_version.clone_from(&moved.software_version);
+            node.machine_version = moved.machine_version;
+        }
+    }
+
+    fn remove_node(&mut self, id: NodeId) {
+        let wall_ms = self.state.wall_ms;
+        if let Some(node) = self.state.nodes.get_mut(&id) {
+            node.removed_wall_ms = Some(wall_ms);
+        }
+        let removed = || {
+            self.state
+                .nodes
+                .iter()
+                .filter(|(_, node)| node.removed_wall_ms.is_some())
+        };
+        if removed().count() > REMOVED_NODES_RETAINED
+            && let Some(oldest) = removed().map(|(id, _)| *id).next()
+        {
+            self.state.nodes.remove(&oldest);
+        }
+    }
+}

@@ -1,0 +1,296 @@
+//! Validates channel accounts, customer attributes and intake rules.
+//!
+//! In a valid configuration, every conversation is routed to an existing queue and every rule can
+//! match. The `acd` crate selects the queue for an individual conversation.
+
+use super::reachability::{ReachableQueues, shadows};
+use super::{BOOST_MS_MAX, ErrorCollector, LABEL_BYTES_MAX, RoutingKeyPath, ValidationProblem};
+use types::expression::{AttributeRef, Expression};
+use types::ids::{AttributeId, ChannelId, IntentId, LanguageId, NAME_BYTES_MAX, QueueId, SiteId};
+use types::routing_config::{
+    AttributeConfig, AttributeType, BUILT_IN_ATTRIBUTES, ChannelAccountConfig, ContactAttribute,
+    FLAGS, IntakeRule, RoutingConfig, parse_range,
+};
+
+/// Maximum number of values that an attribute can list. Declare the attribute as free text if it
+/// needs more.
+const VALUES_MAX: u64 = 256;
+/// Maximum look-back window of a rule, in milliseconds: ten years, the longest common archive
+/// retention.
+const RECENT_MS_MAX: u64 = 3_650 * 86_400_000;
+
+pub(super) fn check(
+    plan: &RoutingConfig,
+    reach: &ReachableQueues<'_>,
+    errors: &mut ErrorCollector,
+) {
+    check_accounts(plan, reach, errors);
+    for (id, attribute) in &plan.attributes {
+        let path = RoutingKeyPath::keys(["attribute", id.as_str()]);
+        check_attribute(&path, (id, attribute), errors);
+    }
+    check_rules(plan, errors);
+}
+
+/// Checks that an attribute does not redefine a built-in one and that its listed values are valid
+/// and unique.
+fn check_attribute(
+    path: &RoutingKeyPath,
+    (id, attribute): (&AttributeId, &AttributeConfig),
+    errors: &mut ErrorCollector,
+) {
+    if BUILT_IN_ATTRIBUTES.contains(&id.as_str()) {
+        let message =
+            "this attribute is built in; intake rules can use it without a declaration".to_owned();
+        errors.add(path.clone(), ValidationProblem::InvalidValue { message });
+    }
+    let AttributeConfig::Listed(values) = attribute else {
+        return;
+    };
+    let path = path.key("values");
+    errors.require_range(path.clone(), values.len() as u64, (1, VALUES_MAX));
+    for (at, value) in values.iter().enumerate() {
+        errors.require_text(path.clone(), value, (1, NAME_BYTES_MAX));
+        if values[..at].contains(value) {
+            let message = format!("\"{value}\" is listed twice");
+            errors.add(path.clone(), ValidationProblem::InvalidValue { message });
+        }
+    }
+}
+
+fn check_accounts(plan: &RoutingConfig, reach: &ReachableQueues<'_>, errors: &mut ErrorCollector) {
+    let queues = || plan.queues.keys().map(QueueId::as_str);
+    for (id, account) in &plan.channel_accounts {
+        let path = RoutingKeyPath::keys(["channel_account", id.as_str()]);
+        let channel = ("channel", account.channel.as_str());
+        errors.require_known(
+            path.key("channel"),
+            channel,
+            plan.channels.keys().map(ChannelId::as_str),
+        );
+        let site = ("site", account.site.as_str());
+        errors.require_known(
+            path.key("site"),
+            site,
+            plan.sites.keys().map(SiteId::as_str),
+        );
+        if plan.queues.is_empty() {
+            errors.add(path.key("queue"), ValidationProblem::NoFallback);
+        } else {
+            errors.require_known(
+                path.key("queue"),
+                ("queue", account.queue.as_str()),
+                queues(),
+            );
+        }
+        check_account_boost((plan, reach), &path.key("boost"), account, errors);
+    }
+}
+
+fn check_rules(plan: &RoutingConfig, errors: &mut ErrorCollector) {
+    let queues = || plan.queues.keys().map(QueueId::as_str);
+    for (at, rule) in plan.intake.iter().enumerate() {
+        let path = RoutingKeyPath::keys(["intake"]).index(at);
+        errors.require_known(path.key("queue"), ("queue", rule.queue.as_str()), queues());
+        if let Some(language) = &rule.language {
+            let known = plan.languages.keys().map(LanguageId::as_str);
+            errors.require_known(path.key("language"), ("language", language.as_str()), known);
+        }
+        if let Some(channel) = &rule.channel {
+            let known = plan.channels.keys().map(ChannelId::as_str);
+            errors.require_known(path.key("channel"), ("channel", channel.as_str()), known);
+        }
+        for intent in rule.criteria.iter().flat_map(|criteria| &criteria.intents) {
+            let known = plan.intents.keys().map(IntentId::as_str);
+            errors.require_known(path.key("intents"), ("intent", intent.as_str()), known);
+        }
+        check_customer_criteria(plan, &path, rule, errors);
+        if let Some(topic) = &rule.topic {
+            errors.require_text(path.key("topic"), topic, (1, LABEL_BYTES_MAX));
+        }
+        check_rule_boost(plan, &path.key("boost"), rule, errors);
+        if let Some(by) = plan.intake[..at]
+            .iter()
+            .position(|earlier| shadows(earlier, rule))
+        {
+            errors.add(path, ValidationProblem::RuleUnreachable { by: by + 1 });
+        }
+    }
+}
+
+/// Checks that a rule's conditions on the customer can be satisfied.
+fn check_customer_criteria(
+    plan: &RoutingConfig,
+    path: &RoutingKeyPath,
+    rule: &IntakeRule,
+    errors: &mut ErrorCollector,
+) {
+    let Some(criteria) = &rule.criteria else {
+        return;
+    };
+    for (name, values) in &criteria.attributes {
+        let path = path.key("attributes").key(name);
+        check_attribute_values(plan, &path, (name, values), errors);
+    }
+    if let Some(condition) = &criteria.condition {
+        check_condition(plan, &path.key("when"), condition, errors);
+    }
+    if let Some(recent) = &criteria.recent {
+        let path = path.key("recent");
+        errors.require_ms(path.key("within"), recent.within_ms, (1, RECENT_MS_MAX));
+        if let Some(topic) = &recent.topic {
+            errors.require_text(path.key("topic"), topic, (1, LABEL_BYTES_MAX));
+        }
+    }
+}
+
+/// Checks that an attribute in a rule is declared and can have each of the given values.
+fn check_attribute_values(
+    plan: &RoutingConfig,
+    path: &RoutingKeyPath,
+    (name, values): (&str, &[String]),
+    errors: &mut ErrorCollector,
+) {
+    let declared = plan.attributes.iter().find(|(id, _)| id.as_str() == name);
+    let is_built_in = BUILT_IN_ATTRIBUTES.contains(&name);
+    if declared.is_none() && !is_built_in {
+        let known = plan.attributes.keys().map(AttributeId::as_str);
+        let known = known.chain(BUILT_IN_ATTRIBUTES);
+        errors.require_known(path.clone(), ("attribute", name), known);
+        return;
+    }
+    for value in values {
+        match declared {
+            _ if is_built_in => {
+                let known = plan.sites.keys().map(SiteId::as_str);
+                errors.require_known(path.clone(), ("site", value), known);
+            }
+            Some((_, AttributeConfig::Listed(listed))) => {
+                let known = listed.iter().map(String::as_str);
+                errors.require_known(path.clone(), ("value", value), known);
+            }
+            Some((_, AttributeConfig::Any(AttributeType::Number)))
+                if parse_range(value).is_none() =>
+            {
+                let message =
+                    format!("\"{value}\" is not a number or a range such as \"10..\" or \"1..9\"");
+                errors.add(path.clone(), ValidationProblem::InvalidValue { message });
+            }
+            Some((_, AttributeConfig::Any(AttributeType::Flag))) => {
+                errors.require_known(path.clone(), ("value", value), FLAGS.into_iter());
+            }
+            Some((_, AttributeConfig::Any(AttributeType::Text))) => {
+                errors.require_text(path.clone(), value, (1, NAME_BYTES_MAX));
+            }
+            Some((_, AttributeConfig::Any(AttributeType::Number))) | None => {}
+        }
+    }
+}
+
+/// Checks that a condition uses only defined names and possible values. Otherwise it would silently
+/// evaluate to false.
+fn check_condition(
+    plan: &RoutingConfig,
+    path: &RoutingKeyPath,
+    condition: &Expression<ContactAttribute>,
+    errors: &mut ErrorCollector,
+) {
+    for AttributeRef {
+        attribute,
+        text,
+        at,
+    } in condition.references()
+    {
+        let path = path.byte(at.start);
+        match (&attribute, text.as_deref()) {
+            (ContactAttribute::Language, Some(language)) => {
+                let known = plan.languages.keys().map(LanguageId::as_str);
+                errors.require_known(path, ("language", language), known);
+            }
+            (ContactAttribute::Channel, Some(channel)) => {
+                let known = plan.channels.keys().map(ChannelId::as_str);
+                errors.require_known(path, ("channel", channel), known);
+            }
+            (ContactAttribute::Region | ContactAttribute::Site, Some(site)) => {
+                let known = plan.sites.keys().map(SiteId::as_str);
+                errors.require_known(path, ("site", site), known);
+            }
+            (ContactAttribute::Customer(name) | ContactAttribute::Number(name), None) => {
+                check_declared(plan, path, (&attribute, name), errors);
+            }
+            (ContactAttribute::Customer(name), Some(value)) => match plan.attributes.get(name) {
+                Some(AttributeConfig::Listed(listed)) => {
+                    let known = listed.iter().map(String::as_str);
+                    errors.require_known(path, ("value", value), known);
+                }
+                Some(AttributeConfig::Any(AttributeType::Flag)) => {
+                    errors.require_known(path, ("value", value), FLAGS.into_iter());
+                }
+                Some(AttributeConfig::Any(_)) | None => {}
+            },
+            _ => {}
+        }
+    }
+}
+
+/// Checks that an attribute in a condition is declared and is used according to its type.
+fn check_declared(
+    plan: &RoutingConfig,
+    path: RoutingKeyPath,
+    (usage, name): (&ContactAttribute, &AttributeId),
+    errors: &mut ErrorCollector,
+) {
+    let Some(declared) = plan.attributes.get(name) else {
+        let known = plan.attributes.keys().map(AttributeId::as_str);
+        errors.require_known(path, ("attribute", name.as_str()), known);
+        return;
+    };
+    let is_number = *declared == AttributeConfig::Any(AttributeType::Number);
+    let message = match usage {
+        ContactAttribute::Customer(_) if is_number => {
+            format!("\"{name}\" is a number: use number.{name} >= 1")
+        }
+        ContactAttribute::Number(_) if !is_number => {
+            format!("\"{name}\" is not a number: use customer.{name} has \"a value\"")
+        }
+        _ => return,
+    };
+    errors.add(path, ValidationProblem::InvalidValue { message });
+}
+
+/// Checks that a rule's boost has an effect in its queue. An unknown queue is reported separately.
+fn check_rule_boost(
+    plan: &RoutingConfig,
+    path: &RoutingKeyPath,
+    rule: &IntakeRule,
+    errors: &mut ErrorCollector,
+) {
+    errors.require_ms(path.clone(), rule.boost_ms, (0, BOOST_MS_MAX));
+    let refused = plan
+        .queues
+        .get(&rule.queue)
+        .is_some_and(|queue| queue.boost_max_ms == 0);
+    if rule.boost_ms > 0 && refused {
+        let queue = rule.queue.to_string();
+        errors.add(path.clone(), ValidationProblem::BoostNotAllowed { queue });
+    }
+}
+
+/// Checks that a channel account's boost has an effect in at least one queue that the account
+/// routes to.
+fn check_account_boost(
+    (plan, reach): (&RoutingConfig, &ReachableQueues<'_>),
+    path: &RoutingKeyPath,
+    account: &ChannelAccountConfig,
+    errors: &mut ErrorCollector,
+) {
+    errors.require_ms(path.clone(), account.boost_ms, (0, BOOST_MS_MAX));
+    let reached = reach.queues(account).into_iter();
+    let allowed = reached
+        .filter_map(|queue| plan.queues.get(queue))
+        .map(|queue| queue.boost_max_ms)
+        .max();
+    if account.boost_ms > 0 && allowed == Some(0) {
+        errors.add(path.clone(), ValidationProblem::BoostAllowedNowhere);
+    }
+}

@@ -1,0 +1,170 @@
+//! Validates queues: their settings, their eligible agents and the number of work classes.
+//!
+//! A valid queue has at least one eligible agent for every channel that routes to it. Only profiles
+//! are considered; the `acd` crate tracks which agents are signed in.
+
+use std::collections::BTreeSet;
+
+use super::reachability::ReachableQueues;
+use super::requirements;
+use super::timers::{check_queue as check_timers, check_sticky};
+use super::{
+    BOOST_MS_MAX, CLASSES_MAX, ErrorCollector, RoutingKeyPath, TEXT_BYTES_MAX, TIMER_MS_MAX,
+    UNITS_MAX, ValidationProblem,
+};
+use types::ids::{ChannelId, HoursId, QueueId, SiteId};
+use types::routing_config::{
+    AgentProfile, QueueConfig, RoutingConfig, SIMULTANEOUS_OFFERS_MAX, Strategy, StrategyWeights,
+};
+
+pub(super) fn check(
+    plan: &RoutingConfig,
+    reach: &ReachableQueues<'_>,
+    errors: &mut ErrorCollector,
+) {
+    for (id, queue) in &plan.queues {
+        let path = RoutingKeyPath::keys(["queue", id.as_str()]);
+        requirements::check(plan, &path, queue, errors);
+        requirements::check_costs(plan, &path, queue, errors);
+        check_numbers(&path, queue, errors);
+        if let Some(hours) = &queue.hours {
+            let known = plan.hours.keys().map(HoursId::as_str);
+            errors.require_known(path.key("hours"), ("hours", hours.as_str()), known);
+        }
+        if queue.weights != StrategyWeights::default() && queue.strategy != Strategy::Weighted {
+            errors.add(path.key("weights"), ValidationProblem::UnusedWeights);
+        }
+        for (site, ms) in &queue.local_wait_by_site_ms {
+            let path = path.key("local_wait_by_site").key(site.as_str());
+            errors.require_ms(path.clone(), *ms, (0, TIMER_MS_MAX));
+            let known = plan.sites.keys().map(SiteId::as_str);
+            errors.require_known(path, ("site", site.as_str()), known);
+        }
+        check_timers(&path.key("timers"), &queue.timers, errors);
+        if let Some(sticky) = &queue.sticky {
+            check_sticky(&path.key("sticky"), sticky, errors);
+        }
+        check_texts(&path.key("texts"), queue, errors);
+        check_staffing((plan, reach), (&path, id, queue), errors);
+    }
+    check_classes(plan, errors);
+}
+
+fn check_numbers(path: &RoutingKeyPath, queue: &QueueConfig, errors: &mut ErrorCollector) {
+    errors.require_range(
+        path.key("waiting_max"),
+        queue.waiting_max.into(),
+        (1, UNITS_MAX.into()),
+    );
+    errors.require_range(
+        path.key("simultaneous_offers"),
+        queue.simultaneous_offers.into(),
+        (1, SIMULTANEOUS_OFFERS_MAX.into()),
+    );
+    errors.require_ms(path.key("boost_max"), queue.boost_max_ms, (0, BOOST_MS_MAX));
+    errors.require_ms(
+        path.key("local_wait"),
+        queue.local_wait_ms,
+        (0, TIMER_MS_MAX),
+    );
+    let level = path.key("service_level");
+    errors.require_range(
+        level.key("target"),
+        queue.service_level.target_permille.into(),
+        (1, 1_000),
+    );
+    errors.require_range(
+        level.key("within"),
+        queue.service_level.threshold_ms,
+        (1, TIMER_MS_MAX),
+    );
+}
+
+fn check_texts(path: &RoutingKeyPath, queue: &QueueConfig, errors: &mut ErrorCollector) {
+    let texts = &queue.texts;
+    for (key, text) in [
+        ("greeting", &texts.greeting),
+        ("full", &texts.full),
+        ("paused", &texts.paused),
+        ("no_agents", &texts.no_agents),
+        ("closed", &texts.closed),
+    ] {
+        errors.require_text(path.key(key), text, (0, TEXT_BYTES_MAX));
+    }
+}
+
+fn check_staffing(
+    (plan, reach): (&RoutingConfig, &ReachableQueues<'_>),
+    (path, id, queue): (&RoutingKeyPath, &QueueId, &QueueConfig),
+    errors: &mut ErrorCollector,
+) {
+    let eligible: Vec<&AgentProfile> = plan
+        .agents
+        .values()
+        .filter(|agent| queue.is_eligible(agent))
+        .collect();
+    if eligible.is_empty() {
+        let nearest = requirements::nearest_agent(plan, queue);
+        errors.add(path.clone(), ValidationProblem::NoEligibleAgent { nearest });
+        return;
+    }
+    requirements::check_catch_all(plan, path, queue, errors);
+    for channel in channels_reaching((plan, reach), id) {
+        let Some(kind) = plan.channels.get(channel) else {
+            continue;
+        };
+        let can_hold = |agent: &&AgentProfile| {
+            agent.capacity >= kind.cost
+                && agent.count_max.get(channel).is_none_or(|count| *count > 0)
+        };
+        if !eligible.iter().any(can_hold) {
+            let problem = ValidationProblem::ChannelBeyondCapacity {
+                channel: channel.to_string(),
+                cost: kind.cost,
+            };
+            errors.add(path.clone(), problem);
+        }
+    }
+}
+
+/// Returns the channels whose conversations can be routed to `queue`.
+fn channels_reaching<'a>(
+    (plan, reach): (&'a RoutingConfig, &ReachableQueues<'_>),
+    queue: &QueueId,
+) -> BTreeSet<&'a ChannelId> {
+    let accounts = plan.channel_accounts.values();
+    let reaching = accounts.filter(|account| reach.queues(account).contains(queue));
+    reaching.map(|account| &account.channel).collect()
+}
+
+fn check_classes(plan: &RoutingConfig, errors: &mut ErrorCollector) {
+    let sets = plan.queues.values().flat_map(|queue| {
+        let steps = queue.overflow.iter().map(|step| &step.requires);
+        let sets = [&queue.requires].into_iter().chain(steps);
+        sets.map(|requires| {
+            (
+                requires,
+                queue.strategy,
+                queue.weights,
+                queue.ranking_requirements(),
+            )
+        })
+    });
+    let sets = sets.collect::<BTreeSet<_>>().len();
+    let accounts = plan.channel_accounts.values();
+    let bound = accounts.filter(|account| !account.residency.is_anywhere());
+    let bound: BTreeSet<_> = bound
+        .map(|account| (&account.channel, &account.residency))
+        .collect();
+    let channels = plan.channels.len() + bound.len();
+    let classes = sets.saturating_mul(channels);
+    if classes > CLASSES_MAX {
+        let problem = ValidationProblem::TooManyClasses {
+            sets,
+            channels,
+            classes,
+            limit: CLASSES_MAX,
+        };
+        errors.add(RoutingKeyPath::keys(["queue"]), problem);
+    }
+}

@@ -1,0 +1,171 @@
+//! Buckets: the hash partitions of a region's customers.
+//!
+//! Every node maps a customer to the same bucket. The topology assigns buckets to cells, and a cell
+//! opens conversations only for the buckets that it owns.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use crate::fingerprint::Fingerprint;
+use crate::ids::{AccountId, CustomerKey, SiteId, TenantId};
+
+/// The number of buckets per region. It must never change, because that would remap every customer.
+pub const BUCKETS: u16 = 1_024;
+
+/// A bucket within a region. Its number is less than `BUCKETS`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Bucket(u16);
+
+impl Bucket {
+    /// The first bucket of a region.
+    pub const FIRST: Self = Self(0);
+
+    /// Returns the bucket of a customer on a channel account.
+    pub fn for_customer(tenant: &TenantId, account: &AccountId, customer: &CustomerKey) -> Self {
+        let hash = Fingerprint::default()
+            .text(tenant.as_str())
+            .text(account.as_str())
+            .text(customer.as_str());
+        let bucket = hash.finish() % u64::from(BUCKETS);
+        Self(u16::try_from(bucket).unwrap_or(0))
+    }
+
+    /// Returns the bucket with this number, or `None` if the number is out of range.
+    pub fn from_number(number: u16) -> Option<Self> {
+        (number < BUCKETS).then_some(Self(number))
+    }
+
+    /// Returns the bucket's number.
+    pub fn number(self) -> u16 {
+        self.0
+    }
+}
+
+/// The size of a `BucketSet`, in bytes.
+pub const SET_BYTES: usize = BUCKETS as usize / 8;
+
+/// A bitmap of the buckets of one region, lowest bucket first.
+#[derive(Clone, PartialEq, Eq)]
+pub struct BucketSet([u8; SET_BYTES]);
+
+impl BucketSet {
+    /// The set of all buckets.
+    pub const ALL: Self = Self([u8::MAX; SET_BYTES]);
+
+    /// Creates a set from its bitmap.
+    pub fn from_bytes(bytes: [u8; SET_BYTES]) -> Self {
+        Self(bytes)
+    }
+
+    /// Returns the bitmap.
+    pub fn as_bytes(&self) -> &[u8; SET_BYTES] {
+        &self.0
+    }
+
+    /// Adds a bucket to the set.
+    pub fn add(&mut self, bucket: Bucket) {
+        let (byte, bit) = bit_position(bucket);
+        self.0[byte] |= bit;
+    }
+
+    /// Returns true if the set contains `bucket`.
+    pub fn contains(&self, bucket: Bucket) -> bool {
+        let (byte, bit) = bit_position(bucket);
+        self.0[byte] & bit != 0
+    }
+
+    /// Returns true if the set is empty.
+    pub fn is_empty(&self) -> bool {
+        self.0.iter().all(|byte| *byte == 0)
+    }
+}
+
+/// Returns the byte index and bit mask of a bucket. Bucket numbers are always below `BUCKETS`.
+fn bit_position(bucket: Bucket) -> (usize, u8) {
+    let number = bucket.number();
+    (usize::from(number / 8), 1 << (number % 8))
+}
+
+impl Default for BucketSet {
+    fn default() -> Self {
+        Self([0; SET_BYTES])
+    }
+}
+
+impl fmt::Debug for BucketSet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let count: u32 = self.0.iter().map(|byte| byte.count_ones()).sum();
+        write!(f, "BucketSet({count} buckets)")
+    }
+}
+
+/// The customer buckets that a cell owns.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct OwnedBuckets {
+    /// The owned buckets of each region.
+    pub regions: BTreeMap<SiteId, BucketSet>,
+    /// Whether the cell owns all buckets of the regions that are not listed in `regions`.
+    pub owns_unlisted_regions: bool,
+}
+
+impl OwnedBuckets {
+    /// Returns true if the cell owns this bucket of `region`, so that its customers start
+    /// conversations here.
+    pub fn owns(&self, region: &SiteId, bucket: Bucket) -> bool {
+        self.regions
+            .get(region)
+            .map_or(self.owns_unlisted_regions, |set| set.contains(bucket))
+    }
+
+    /// Returns true if the cell owns any bucket of `region`.
+    pub fn owns_any(&self, region: &SiteId) -> bool {
+        let set = self.regions.get(region);
+        set.map_or(self.owns_unlisted_regions, |set| !set.is_empty())
+    }
+
+    /// Returns true if this already has an assignment for every region that `more` covers.
+    pub fn covers(&self, more: &Self) -> bool {
+        let mut named = more.regions.keys();
+        named.all(|region| self.regions.contains_key(region))
+            && (self.owns_unlisted_regions || !more.owns_unlisted_regions)
+    }
+
+    /// Adds the regions of `more` that have no assignment yet.
+    pub fn add(&mut self, more: &Self) {
+        for (region, set) in &more.regions {
+            self.regions
+                .entry(region.clone())
+                .or_insert_with(|| set.clone());
+        }
+        self.owns_unlisted_regions |= more.owns_unlisted_regions;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn customer_bucket_is_stable() {
+        let bucket = |account, customer| {
+            let tenant = TenantId::new("default").expect("well formed");
+            let account = AccountId::new(account).expect("well formed");
+            Bucket::for_customer(
+                &tenant,
+                &account,
+                &CustomerKey::new(customer).expect("well formed"),
+            )
+            .number()
+        };
+        // Golden values: if they change, customers are routed to cells that do not have their
+        // conversations.
+        assert_eq!(
+            [
+                bucket("web-cn", "ming"),
+                bucket("web-cn", "li"),
+                bucket("web-us", "ming")
+            ],
+            [208, 80, 189]
+        );
+    }
+}

@@ -1,8 +1,0 @@
-//! Prints the metrics reference that is checked in as `deploy/metrics.md`.
-//!
-//! A test compares that file with this output. The metrics are defined in the `metrics` module.
-
-#[allow(clippy::print_stdout, reason = "the example exists to print the reference")]
-fn main() {
-    print!("{}", node::metrics_manual());
-}

@@ -1,0 +1,217 @@
+//! The customer API: open, send to, stream, close and rate a conversation, and read its transcript.
+//!
+//! A transcript is always read in full, page by page, without gaps. The stream behind
+//! [`Conversation`] is implemented in `conversation_stream`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use grpc::api::v1::conversation_service_client::ConversationServiceClient;
+use proto_api::v1::{self as api, ErrorReason};
+use tokio::time::Instant;
+use tonic::transport::Channel;
+
+use crate::call::{CallEffect, CallPolicy, ClientCore};
+use crate::conversation_stream::{Conversation, StreamStart};
+use crate::error::{CallError, CallErrorKind};
+use crate::unary::calls;
+
+/// Number of transcript items requested per page.
+const PAGE_ITEMS: u32 = 500;
+/// Maximum number of pages to read. A conversation has at most 2,000 items, so four times that many
+/// indicates a server bug.
+const PAGES_MAX: usize = 16;
+
+/// Client for customer operations, such as opening a conversation and sending messages.
+#[derive(Clone)]
+pub struct Customer {
+    core: Arc<ClientCore>,
+}
+
+/// The complete transcript of a conversation.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Transcript {
+    /// The state of the conversation when the last page was read.
+    pub conversation: api::ConversationSummary,
+    /// All items, numbered consecutively from 1.
+    pub items: Vec<api::TranscriptItem>,
+    /// Internal notes, if they were requested.
+    pub notes: Vec<api::InternalNote>,
+}
+
+impl Customer {
+    pub(crate) fn new(core: Arc<ClientCore>) -> Self {
+        Self { core }
+    }
+
+    /// Opens a conversation, or returns the customer's existing open one. Adds the endpoints in the
+    /// response to the client's pool.
+    ///
+    /// A `SPOOLED` error means that the site is isolated. It keeps the first message and opens the
+    /// conversation when it reconnects to the other sites. Repeating the request with the same ID
+    /// then returns that conversation. Any other opening message that the customer sends through
+    /// this client is ordered after the spooled one.
+    ///
+    /// `QUEUE_PAUSED` and `QUEUE_CLOSED` guarantee that this call opens no conversation, now or
+    /// later. If a copy of the request may still be in flight to an unresponsive node, the call
+    /// waits for that node. It returns `OUTCOME_UNKNOWN` if the node never responds, because the
+    /// queue could reopen before the copy arrives. In that case, retry with the same request ID at
+    /// any later time. The first copy to arrive opens the conversation, and the other one finds it.
+    pub async fn open(
+        &self,
+        mut request: api::OpenRequest,
+    ) -> Result<api::OpenResponse, CallError> {
+        let id = crate::unary::EnsureRequestId::ensure_request_id(&mut request, &self.core);
+        let budget = self.core.options.call_budget;
+        let until = Instant::now() + budget;
+        if let Some(first) = self.core.spooled_openings.predecessor(&request) {
+            // Both requests share one call budget. Reserve half of it for the caller's own request.
+            self.resend_spooled_opening(first, budget / 2).await?;
+        }
+        let remaining = until.saturating_duration_since(Instant::now());
+        let opened = self.open_once(request, remaining).await;
+        let opened = opened.map_err(|error| error.with_request_id(id))?;
+        self.core.pool.learn(&opened.endpoints);
+        Ok(opened)
+    }
+
+    /// Resends the customer's spooled opening message. Returns an error if it still cannot be
+    /// delivered.
+    async fn resend_spooled_opening(
+        &self,
+        first: api::OpenRequest,
+        budget: Duration,
+    ) -> Result<(), CallError> {
+        match self.open_once(first, budget).await {
+            Err(error) if error.is_retryable() => Err(CallError {
+                // A spooled or unknown outcome applies only to the earlier message, so do not
+                // report it for this one.
+                reason: match error.kind {
+                    CallErrorKind::RetryLater => error.reason,
+                    _ => ErrorReason::QuorumLost,
+                },
+                kind: CallErrorKind::RetryLater,
+                message: format!(
+                    "the customer's earlier message must be delivered first and is still pending: {}",
+                    error.message
+                ),
+                ..error
+            }),
+            _ => Ok(()),
+        }
+    }
+
+    async fn open_once(
+        &self,
+        request: api::OpenRequest,
+        budget: Duration,
+    ) -> Result<api::OpenResponse, CallError> {
+        let policy = CallPolicy {
+            budget,
+            ..self.core.policy(CallEffect::Changes)
+        };
+        let pending_call = self
+            .core
+            .call(policy, request.clone(), |channel, request| async move {
+                ConversationServiceClient::new(channel).open(request).await
+            });
+        let answer = pending_call.await;
+        self.core
+            .spooled_openings
+            .record_outcome(request, answer.as_ref().err());
+        answer
+    }
+
+    calls! { ConversationServiceClient<Channel>;
+        /// Sends one message. To keep several messages in order, use [`Conversation::send`].
+        send(api::SendRequest) -> api::SendResponse, Changes;
+        /// Sends a typing indicator or read receipt for the customer.
+        send_indicator(api::SendIndicatorRequest) -> api::SendIndicatorResponse, Reads;
+        /// Closes the conversation.
+        close(api::CloseRequest) -> api::CloseResponse, Changes;
+        /// Submits the customer's satisfaction rating for the conversation.
+        rate(api::RateRequest) -> api::RateResponse, Changes;
+        /// Reads one page of a transcript.
+        get_transcript(api::GetTranscriptRequest) -> api::GetTranscriptResponse, Reads;
+    }
+
+    /// Opens a read-write stream of a conversation, starting after `cursor` (0 for the whole
+    /// transcript).
+    ///
+    /// The stream stays open until the handle is dropped, the server refuses the conversation, or
+    /// all endpoints are down for too long. Messages from this client that an isolated site spooled
+    /// earlier are resent first, each followed by
+    /// [`ConversationEvent::Acked`](crate::ConversationEvent::Acked).
+    pub fn stream_conversation(&self, conversation_id: &str, cursor: u64) -> Conversation {
+        Conversation::start(
+            self.core.clone(),
+            stream_start(conversation_id, cursor, false),
+        )
+    }
+
+    /// Opens a read-only stream of a conversation, as an observer instead of as its customer.
+    pub fn observe(&self, conversation_id: &str, cursor: u64) -> Conversation {
+        Conversation::start(
+            self.core.clone(),
+            stream_start(conversation_id, cursor, true),
+        )
+    }
+
+    /// Reads a whole transcript, page by page.
+    pub async fn transcript(&self, conversation_id: &str) -> Result<Transcript, CallError> {
+        self.read_all(conversation_id, false).await
+    }
+
+    /// Reads a whole transcript including internal notes, which must not be shown to customers.
+    pub async fn transcript_with_notes(
+        &self,
+        conversation_id: &str,
+    ) -> Result<Transcript, CallError> {
+        self.read_all(conversation_id, true).await
+    }
+
+    async fn read_all(&self, id: &str, with_notes: bool) -> Result<Transcript, CallError> {
+        let mut read = Transcript::default();
+        for _ in 0..PAGES_MAX {
+            let after_sequence = read.items.last().map_or(0, |item| item.sequence);
+            let page = self
+                .get_transcript(api::GetTranscriptRequest {
+                    conversation_id: id.to_owned(),
+                    after_sequence,
+                    page_size: PAGE_ITEMS,
+                    with_notes: with_notes && after_sequence == 0,
+                })
+                .await?;
+            let expected = after_sequence + 1..;
+            if let Some((item, _)) = page
+                .items
+                .iter()
+                .zip(expected)
+                .find(|(item, expected)| item.sequence != *expected)
+            {
+                let message = format!(
+                    "the transcript of {id} has a gap before item {}",
+                    item.sequence
+                );
+                return Err(CallError::local(CallErrorKind::Internal, message));
+            }
+            let ended = !page.has_more || page.items.is_empty();
+            read.items.extend(page.items);
+            read.notes.extend(page.notes);
+            read.conversation = page.conversation.unwrap_or_default();
+            if ended {
+                return Ok(read);
+            }
+        }
+        let message = format!("the transcript of {id} exceeds the limit of {PAGES_MAX} pages");
+        Err(CallError::local(CallErrorKind::Internal, message))
+    }
+}
+
+fn stream_start(conversation_id: &str, cursor: u64, observe: bool) -> StreamStart {
+    StreamStart {
+        conversation_id: conversation_id.to_owned(),
+        cursor,
+        observe,
+    }
+}

@@ -1,0 +1,157 @@
+//! The Rust SDK for Antiphon. It serves customers, agents, supervisors and operators through any
+//! node of a cluster.
+//!
+//! Create a [`Client`], then get the handle for a role: [`Customer`], [`Agent`], [`Supervisor`] or
+//! [`Operator`]. All handles share one pool of endpoints and connections. Unary calls go through a
+//! retry loop with backoff and hedging. The two resumable streams, [`Conversation`] and
+//! [`AgentSession`], are state machines run by a common event loop.
+//!
+//! The SDK guarantees the following:
+//!
+//! - A retried call keeps its request ID, so retries are idempotent.
+//! - A stream resumes from its cursor at any endpoint, without gaps or duplicates.
+//! - Only one message per conversation is in flight at a time.
+//! - Every queue, wait and retry loop is bounded.
+//! - Networking, randomness and task spawning all go through [`ClientDeps`].
+//!
+//! The server-side behavior of the calls is in the `acd` crate, and the command-line interface is
+//! in `cli`.
+//!
+//! ```no_run
+//! # async fn example() -> Result<(), client::CallError> {
+//! let client = client::Client::connect(["127.0.0.1:7400"], client::Options::default())?;
+//! let customer = client.customer();
+//! let opened = customer
+//!     .open(client::api::OpenRequest {
+//!         account: "web".into(),
+//!         customer: "ann".into(),
+//!         text: "Where is my parcel?".into(),
+//!         ..Default::default()
+//!     })
+//!     .await?;
+//! let mut conversation = customer.stream_conversation(&opened.conversation_id, 0);
+//! while let Some(event) = conversation.next().await {
+//!     println!("{event:?}");
+//! }
+//! # Ok(())
+//! # }
+//! ```
+
+mod agent;
+mod agent_session;
+mod backoff;
+mod call;
+mod connection;
+mod conversation_stream;
+mod customer;
+mod deps;
+mod error;
+mod health_probe;
+mod hedge;
+mod operator;
+mod options;
+mod pool;
+mod reconnect;
+mod spooled;
+mod stream_driver;
+mod supervisor;
+mod unary;
+
+use std::sync::Arc;
+
+pub use agent::Agent;
+pub use agent_session::{
+    ActionError, AgentLogin, AgentSession, AgentSessionEvent, AgentSessionHandle,
+    TransferDestination,
+};
+pub use backoff::Backoff;
+pub use conversation_stream::{Conversation, ConversationEvent, ConversationWriter, UnsentMessage};
+pub use customer::{Customer, Transcript};
+pub use deps::{BoxIo, ClientDeps, Dial, Io, RandomSource, Spawn};
+pub use error::{CallError, CallErrorKind, REQUEST_ID, reason_name};
+pub use operator::Operator;
+pub use options::{
+    ATTEMPTS_MAX, CALL_BUDGET_DEFAULT, CONNECT_TIMEOUT_DEFAULT, KEEPALIVE_INTERVAL,
+    KEEPALIVE_TIMEOUT, Options, RETRY_FOR_MAX,
+};
+pub use proto_api::v1 as api;
+pub use supervisor::{StatsWatcher, Supervisor};
+
+use crate::call::ClientCore;
+
+/// A client for one cluster. It knows several endpoints and uses one at a time.
+///
+/// Cheap to clone. Clones share connections, endpoint order and endpoint health.
+#[derive(Clone)]
+pub struct Client {
+    core: Arc<ClientCore>,
+}
+
+impl Client {
+    /// Creates a client for the cluster at `endpoints` (`host:port`, in order of preference).
+    /// Connections are opened lazily.
+    pub fn connect<I, A>(endpoints: I, options: Options) -> Result<Self, CallError>
+    where
+        I: IntoIterator<Item = A>,
+        A: Into<String>,
+    {
+        Self::connect_with(endpoints, options, ClientDeps::default())
+    }
+
+    /// Creates a client with a custom connector, random source and task spawner.
+    pub fn connect_with<I, A>(
+        endpoints: I,
+        options: Options,
+        deps: ClientDeps,
+    ) -> Result<Self, CallError>
+    where
+        I: IntoIterator<Item = A>,
+        A: Into<String>,
+    {
+        let addresses: Vec<String> = endpoints.into_iter().map(Into::into).collect();
+        let core = ClientCore::new(addresses, options, deps)?;
+        Ok(Self {
+            core: Arc::new(core),
+        })
+    }
+
+    /// Returns the handle for customer operations.
+    pub fn customer(&self) -> Customer {
+        Customer::new(self.core.clone())
+    }
+
+    /// Returns the handle for agent operations.
+    pub fn agent(&self) -> Agent {
+        Agent::new(self.core.clone())
+    }
+
+    /// Returns the handle for supervisor operations.
+    pub fn supervisor(&self) -> Supervisor {
+        Supervisor::new(self.core.clone())
+    }
+
+    /// Returns the handle for cluster administration.
+    pub fn operator(&self) -> Operator {
+        Operator::new(self.core.clone())
+    }
+
+    /// Returns a client that attaches the W3C `traceparent` header to every call and stream. It
+    /// shares connections with this client, and its clones and handles inherit the header.
+    pub fn traced(&self, traceparent: &str) -> Result<Self, CallError> {
+        let core = self.core.traced(traceparent)?;
+        Ok(Self {
+            core: Arc::new(core),
+        })
+    }
+
+    /// Generates a new request ID, which is a random UUID.
+    pub fn request_id(&self) -> String {
+        self.core.request_id()
+    }
+
+    /// Returns the known endpoint addresses in order of preference: the configured ones, then those
+    /// discovered from the cluster.
+    pub fn addresses(&self) -> Vec<String> {
+        self.core.pool.addresses()
+    }
+}

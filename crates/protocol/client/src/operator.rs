@@ -1,0 +1,181 @@
+//! The operator API: cluster status, administration and the routing configuration.
+//!
+//! Slow operations, such as applying a routing configuration, use longer timeouts than ordinary
+//! calls.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use grpc::api::v1::cluster_service_client::ClusterServiceClient;
+use proto_api::v1 as api;
+use tonic::transport::Channel;
+
+use crate::call::{CallEffect, CallPolicy, ClientCore, ExpectedLatency};
+use crate::error::CallError;
+use crate::unary::{EnsureRequestId as _, calls};
+
+/// Attempt timeout for applying a routing configuration. Every reachable cell adopts it before the
+/// call returns, and the server ends the call after 10 s.
+const APPLY_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(12);
+/// Total time budget for applying a routing configuration, enough for three attempts.
+const APPLY_BUDGET: Duration = Duration::from_secs(40);
+/// Total time budget for skipping a log entry. Finding the leader may take several elections, and
+/// replicas must rebuild their state.
+const SKIP_BUDGET: Duration = Duration::from_secs(30);
+/// Maximum size of the response to applying a routing configuration. The configuration itself is at
+/// most 1 MiB of text.
+const CONFIG_RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Timeout for fetching a support bundle. A node that forwards the request waits 8 s for the target
+/// node.
+const SUPPORT_BUNDLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum size of a support bundle response: 4 MiB for one node's part, plus framing.
+const SUPPORT_BUNDLE_BYTES_MAX: usize = 5 * 1024 * 1024;
+
+/// Client for cluster administration.
+#[derive(Clone)]
+pub struct Operator {
+    core: Arc<ClientCore>,
+}
+
+impl Operator {
+    pub(crate) fn new(core: Arc<ClientCore>) -> Self {
+        Self { core }
+    }
+
+    calls! { ClusterServiceClient<Channel>;
+        /// Returns a status summary of the whole cluster.
+        get_status(api::GetStatusRequest) -> api::GetStatusResponse, Reads;
+        /// Returns the active routing configuration, or an earlier version.
+        get_routing_config(api::GetRoutingConfigRequest) -> api::GetRoutingConfigResponse, Reads;
+        /// Validates a routing configuration without applying it.
+        check_routing_config(api::CheckRoutingConfigRequest) -> api::CheckRoutingConfigResponse, Reads;
+        /// Lists the retained versions of the routing configuration.
+        list_routing_configs(api::ListRoutingConfigsRequest) -> api::ListRoutingConfigsResponse, Reads;
+        /// Returns a node's log level.
+        get_log_level(api::GetLogLevelRequest) -> api::GetLogLevelResponse, Reads;
+        /// Temporarily changes a node's log level. Idempotent.
+        set_log_level(api::SetLogLevelRequest) -> api::SetLogLevelResponse, ChangesWithoutId;
+        /// Makes a node reload its configuration file. Idempotent.
+        reload_config(api::ReloadConfigRequest) -> api::ReloadConfigResponse, ChangesWithoutId;
+        /// Lists the undelivered customer messages in a node's spool.
+        list_spooled_messages(api::ListSpooledMessagesRequest) -> api::ListSpooledMessagesResponse, Reads;
+        /// Drops a spooled message that can never be delivered. Idempotent.
+        drop_spooled_message(api::DropSpooledMessageRequest) -> api::DropSpooledMessageResponse, ChangesWithoutId;
+        /// Permanently removes a node. Returns once the removal has started.
+        remove_node(api::RemoveNodeRequest) -> api::RemoveNodeResponse, Changes;
+        /// Permanently moves a site's responsibilities to other sites. Returns once the replacement
+        /// has started.
+        replace_site(api::ReplaceSiteRequest) -> api::ReplaceSiteResponse, Changes;
+        /// Abandons a cell that has permanently lost its quorum.
+        abandon_cell(api::AbandonCellRequest) -> api::AbandonCellResponse, Changes;
+        /// Drains a node or a site. Returns once the drain has started.
+        drain(api::DrainRequest) -> api::DrainResponse, Changes;
+        /// Returns a drained node or site to service.
+        resume(api::ResumeRequest) -> api::ResumeResponse, Changes;
+        /// Returns the current, staged and previous layouts, which define where each cell's voters
+        /// run.
+        get_layout(api::GetLayoutRequest) -> api::GetLayoutResponse, Reads;
+        /// Stages a new voter layout without applying it.
+        stage_layout(api::StageLayoutRequest) -> api::StageLayoutResponse, Changes;
+        /// Applies the staged layout.
+        apply_layout(api::ApplyLayoutRequest) -> api::ApplyLayoutResponse, Changes;
+        /// Starts an outage drill that temporarily isolates a site. Idempotent.
+        start_drill(api::StartDrillRequest) -> api::StartDrillResponse, ChangesWithoutId;
+        /// Ends an outage drill early and returns the site to service. Idempotent.
+        end_drill(api::EndDrillRequest) -> api::EndDrillResponse, ChangesWithoutId;
+        /// Starts verifying a cell's replicas, or reports the progress of a running verification.
+        verify_cell(api::VerifyCellRequest) -> api::VerifyCellResponse, Reads;
+    }
+
+    /// Returns one node's part of a support bundle.
+    pub async fn get_support_bundle(
+        &self,
+        request: api::GetSupportBundleRequest,
+    ) -> Result<api::GetSupportBundleResponse, CallError> {
+        let policy = CallPolicy {
+            effect: CallEffect::Reads,
+            latency: ExpectedLatency::Long,
+            budget: SUPPORT_BUNDLE_TIMEOUT.max(self.core.options.call_budget),
+            attempt_timeout: SUPPORT_BUNDLE_TIMEOUT.max(self.core.options.attempt_timeout),
+            attempts: self.core.options.attempts,
+        };
+        self.core
+            .call(policy, request, |channel, request| async move {
+                ClusterServiceClient::new(channel)
+                    .max_decoding_message_size(SUPPORT_BUNDLE_BYTES_MAX)
+                    .get_support_bundle(request)
+                    .await
+            })
+            .await
+    }
+
+    /// Reverts the routing configuration to the content of an earlier version.
+    pub async fn revert_routing_config(
+        &self,
+        mut request: api::RevertRoutingConfigRequest,
+    ) -> Result<api::RevertRoutingConfigResponse, CallError> {
+        let id = request.ensure_request_id(&self.core);
+        self.core
+            .call(
+                self.apply_policy(),
+                request,
+                |channel, request| async move {
+                    ClusterServiceClient::new(channel)
+                        .revert_routing_config(request)
+                        .await
+                },
+            )
+            .await
+            .map_err(|error| error.with_request_id(id))
+    }
+
+    fn apply_policy(&self) -> CallPolicy {
+        CallPolicy {
+            effect: CallEffect::Changes,
+            latency: ExpectedLatency::Long,
+            budget: APPLY_BUDGET.max(self.core.options.call_budget),
+            attempt_timeout: APPLY_ATTEMPT_TIMEOUT.max(self.core.options.attempt_timeout),
+            attempts: self.core.options.attempts,
+        }
+    }
+
+    /// Skips a log entry that halts every replica of a cell. Safe to retry.
+    pub async fn skip_entry(
+        &self,
+        request: api::SkipEntryRequest,
+    ) -> Result<api::SkipEntryResponse, CallError> {
+        let policy = CallPolicy {
+            effect: CallEffect::ChangesWithoutId,
+            latency: ExpectedLatency::Long,
+            budget: SKIP_BUDGET.max(self.core.options.call_budget),
+            attempt_timeout: APPLY_ATTEMPT_TIMEOUT.max(self.core.options.attempt_timeout),
+            attempts: self.core.options.attempts,
+        };
+        self.core
+            .call(policy, request, |channel, request| async move {
+                ClusterServiceClient::new(channel).skip_entry(request).await
+            })
+            .await
+    }
+
+    /// Applies a routing configuration.
+    pub async fn apply_routing_config(
+        &self,
+        mut request: api::ApplyRoutingConfigRequest,
+    ) -> Result<api::ApplyRoutingConfigResponse, CallError> {
+        let id = request.ensure_request_id(&self.core);
+        self.core
+            .call(
+                self.apply_policy(),
+                request,
+                |channel, request| async move {
+                    ClusterServiceClient::new(channel)
+                        .max_decoding_message_size(CONFIG_RESPONSE_BYTES_MAX)
+                        .apply_routing_config(request)
+                        .await
+                },
+            )
+            .await
+            .map_err(|error| error.with_request_id(id))
+    }
+}

@@ -1,0 +1,322 @@
+//! The supervisor API: listings, supervisor actions, routing explanations and real-time statistics.
+//!
+//! The list helpers read every page. A statistics watch fails over to another endpoint
+//! automatically. Display is left to the `cli` crate.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use grpc::api::v1::supervisor_service_client::SupervisorServiceClient;
+use proto_api::v1 as api;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::Streaming;
+use tonic::transport::Channel;
+
+use crate::backoff::Backoff;
+use crate::call::ClientCore;
+use crate::error::{CallError, CallErrorKind};
+use crate::pool::{ConnectionLease, EndpointPreference};
+use crate::unary::calls;
+
+/// Number of agents requested per page.
+const PAGE_AGENTS: u32 = 1_000;
+/// Number of conversations requested per page.
+const PAGE_CONVERSATIONS: u32 = 1_000;
+/// Maximum number of pages to read. More than 100,000 agents or conversations indicates a server
+/// bug.
+const PAGES_MAX: usize = 100;
+
+/// Fetches every page of a listing. `add` consumes each page and returns the token of the next one.
+async fn read_all_pages<P, F: Future<Output = Result<P, CallError>>>(
+    page: impl Fn(String) -> F,
+    mut add: impl FnMut(P) -> String,
+) -> Result<(), CallError> {
+    let mut page_token = String::new();
+    for _ in 0..PAGES_MAX {
+        page_token = add(page(page_token).await?);
+        if page_token.is_empty() {
+            return Ok(());
+        }
+    }
+    let message = format!("the list exceeds the limit of {PAGES_MAX} pages");
+    Err(CallError::local(CallErrorKind::Internal, message))
+}
+
+/// Client for supervisor operations, such as monitoring queues and reassigning conversations.
+#[derive(Clone)]
+pub struct Supervisor {
+    core: Arc<ClientCore>,
+}
+
+impl Supervisor {
+    pub(crate) fn new(core: Arc<ClientCore>) -> Self {
+        Self { core }
+    }
+
+    calls! { SupervisorServiceClient<Channel>;
+        /// Lists queues, worst performing first.
+        list_queues(api::ListQueuesRequest) -> api::ListQueuesResponse, Reads;
+        /// Returns one queue and the conversations at its head.
+        get_queue(api::GetQueueRequest) -> api::GetQueueResponse, Reads;
+        /// Lists one page of agents.
+        list_agents(api::ListAgentsRequest) -> api::ListAgentsResponse, Reads;
+        /// Lists one page of shifts: the agents scheduled at a given time, and those who can be
+        /// called in.
+        list_shifts(api::ListShiftsRequest) -> api::ListShiftsResponse, Reads;
+        /// Returns one agent and their assigned conversations.
+        get_agent(api::GetAgentRequest) -> api::GetAgentResponse, Reads;
+        /// Lists one page of conversations.
+        list_conversations(api::ListConversationsRequest) -> api::ListConversationsResponse, Reads;
+        /// Returns one conversation and its routing decisions.
+        get_conversation(api::GetConversationRequest) -> api::GetConversationResponse, Reads;
+        /// Searches archived conversations and returns one page, newest first.
+        search_archive(api::SearchArchiveRequest) -> api::SearchArchiveResponse, Reads;
+        /// Returns a historical report on ended conversations, by queue and day.
+        get_report(api::GetReportRequest) -> api::GetReportResponse, Reads;
+        /// Ends a conversation on behalf of a supervisor.
+        end_conversation(api::EndConversationRequest) -> api::EndConversationResponse, Changes;
+        /// Transfers a conversation to a queue or to a specific agent.
+        transfer_conversation(api::SupervisorServiceTransferConversationRequest) -> api::SupervisorServiceTransferConversationResponse, Changes;
+        /// Takes a conversation away from its agent and requeues it at its original queue position.
+        requeue_conversation(api::RequeueConversationRequest) -> api::RequeueConversationResponse, Changes;
+        /// Offers a waiting conversation to a specific agent, ahead of the queue order.
+        assign_conversation(api::AssignConversationRequest) -> api::AssignConversationResponse, Changes;
+        /// Returns a conversation to service after it was quarantined because of a bug.
+        unquarantine_conversation(api::UnquarantineConversationRequest) -> api::UnquarantineConversationResponse, Changes;
+        /// Sets an agent's status to not ready, or back to ready if a supervisor had set it to not
+        /// ready.
+        set_agent_status(api::SetAgentStatusRequest) -> api::SetAgentStatusResponse, Changes;
+        /// Temporarily overrides the assignment that the routing configuration gives an agent.
+        reassign_agent(api::ReassignAgentRequest) -> api::ReassignAgentResponse, Changes;
+        /// Pauses a queue.
+        pause_queue(api::PauseQueueRequest) -> api::PauseQueueResponse, Changes;
+        /// Resumes a queue that a supervisor paused.
+        resume_queue(api::ResumeQueueRequest) -> api::ResumeQueueResponse, Changes;
+        /// Explains why a conversation is waiting and how it was routed.
+        explain_conversation(api::ExplainConversationRequest) -> api::ExplainConversationResponse, Reads;
+        /// Explains why an agent is not receiving work, or not receiving more.
+        explain_agent(api::ExplainAgentRequest) -> api::ExplainAgentResponse, Reads;
+    }
+
+    /// Returns all agents of `site` (or of all sites, if it is empty), merged into one page.
+    pub async fn agents(&self, site: &str) -> Result<api::ListAgentsResponse, CallError> {
+        let mut all = api::ListAgentsResponse::default();
+        let page = |page_token| {
+            self.list_agents(api::ListAgentsRequest {
+                site: site.to_owned(),
+                page_size: PAGE_AGENTS,
+                page_token,
+            })
+        };
+        let add = |page: api::ListAgentsResponse| {
+            all.agents.extend(page.agents);
+            all.applied_index = page.applied_index;
+            // A cell can be missing from one page and present in the next, so accumulate across
+            // pages.
+            all.missing_cells.extend(page.missing_cells);
+            all.missing_cells.dedup();
+            page.next_page_token
+        };
+        read_all_pages(page, add).await?;
+        Ok(all)
+    }
+
+    /// Returns all open conversations, longest waiting first, merged into one page.
+    pub async fn conversations(&self) -> Result<api::ListConversationsResponse, CallError> {
+        let mut all = api::ListConversationsResponse::default();
+        let page = |page_token| {
+            self.list_conversations(api::ListConversationsRequest {
+                page_size: PAGE_CONVERSATIONS,
+                page_token,
+                ..api::ListConversationsRequest::default()
+            })
+        };
+        let add = |page: api::ListConversationsResponse| {
+            all.conversations.extend(page.conversations);
+            all.applied_index = page.applied_index;
+            all.missing_cells.extend(page.missing_cells);
+            all.missing_cells.dedup();
+            page.next_page_token
+        };
+        read_all_pages(page, add).await?;
+        Ok(all)
+    }
+
+    /// Returns all shifts at `at_wall_ms` (Unix milliseconds, or 0 for now) for `site` (or for all
+    /// sites, if it is empty), merged into one page.
+    pub async fn shifts(
+        &self,
+        at_wall_ms: u64,
+        site: &str,
+    ) -> Result<api::ListShiftsResponse, CallError> {
+        let mut all = api::ListShiftsResponse::default();
+        let page = |page_token| {
+            self.list_shifts(api::ListShiftsRequest {
+                at_wall_ms,
+                site: site.to_owned(),
+                page_size: PAGE_AGENTS,
+                page_token,
+            })
+        };
+        let add = |page: api::ListShiftsResponse| {
+            all.shifts.extend(page.shifts);
+            (all.at_wall_ms, all.routing_config_version) =
+                (page.at_wall_ms, page.routing_config_version);
+            page.next_page_token
+        };
+        read_all_pages(page, add).await?;
+        Ok(all)
+    }
+
+    /// Subscribes to real-time statistics, with at most one update every `every_ms` milliseconds (0
+    /// means once per second).
+    pub fn watch(&self, every_ms: u32) -> StatsWatcher {
+        StatsWatcher {
+            core: self.core.clone(),
+            every_ms,
+            agents: false,
+            stream: None,
+            next_update_within: Duration::ZERO,
+            backoff: Backoff::new(&self.core.options),
+            preference: EndpointPreference::default(),
+            down_since: None,
+        }
+    }
+}
+
+/// A subscription to the contact center's real-time statistics.
+pub struct StatsWatcher {
+    core: Arc<ClientCore>,
+    every_ms: u32,
+    agents: bool,
+    stream: Option<(ConnectionLease, Streaming<api::WatchRealtimeStatsResponse>)>,
+    /// The maximum time until the next update, as announced by the server. Zero at first, because
+    /// the first update is immediate.
+    next_update_within: Duration,
+    backoff: Backoff,
+    preference: EndpointPreference,
+    down_since: Option<Instant>,
+}
+
+impl StatsWatcher {
+    /// Includes a row for every logged-in agent in each update.
+    #[must_use]
+    pub fn with_agents(mut self) -> Self {
+        self.agents = true;
+        self
+    }
+
+    /// Waits for the next update, failing over between endpoints as needed. Returns an error if it
+    /// is not retryable or all endpoints have been down for too long.
+    pub async fn next(&mut self) -> Result<api::RealtimeStats, CallError> {
+        loop {
+            let error = match self.attempt().await {
+                Ok(view) => {
+                    self.backoff.reset();
+                    self.preference = EndpointPreference::default();
+                    self.down_since = None;
+                    self.core.pool.learn(&view.endpoints);
+                    return Ok(view);
+                }
+                Err(error) => error,
+            };
+            let down_since = *self.down_since.get_or_insert_with(Instant::now);
+            if let Some((lease, _)) = self.stream.take() {
+                if error.is_endpoint_failure() {
+                    self.core.pool.mark_failed(&lease);
+                }
+                self.preference.record_failure(&error, lease.address);
+            }
+            if !error.is_retryable() || down_since.elapsed() >= self.core.options.retry_for {
+                return Err(error);
+            }
+            sleep(self.backoff.next(&self.core.deps, error.retry_after)).await;
+        }
+    }
+
+    async fn attempt(&mut self) -> Result<api::RealtimeStats, CallError> {
+        if self.stream.is_none() {
+            self.open().await?;
+            self.next_update_within = Duration::ZERO;
+        }
+        // Allow one attempt timeout on top for network delay.
+        let time_limit = self.next_update_within + self.core.options.attempt_timeout;
+        let Some((_, stream)) = &mut self.stream else {
+            return Err(CallError::local(
+                CallErrorKind::Internal,
+                "the stream was not opened",
+            ));
+        };
+        let received = timeout(time_limit, stream.message()).await;
+        let message = match received {
+            Ok(Ok(Some(message))) => {
+                self.next_update_within = Duration::from_millis(message.next_within_ms);
+                message.response
+            }
+            Ok(Ok(None)) => None,
+            Ok(Err(status)) => return Err(CallError::from_status(&status)),
+            Err(_) => None,
+        };
+        match message {
+            Some(api::watch_realtime_stats_response::Response::Stats(view)) => Ok(view),
+            Some(api::watch_realtime_stats_response::Response::Ended(ended)) => {
+                self.core.pool.learn(&ended.endpoints);
+                let context = "the server ended the stream";
+                let error = CallError::from_reason(ended.reason(), ended.retry_after_ms, context);
+                Err(error)
+            }
+            None => Err(CallError::local(
+                CallErrorKind::OutcomeUnknown,
+                "the stream stopped delivering updates",
+            )),
+        }
+    }
+
+    async fn open(&mut self) -> Result<(), CallError> {
+        let lease = self.core.pool.pick(&self.preference);
+        let mut stub = SupervisorServiceClient::new(lease.channel.clone());
+        let request = api::WatchRealtimeStatsRequest {
+            interval_ms: self.every_ms,
+            include_agents: self.agents,
+        };
+        let time_limit = self.core.options.attempt_timeout;
+        let error = match timeout(time_limit, stub.watch_realtime_stats(request)).await {
+            Ok(Ok(answer)) => {
+                self.stream = Some((lease, answer.into_inner()));
+                return Ok(());
+            }
+            Ok(Err(status)) => CallError::from_status(&status),
+            Err(_) => CallError::local(
+                CallErrorKind::OutcomeUnknown,
+                "the endpoint did not respond",
+            ),
+        };
+        if error.is_endpoint_failure() {
+            self.core.pool.mark_failed(&lease);
+        }
+        self.preference.record_failure(&error, lease.address);
+        Err(error)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn reads_all_pages() {
+        let pages = [("", 1_000, "a"), ("a", 1_000, "b"), ("b", 1, "")];
+        let page = |token: String| {
+            let found = pages.iter().find(|(begins, _, _)| *begins == token);
+            let found = found.copied();
+            async move { found.ok_or_else(|| CallError::local(CallErrorKind::Internal, "no such page")) }
+        };
+        let mut all = 0;
+        let add = |(_, rows, next): (&str, u32, &str)| {
+            all += rows;
+            next.to_owned()
+        };
+        read_all_pages(page, add).await.unwrap();
+        assert_eq!(all, 2_001);
+    }
+}

@@ -1,0 +1,78 @@
+//! The fake's supervisor service.
+//!
+//! It simulates a quiet contact center by sending each update as late as it announced. Connections
+//! are handled in the parent module.
+
+use std::time::Duration;
+
+use client::api::{self, watch_realtime_stats_response};
+use futures::StreamExt as _;
+use futures::stream::{self, BoxStream};
+use grpc::api::v1::supervisor_service_server::SupervisorService;
+use tokio::time::interval;
+use tonic::{Request, Response, Status};
+
+use super::Service;
+
+/// The announced maximum time until the next update.
+const NEXT_WITHIN: Duration = Duration::from_secs(60);
+
+macro_rules! methods {
+    ($($name:ident($request:ident) -> $answer:ident;)*) => {
+        #[tonic::async_trait]
+        impl SupervisorService for Service {
+            type WatchRealtimeStatsStream = BoxStream<'static, Result<api::WatchRealtimeStatsResponse, Status>>;
+
+            async fn watch_realtime_stats(
+                &self,
+                _request: Request<api::WatchRealtimeStatsRequest>,
+            ) -> Result<Response<Self::WatchRealtimeStatsStream>, Status> {
+                self.record_call("")?;
+                let views = stream::unfold(interval(NEXT_WITHIN), |mut next| async move {
+                    next.tick().await;
+                    Some((Ok(view()), next))
+                });
+                Ok(Response::new(views.boxed()))
+            }
+
+            $(async fn $name(
+                &self,
+                _request: Request<api::$request>,
+            ) -> Result<Response<api::$answer>, Status> {
+                self.record_call("")?;
+                Ok(Response::new(api::$answer::default()))
+            })*
+        }
+    };
+}
+
+methods! {
+    list_queues(ListQueuesRequest) -> ListQueuesResponse;
+    get_queue(GetQueueRequest) -> GetQueueResponse;
+    list_agents(ListAgentsRequest) -> ListAgentsResponse;
+    get_agent(GetAgentRequest) -> GetAgentResponse;
+    list_shifts(ListShiftsRequest) -> ListShiftsResponse;
+    list_conversations(ListConversationsRequest) -> ListConversationsResponse;
+    get_conversation(GetConversationRequest) -> GetConversationResponse;
+    search_archive(SearchArchiveRequest) -> SearchArchiveResponse;
+    get_report(GetReportRequest) -> GetReportResponse;
+    end_conversation(EndConversationRequest) -> EndConversationResponse;
+    transfer_conversation(SupervisorServiceTransferConversationRequest) -> SupervisorServiceTransferConversationResponse;
+    requeue_conversation(RequeueConversationRequest) -> RequeueConversationResponse;
+    assign_conversation(AssignConversationRequest) -> AssignConversationResponse;
+    unquarantine_conversation(UnquarantineConversationRequest) -> UnquarantineConversationResponse;
+    set_agent_status(SetAgentStatusRequest) -> SetAgentStatusResponse;
+    reassign_agent(ReassignAgentRequest) -> ReassignAgentResponse;
+    pause_queue(PauseQueueRequest) -> PauseQueueResponse;
+    resume_queue(ResumeQueueRequest) -> ResumeQueueResponse;
+    explain_conversation(ExplainConversationRequest) -> ExplainConversationResponse;
+    explain_agent(ExplainAgentRequest) -> ExplainAgentResponse;
+}
+
+fn view() -> api::WatchRealtimeStatsResponse {
+    let view = api::RealtimeStats::default();
+    api::WatchRealtimeStatsResponse {
+        response: Some(watch_realtime_stats_response::Response::Stats(view)),
+        next_within_ms: u64::try_from(NEXT_WITHIN.as_millis()).unwrap(),
+    }
+}

@@ -1,0 +1,30 @@
+//! Generates the public messages with protox, so that `protoc` is not required.
+
+use std::error::Error;
+use std::path::{Path, PathBuf};
+
+fn main() -> Result<(), Box<dyn Error>> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../proto");
+    let mut files = Vec::new();
+    for package in ["api", "hook"] {
+        let directory = root.join("antiphon").join(package).join("v1");
+        println!("cargo::rerun-if-changed={}", directory.display());
+        for entry in std::fs::read_dir(directory)? {
+            files.push(entry?.path());
+        }
+    }
+    files.sort();
+    let descriptors = protox::compile(&files, [&root])?;
+    #[allow(
+        clippy::disallowed_methods,
+        reason = "Cargo passes OUT_DIR in the environment"
+    )]
+    let path = PathBuf::from(std::env::var("OUT_DIR")?).join("descriptors.bin");
+    std::fs::write(&path, prost::Message::encode_to_vec(&descriptors))?;
+    // The `grpc` crate's build script generates the services from this file.
+    println!("cargo::metadata=descriptors={}", path.display());
+    prost_build::Config::new()
+        .bytes(["."])
+        .compile_fds(descriptors)?;
+    Ok(())
+}

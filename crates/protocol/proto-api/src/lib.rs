@@ -1,0 +1,27 @@
+//! Protobuf messages of the public API, generated from `proto/antiphon/api` and
+//! `proto/antiphon/hook`.
+//!
+//! The types mirror the schemas exactly and contain no logic. `DESCRIPTORS` contains the
+//! descriptors that they were generated from. The gRPC services are in `grpc`, and conversions to
+//! domain types are in `api`.
+#![allow(
+    missing_docs,
+    reason = "generated code; the comments are in the schemas"
+)]
+#![allow(clippy::all, reason = "generated code")]
+
+/// The encoded `FileDescriptorSet` of the public schemas, for reflection.
+pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+
+/// Version 1 of the public API.
+pub mod v1 {
+    include!(concat!(env!("OUT_DIR"), "/antiphon.api.v1.rs"));
+}
+
+/// Messages for hooks: external services that the deploying company implements.
+pub mod hook {
+    /// Version 1 of the hooks.
+    pub mod v1 {
+        include!(concat!(env!("OUT_DIR"), "/antiphon.hook.v1.rs"));
+    }
+}

@@ -1,0 +1,26 @@
+//! Protobuf messages that nodes exchange and store, generated from `proto/antiphon/raft` and
+//! `proto/antiphon/store`.
+//!
+//! These messages are not part of the public API. The `codec` crate converts them to and from the
+//! state machines' types.
+#![allow(
+    missing_docs,
+    reason = "generated code; the comments are in the schemas"
+)]
+#![allow(clippy::all, reason = "generated code")]
+
+/// Messages exchanged between nodes.
+pub mod raft {
+    /// Version 1 of the peer protocol.
+    pub mod v1 {
+        include!(concat!(env!("OUT_DIR"), "/antiphon.raft.v1.rs"));
+    }
+}
+
+/// Persisted messages: log entries and snapshots.
+pub mod store {
+    /// Version 1 of the storage format.
+    pub mod v1 {
+        include!(concat!(env!("OUT_DIR"), "/antiphon.store.v1.rs"));
+    }
+}

@@ -1,0 +1,131 @@
+//! Tests panic isolation between conversation actors.
+//!
+//! A panic in one actor is counted, affects no other conversation, and does not prevent its own
+//! conversation from continuing. Defects in the state machine are tested in `acd`.
+
+#[allow(dead_code, reason = "this test uses only part of the module")]
+#[path = "../../tests/group/mod.rs"]
+mod group;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use acd::command::{Actor, Command, Open, Send};
+use acd::reply::CommandResult;
+use platform::CancellationSource;
+use tokio::sync::watch;
+use types::ids::{
+    AccountId, Body, CellId, ConversationId, CustomerKey, NodeId, RequestId, RoutingConfigVersion,
+    Sequence, SiteId,
+};
+use types::routing_config::VersionedRoutingConfig;
+
+use super::ActorMessage;
+use crate::handle::{CellDeps, CellHandle, start_standalone};
+use crate::leader::{ClientEdge, FaultAttribution};
+use crate::stream::StreamEndReason;
+
+const EDGE: NodeId = NodeId(1);
+
+struct NoFault;
+
+impl FaultAttribution for NoFault {
+    fn is_edge_unreachable(&self, _edge: &ClientEdge) -> bool {
+        false
+    }
+
+    fn is_degraded(&self, _site: &SiteId) -> bool {
+        false
+    }
+}
+
+async fn opened(cell: &CellHandle, customer: &str) -> ConversationId {
+    let open = Command::Open(Open::new(
+        RequestId::new(customer).expect("well formed"),
+        AccountId::new("web-de").expect("well formed"),
+        CustomerKey::new(customer).expect("well formed"),
+        SiteId::new("fra").expect("well formed"),
+    ));
+    match cell.execute(open).await {
+        Ok(CommandResult::Opened(opened)) => opened.conversation,
+        other => panic!("not opened: {other:?}"),
+    }
+}
+
+fn message(conversation: ConversationId, id: &str) -> Command {
+    Command::Send(Send {
+        conversation,
+        request_id: RequestId::new(id).expect("well formed"),
+        author: Actor::Customer,
+        body: Body::plaintext(id),
+        sent_ms: 0,
+        instance: None,
+    })
+}
+
+#[tokio::test(start_paused = true)]
+async fn actor_panic_is_isolated_and_counted() {
+    let (replica, view) = crate::replica::replica(CellId(1));
+    let group = Arc::new(group::LocalGroup::new(replica));
+    let plan = codec::routing_toml::parse(codec::routing_toml::SAMPLE)
+        .expect("the sample configuration is valid");
+    let plan = VersionedRoutingConfig {
+        version: RoutingConfigVersion(1),
+        plan: Arc::new(plan),
+    };
+    let (_plan, newest) = watch::channel(Some(plan));
+    let stop = CancellationSource::new();
+    let (cell, task) = start_standalone(CellDeps {
+        cell: CellId(1),
+        env: platform::memory::env(1),
+        group: group.clone(),
+        view: view.clone(),
+        routing_config: newest,
+        faults: Arc::new(NoFault),
+        interrupted_after_ms: 300,
+        archives: crate::archived::Archives::none(),
+        stop: stop.token(),
+    });
+    task.detach();
+    group.lead(1);
+    while !cell.is_serving() || view.with(|cell, _| cell.state().routing_config().is_none()) {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    let (broken, other) = (opened(&cell, "anna").await, opened(&cell, "bert").await);
+    let mut lost = cell
+        .attach(broken, Sequence(0), true, EDGE)
+        .await
+        .expect("attached");
+    let mut kept = cell
+        .attach(other, Sequence(0), true, EDGE)
+        .await
+        .expect("attached");
+
+    let actor = view
+        .shared
+        .dispatcher
+        .running_actor(broken)
+        .expect("the actor is running");
+    assert!(actor.mailbox.try_send(ActorMessage::Panic).is_ok());
+    while lost.events.recv().await.is_some() {}
+
+    assert_eq!(lost.end_reason(), StreamEndReason::Failed);
+    assert_eq!(view.actor_failures(), 1);
+    cell.execute(message(other, "unharmed"))
+        .await
+        .expect("the other conversation is unaffected");
+    assert!(kept.events.recv().await.is_some());
+    cell.execute(message(broken, "again"))
+        .await
+        .expect("a new actor takes over");
+    let again = cell
+        .attach(broken, Sequence(0), true, EDGE)
+        .await
+        .expect("attached");
+    let texts = again
+        .backlog
+        .iter()
+        .filter(|item| item.message().is_some())
+        .count();
+    assert_eq!(texts, 1);
+}

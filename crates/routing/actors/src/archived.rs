@@ -1,0 +1,552 @@
+//! Serves requests for conversations that were evicted from the state to the archive.
+//!
+//! A retried request gets the same reply as the original, and a conversation is never reported as
+//! missing before the archives have been checked. Storage is behind `ports::Archive`, and `acd`
+//! decides the replies.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use acd::archive::ArchivedUpto;
+use acd::command::{Command, Open};
+use acd::conversation::{Conversation, Phase};
+use acd::refusal::Refusal;
+use acd::reply::CommandResult;
+use acd::{RECENT_CONVERSATIONS_MAX, replay_archived_open};
+use bytes::Bytes;
+use ports::{
+    Archive, ArchiveCursor, ArchiveFilter, ArchiveQuery, GetReportResponse, NoArchive, ReportQuery,
+};
+use tokio::sync::{SemaphorePermit, watch};
+use tokio::time::timeout;
+use types::ids::{AccountId, AgentId, CellId, ConversationId, CustomerKey, LogIndex};
+
+use crate::error::CellActionError;
+use crate::event_targets;
+use crate::handle::CellHandle;
+
+/// Maximum number of successor conversations to follow from the one that a command names. Each
+/// holds up to 2,000 messages.
+const SUCCESSORS_MAX: usize = 64;
+/// Maximum number of concurrent actions and reads that query the archive. Each costs a quorum round
+/// trip, a lookup and at most one request to every peer. That takes a few milliseconds, so the
+/// limit allows thousands per second. Excess requests get a retry hint.
+pub(crate) const ARCHIVE_READS_MAX: usize = 64;
+/// Maximum number of concurrent lookups of a customer's earlier conversations. Each loads a page of
+/// [`RECENT_CONVERSATIONS_MAX`] conversations, for a total of 13 MiB typically and 256 MiB at worst. Excess
+/// requests get a retry hint.
+///
+/// This limit is separate from [`ARCHIVE_READS_MAX`] and from the limit on actions without a conversation.
+/// If the archives are slow, these lookups block for [`HISTORY_TIMEOUT`], and they must not delay
+/// sign-ins or opens by known customers.
+pub(crate) const HISTORY_LOOKUPS_MAX: usize = 256;
+/// Maximum time that an open waits for the customer's earlier conversations. It allows for one
+/// round trip around the world, plus another if the first copy of a record is corrupt.
+const HISTORY_TIMEOUT: Duration = Duration::from_millis(500);
+/// Maximum time to wait for earlier conversations when they are only used as a routing hint.
+const HINT_TIMEOUT: Duration = Duration::from_millis(250);
+/// Retry delay suggested when the archive is unavailable, in milliseconds.
+const ARCHIVE_RETRY_MS: u64 = 500;
+
+/// The leader's access to the archives of a cell's replicas.
+#[derive(Clone)]
+pub struct Archives {
+    /// Reads conversations that were evicted from the state.
+    pub store: Arc<dyn Archive>,
+    /// The range that enough archives have confirmed. It is only updated while this node is the
+    /// leader.
+    pub evictable: watch::Receiver<Option<EvictableRange>>,
+}
+
+/// Confirmation that enough archives store the next range to evict. It is valid only for one term
+/// and one eviction position.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct EvictableRange {
+    /// The term in which the archives were queried.
+    pub term: u64,
+    /// The log index up to which conversations had been evicted at that time.
+    pub after: LogIndex,
+    /// The range that may be evicted.
+    pub next: ArchivedUpto,
+}
+
+impl Archives {
+    /// Returns a configuration without archives, in which nothing is ever evicted from the state.
+    pub fn none() -> Self {
+        Self {
+            store: Arc::new(NoArchive),
+            evictable: watch::channel(None).1,
+        }
+    }
+}
+
+/// A page of ended conversations, newest first.
+#[derive(Debug, Clone, Default)]
+pub struct EndedPage {
+    /// The conversations that could be read.
+    pub conversations: Vec<Arc<Conversation>>,
+    /// The number of conversations omitted from this page because the local copy is corrupt and is
+    /// being fetched from peers.
+    pub damaged: u32,
+    /// The conversations of this page that are unreadable in every archive.
+    pub lost: Vec<ConversationId>,
+    /// The cursor for the next page, or `None` on the last page.
+    pub next: Option<ArchiveCursor>,
+}
+
+/// The reason that a customer's archived conversations could not be loaded.
+enum HistoryError {
+    /// Too many lookups are in progress.
+    Exhausted(CellActionError),
+    /// No archive responded in time, or none is readable.
+    Unavailable(ports::ArchiveError),
+}
+
+/// The result of resolving a command against the archive.
+pub(crate) enum ArchiveResolution {
+    /// The archived record determined the reply.
+    Answered(CommandResult),
+    /// The conversation has a successor in the state, and the command must be sent to that.
+    Redirect(ConversationId, Box<Command>),
+}
+
+/// Returns the key under which the archive indexes a customer's conversations.
+pub fn archive_key(account: &AccountId, customer: &CustomerKey) -> Bytes {
+    // Names cannot contain a zero byte, so distinct pairs have distinct keys.
+    Bytes::from(format!("{account}\0{customer}"))
+}
+
+/// Returns the sort position of an ended conversation, in the order that the archive uses.
+pub fn archive_position(ended: &Conversation) -> ArchiveCursor {
+    ArchiveCursor {
+        closed_ms: ended.last_wall_ms(),
+        conversation: ended.id.index.0,
+    }
+}
+
+/// Returns true if an ended conversation that is still in the state matches the query.
+fn matches_query(ended: &Conversation, query: &ArchiveQuery) -> bool {
+    let at = archive_position(ended);
+    let within = (query.from_ms..query.to_ms).contains(&at.closed_ms);
+    let follows = query.after.is_none_or(|after| at < after);
+    let matches_query = || match &query.by {
+        ArchiveFilter::Customer(key) => archive_key(&ended.account, &ended.customer) == *key,
+        ArchiveFilter::Agent(name) => ended
+            .participants()
+            .iter()
+            .any(|agent| agent.as_str() == name),
+        ArchiveFilter::Time => true,
+    };
+    within && follows && matches_query()
+}
+
+/// Merges results from the state and the archive, which may overlap, into one page. Also returns
+/// the cursor for the next page.
+fn merge_page(
+    in_state: Vec<Arc<Conversation>>,
+    archived: Vec<Arc<Conversation>>,
+    next: Option<ArchiveCursor>,
+    size: usize,
+) -> (Vec<Arc<Conversation>>, Option<ArchiveCursor>) {
+    // Conversations beyond the end of the archive's page belong to the next page.
+    let reached =
+        |found: &Arc<Conversation>| next.is_none_or(|next| archive_position(found) >= next);
+    let in_state = in_state.into_iter().filter(reached);
+    let mut by_sequence: BTreeMap<ArchiveCursor, Arc<Conversation>> = BTreeMap::new();
+    by_sequence.extend(
+        archived
+            .into_iter()
+            .chain(in_state)
+            .map(|one| (archive_position(&one), one)),
+    );
+    let more = by_sequence.len() > size;
+    let page: Vec<_> = by_sequence.into_values().rev().take(size).collect();
+    let next = match more {
+        true => page.last().map(|last| archive_position(last)),
+        false => next,
+    };
+    (page, next)
+}
+
+impl CellHandle {
+    /// Returns a conversation from the state or from the archive.
+    ///
+    /// # Errors
+    /// See [`CellActionError`]; never `OutcomeUnknown`.
+    pub async fn conversation(
+        &self,
+        id: ConversationId,
+    ) -> Result<Arc<Conversation>, CellActionError> {
+        self.read(|_| ()).await?;
+        self.load_from_state_or_archive(id).await
+    }
+
+    /// Like `conversation`, but for a caller that has already confirmed leadership with a quorum.
+    async fn load_from_state_or_archive(
+        &self,
+        id: ConversationId,
+    ) -> Result<Arc<Conversation>, CellActionError> {
+        let in_state = self.view().with(|cell, _| cell.conversation(id).cloned());
+        match in_state {
+            Some(found) => Ok(found),
+            None => self.load_archived(id).await,
+        }
+    }
+
+    /// Returns up to `limit` predecessors of a conversation, newest first.
+    ///
+    /// # Errors
+    /// See [`CellActionError`]; never `OutcomeUnknown`.
+    pub async fn predecessors(
+        &self,
+        id: ConversationId,
+        limit: usize,
+    ) -> Result<Vec<Arc<Conversation>>, CellActionError> {
+        let mut found = Vec::new();
+        let mut next = self.conversation(id).await?.previous;
+        while found.len() < limit
+            && let Some(id) = next
+        {
+            let before = match self.load_from_state_or_archive(id).await {
+                Ok(before) => before,
+                // The predecessor is older than the archive's retention period.
+                Err(CellActionError::Refused(Refusal::ConversationNotFound { .. })) => break,
+                // Only the lost record had the link to its predecessor.
+                Err(CellActionError::Lost { conversation }) => {
+                    tracing::warn!(%conversation, "cannot find the predecessors of a lost conversation");
+                    break;
+                }
+                Err(error) => return Err(error),
+            };
+            next = before.previous;
+            found.push(before);
+        }
+        Ok(found)
+    }
+
+    /// Returns the agent who last served a customer in a conversation that ended at or after
+    /// `from_ms` (Unix milliseconds).
+    ///
+    /// The result is only a hint. It is `None` if the archive does not respond quickly, or if the
+    /// customer has an open conversation, unless that conversation is still to be routed by its
+    /// first message.
+    pub async fn last_agent(
+        &self,
+        (account, customer): (&AccountId, &CustomerKey),
+        from_ms: u64,
+    ) -> Option<AgentId> {
+        let in_state = self.view().with(|cell, _| {
+            let state = cell.state();
+            let record = state.customer(account, customer);
+            let open = record.and_then(|record| state.conversation(record.open?));
+            if open.is_some_and(|open| open.unclassified_first_message().is_none()) {
+                return ControlFlow::Break(None);
+            }
+            let mut next = record.and_then(|record| record.last);
+            for _ in 0..RECENT_CONVERSATIONS_MAX {
+                let Some(found) = next.and_then(|id| state.conversation(id)) else {
+                    break;
+                };
+                let agent = served_by(found, from_ms);
+                if agent.is_some() || found.last_wall_ms() < from_ms {
+                    return ControlFlow::Break(agent);
+                }
+                next = found.previous;
+            }
+            ControlFlow::Continue(state.meta().cell)
+        });
+        let cell = match in_state {
+            ControlFlow::Break(agent) => return agent,
+            ControlFlow::Continue(cell) => cell,
+        };
+        let lookup = self.recent_archived(cell, (account, customer), from_ms, HINT_TIMEOUT);
+        let earlier = lookup.await.ok()?;
+        earlier.iter().find_map(|found| served_by(found, from_ms))
+    }
+
+    /// Returns a customer's last 8 conversations that ended at or after `from_ms` (Unix
+    /// milliseconds), newest first.
+    ///
+    /// The result is only a hint. If the archive does not respond quickly, it contains only the
+    /// conversations that are still in the state.
+    pub async fn recent_conversations(
+        &self,
+        (account, customer): (&AccountId, &CustomerKey),
+        from_ms: u64,
+    ) -> Vec<Arc<Conversation>> {
+        let (cell, mut found) = self.view().with(|cell, _| {
+            let state = cell.state();
+            let record = state.customer(account, customer);
+            let mut next = record.and_then(|record| record.last);
+            let mut found: Vec<Arc<Conversation>> = Vec::new();
+            while found.len() < RECENT_CONVERSATIONS_MAX
+                && let Some(past) = next.and_then(|id| cell.conversation(id))
+                && past.last_wall_ms() >= from_ms
+            {
+                next = past.previous;
+                found.push(past.clone());
+            }
+            (state.meta().cell, found)
+        });
+        if found.len() >= RECENT_CONVERSATIONS_MAX {
+            return found;
+        }
+        let archived_record =
+            self.recent_archived(cell, (account, customer), from_ms, HINT_TIMEOUT);
+        for past in archived_record.await.unwrap_or_default() {
+            // A conversation that is about to be evicted is in both the state and the archive.
+            if found.len() < RECENT_CONVERSATIONS_MAX
+                && found.iter().all(|known| known.id != past.id)
+            {
+                found.push(past);
+            }
+        }
+        found
+    }
+
+    /// Returns a page of ended conversations from the state and the archive.
+    ///
+    /// # Errors
+    /// Fails if no archive is currently readable.
+    pub async fn list_ended(&self, query: ArchiveQuery) -> Result<EndedPage, ports::ArchiveError> {
+        self.archive_read_barrier().await?;
+        // Read the state first, so that a conversation evicted in between is found in the archive.
+        let (cell, in_state) = self.view().with(|cell, _| {
+            let state = cell.state();
+            let ended: Vec<_> = state.ended_conversations().cloned().collect();
+            (state.meta().cell, ended)
+        });
+        let size = query.size;
+        let in_state = in_state
+            .into_iter()
+            .filter(|found| matches_query(found, &query));
+        let in_state: Vec<_> = in_state.collect();
+        let page = self.core.archive.find(cell.0, query).await?;
+        let lost = page.lost.iter().map(|index| ConversationId {
+            cell,
+            index: LogIndex(*index),
+        });
+        let (conversations, next) =
+            merge_page(in_state, decode_all(&page.records)?, page.next, size);
+        Ok(EndedPage {
+            conversations,
+            damaged: page.damaged,
+            lost: lost.collect(),
+            next,
+        })
+    }
+
+    /// Returns a historical report, aggregated over the conversations that have been archived.
+    ///
+    /// # Errors
+    /// Fails if no archive is currently readable.
+    pub async fn report(
+        &self,
+        query: ReportQuery,
+    ) -> Result<GetReportResponse, ports::ArchiveError> {
+        self.archive_read_barrier().await?;
+        let cell = self.view().with(|cell, _| cell.state().meta().cell);
+        self.core.archive.report(cell.0, query).await
+    }
+
+    /// Waits for a linearizable read barrier, so that the archive query covers all recently evicted
+    /// conversations.
+    async fn archive_read_barrier(&self) -> Result<(), ports::ArchiveError> {
+        let current = self.core.group.linearize().await;
+        current.map_err(|error| ports::ArchiveError::Unreachable {
+            reason: error.to_string(),
+        })?;
+        Ok(())
+    }
+
+    /// Loads an archived conversation. The caller must have confirmed leadership with a quorum.
+    pub(crate) async fn load_archived(
+        &self,
+        id: ConversationId,
+    ) -> Result<Arc<Conversation>, CellActionError> {
+        let _permit = self.acquire_archive_permit()?;
+        self.load_archived_with_permit(id).await
+    }
+
+    /// Like `load_archived`, but for a caller that already holds an archive permit.
+    async fn load_archived_with_permit(
+        &self,
+        id: ConversationId,
+    ) -> Result<Arc<Conversation>, CellActionError> {
+        let missing = || Refusal::ConversationNotFound { conversation: id }.into();
+        let may_be_archived = self.view().with(|cell, _| cell.state().may_be_archived(id));
+        if !may_be_archived {
+            return Err(missing());
+        }
+        let found = self.core.archive.conversation(id.cell.0, id.index.0).await;
+        match found.and_then(|bytes| bytes.map(|bytes| decode(&bytes)).transpose()) {
+            Ok(Some(archived_record)) => Ok(Arc::new(archived_record)),
+            Ok(None) => Err(missing()),
+            Err(ports::ArchiveError::Lost) => Err(CellActionError::Lost { conversation: id }),
+            Err(error) => {
+                tracing::warn!(conversation = %id, %error, "failed to read an archived conversation");
+                let retry_after_ms = ARCHIVE_RETRY_MS;
+                Err(Refusal::JustArchived {
+                    conversation: id,
+                    retry_after_ms,
+                }
+                .into())
+            }
+        }
+    }
+
+    /// Resolves a command for a conversation that is not in the state.
+    pub(crate) async fn resolve_in_archive(
+        &self,
+        mut id: ConversationId,
+        mut command: Command,
+    ) -> Result<ArchiveResolution, CellActionError> {
+        self.rate_limit_archived(id)?;
+        let _permit = self.acquire_archive_permit()?;
+        // Confirm leadership first. A stale leader must not report that an existing conversation is
+        // missing.
+        self.core.group.linearize().await?;
+        for _ in 0..SUCCESSORS_MAX {
+            if self.view().with(|cell, _| event_targets::exists(cell, id)) {
+                return Ok(ArchiveResolution::Redirect(id, Box::new(command)));
+            }
+            let archived_record = self.load_archived_with_permit(id).await?;
+            let reply = self
+                .view()
+                .with(|cell, _| cell.state().reply_for_archived(&archived_record, &command));
+            let next = archived_record
+                .continued_to
+                .filter(|_| matches!(reply, Err(Refusal::ConversationClosed { .. })));
+            let Some(next) = next else {
+                return Ok(ArchiveResolution::Answered(reply?));
+            };
+            let Some(redirected) = command.for_continuation(next) else {
+                return Err(Refusal::ConversationClosed { conversation: id }.into());
+            };
+            (id, command) = (next, redirected);
+        }
+        Err(Refusal::ConversationClosed { conversation: id }.into())
+    }
+
+    /// Checks the customer's archived conversations before an open is proposed.
+    ///
+    /// If the open is a retry of one whose conversation was archived, returns the original reply.
+    /// If the state does not know the customer, links the open to their last conversation. A slow
+    /// or unreadable archive never blocks the open.
+    pub(crate) async fn check_customer_history(
+        &self,
+        open: &mut Open,
+    ) -> Result<Option<CommandResult>, CellActionError> {
+        let (any_archived, known) = self.view().with(|cell, _| {
+            let state = cell.state();
+            let known = state.customer(&open.account, &open.customer).is_some();
+            (state.meta().archive.upto.0 > 0, known)
+        });
+        if !any_archived || (known && open.body.is_none()) {
+            return Ok(None);
+        }
+        let cell = self.view().with(|cell, _| cell.state().meta().cell);
+        let customer = (&open.account, &open.customer);
+        let earlier = match self
+            .recent_archived(cell, customer, 0, HISTORY_TIMEOUT)
+            .await
+        {
+            Ok(earlier) => earlier,
+            Err(HistoryError::Exhausted(error)) => return Err(error),
+            Err(HistoryError::Unavailable(error)) => {
+                tracing::warn!(%error, "failed to read a customer's earlier conversations");
+                return Ok(None);
+            }
+        };
+        for archived_record in &earlier {
+            if let Some(done) = replay_archived_open(archived_record, open)? {
+                return Ok(Some(done));
+            }
+        }
+        if !known {
+            open.previous = earlier.first().map(|last| last.id);
+        }
+        Ok(None)
+    }
+
+    /// Returns a customer's latest archived conversations that ended at or after `from_ms` (Unix
+    /// milliseconds), newest first. Waits at most `within` for the archive.
+    async fn recent_archived(
+        &self,
+        cell: CellId,
+        (account, customer): (&AccountId, &CustomerKey),
+        from_ms: u64,
+        within: Duration,
+    ) -> Result<Vec<Arc<Conversation>>, HistoryError> {
+        let _permit = self
+            .acquire_history_permit()
+            .map_err(HistoryError::Exhausted)?;
+        let query = ArchiveQuery {
+            by: ArchiveFilter::Customer(archive_key(account, customer)),
+            from_ms,
+            to_ms: u64::MAX,
+            after: None,
+            size: RECENT_CONVERSATIONS_MAX,
+        };
+        let found = timeout(within, self.core.archive.find(cell.0, query)).await;
+        let found = found.unwrap_or_else(|_| {
+            let reason = format!("no response within {} ms", within.as_millis());
+            Err(ports::ArchiveError::Unreachable { reason })
+        });
+        let page = found.map_err(HistoryError::Unavailable)?;
+        if page.damaged > 0 || !page.lost.is_empty() {
+            tracing::warn!(
+                "ignoring earlier conversations of a customer because their records are corrupt"
+            );
+        }
+        decode_all(&page.records).map_err(HistoryError::Unavailable)
+    }
+
+    /// Applies the rate limit to a conversation that is not in the state and so has no actor to
+    /// enforce it.
+    fn rate_limit_archived(&self, id: ConversationId) -> Result<(), CellActionError> {
+        let limit = self.core.customer_rate_limit();
+        let now_ms = self.core.view.shared.mono_ms();
+        let mut windows = self.core.archived_limiter.lock();
+        let taken = windows.try_acquire("", &id.to_string(), now_ms, limit);
+        taken.map_err(|retry_after_ms| Refusal::TooManyRequests { retry_after_ms }.into())
+    }
+
+    /// Acquires a permit to look up a customer's earlier conversations.
+    fn acquire_history_permit(&self) -> Result<SemaphorePermit<'_>, CellActionError> {
+        let permit = self.core.history_permits.try_acquire();
+        permit.map_err(|_| CellActionError::Exhausted {
+            retry_after_ms: ARCHIVE_RETRY_MS,
+        })
+    }
+
+    /// Acquires a permit to query the archive.
+    fn acquire_archive_permit(&self) -> Result<SemaphorePermit<'_>, CellActionError> {
+        let permit = self.core.archive_permits.try_acquire();
+        permit.map_err(|_| CellActionError::Exhausted {
+            retry_after_ms: ARCHIVE_RETRY_MS,
+        })
+    }
+}
+
+/// Returns the last agent of an ended conversation, if it ended at or after `from_ms`.
+fn served_by(ended: &Conversation, from_ms: u64) -> Option<AgentId> {
+    let agent = match &ended.phase {
+        Phase::Closed(closed) => closed.agent.as_ref(),
+        phase => phase.owner(),
+    };
+    agent.filter(|_| ended.last_wall_ms() >= from_ms).cloned()
+}
+
+fn decode_all(records: &[Bytes]) -> Result<Vec<Arc<Conversation>>, ports::ArchiveError> {
+    let read = records.iter().map(|bytes| decode(bytes).map(Arc::new));
+    read.collect()
+}
+
+fn decode(bytes: &[u8]) -> Result<Conversation, ports::ArchiveError> {
+    codec::archive::decode(bytes).map_err(|error| ports::ArchiveError::Unreachable {
+        reason: error.to_string(),
+    })
+}

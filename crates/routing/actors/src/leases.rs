@@ -1,0 +1,241 @@
+//! Tracks agent heartbeats in the leader's memory and derives lease state changes from them.
+//!
+//! Only state changes are written to the log, and a new leader gives every lease its full timeout
+//! again. The state machine applies the changes, and the caller provides the time.
+
+use std::collections::BTreeMap;
+
+use acd::command::LeaseState;
+use types::ids::{AgentId, NodeId, Session};
+
+/// The lease timeouts for one agent, in milliseconds since the last heartbeat.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LeaseTimeouts {
+    /// Time after which the agent is suspect.
+    pub suspect_ms: u64,
+    /// Time after which the agent is lost.
+    pub lost_ms: u64,
+    /// Time after which the session ends.
+    pub gone_ms: u64,
+}
+
+/// An agent's session and lease as recorded in the state machine.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SessionLease {
+    /// The agent who holds the session.
+    pub agent: AgentId,
+    /// The agent's current session.
+    pub session: Session,
+    /// The lease state recorded in the state machine.
+    pub lease: LeaseState,
+    /// The timeouts that apply to this agent.
+    pub timeouts: LeaseTimeouts,
+    /// True if the agent was already lost and their edge has since become unreachable, so that work
+    /// that was waiting for its queue's timeout is now due.
+    pub overdue: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct LastHeartbeat {
+    session: Session,
+    at_ms: u64,
+    /// The edge that delivered the heartbeat, or `None` if this leader has not received one yet.
+    edge: Option<NodeId>,
+}
+
+/// The last heartbeat of each agent.
+#[derive(Debug, Default)]
+pub struct LeaseTracker {
+    heartbeats: BTreeMap<AgentId, LastHeartbeat>,
+}
+
+impl LeaseTracker {
+    /// Records a heartbeat for `session` of `agent`, received through `edge`.
+    pub fn record_heartbeat(
+        &mut self,
+        agent: &AgentId,
+        session: Session,
+        edge: NodeId,
+        now_ms: u64,
+    ) {
+        let heartbeat = LastHeartbeat {
+            session,
+            at_ms: now_ms,
+            edge: Some(edge),
+        };
+        match self.heartbeats.get_mut(agent) {
+            Some(entry) => *entry = heartbeat,
+            None => {
+                self.heartbeats.insert(agent.clone(), heartbeat);
+            }
+        }
+    }
+
+    /// Returns the edge that delivered an agent's last heartbeat.
+    pub fn edge(&self, agent: &AgentId) -> Option<NodeId> {
+        self.heartbeats
+            .get(agent)
+            .and_then(|last_heartbeat| last_heartbeat.edge)
+    }
+
+    /// Compares the sessions in the state machine with the recorded heartbeats and returns the
+    /// lease changes to propose. The timer of a session without a heartbeat starts now, so a new
+    /// leader grants the full timeout.
+    pub fn changes(
+        &mut self,
+        sessions: &[SessionLease],
+        now_ms: u64,
+    ) -> Vec<(AgentId, Session, LeaseState)> {
+        let mut changes = Vec::new();
+        let mut kept = BTreeMap::new();
+        for recorded in sessions {
+            let last_heartbeat = match self.heartbeats.get(&recorded.agent) {
+                Some(&last_heartbeat) if last_heartbeat.session == recorded.session => {
+                    last_heartbeat
+                }
+                _ => LastHeartbeat {
+                    session: recorded.session,
+                    at_ms: now_ms,
+                    edge: None,
+                },
+            };
+            kept.insert(recorded.agent.clone(), last_heartbeat);
+            let due = state_after(
+                now_ms.saturating_sub(last_heartbeat.at_ms),
+                recorded.timeouts,
+            );
+            let report_again = recorded.overdue && due == LeaseState::Lost;
+            if report_again || should_propose(recorded.lease, due, last_heartbeat.edge.is_some()) {
+                changes.push((recorded.agent.clone(), recorded.session, due));
+            }
+        }
+        self.heartbeats = kept;
+        changes
+    }
+}
+
+fn state_after(silent_ms: u64, timeouts: LeaseTimeouts) -> LeaseState {
+    if silent_ms >= timeouts.gone_ms {
+        LeaseState::Gone
+    } else if silent_ms >= timeouts.lost_ms {
+        LeaseState::Lost
+    } else if silent_ms >= timeouts.suspect_ms {
+        LeaseState::Suspect
+    } else {
+        LeaseState::Alive
+    }
+}
+
+/// Returns true if `due` should be proposed: it is either worse than the current state `now`, or a
+/// return to alive that a heartbeat confirms.
+fn should_propose(now: LeaseState, due: LeaseState, has_heartbeat: bool) -> bool {
+    let rank = |state| match state {
+        LeaseState::Alive => 0,
+        LeaseState::Suspect => 1,
+        LeaseState::Lost => 2,
+        LeaseState::Gone => 3,
+    };
+    due != now && (rank(due) > rank(now) || (due == LeaseState::Alive && has_heartbeat))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TIMEOUTS: LeaseTimeouts = LeaseTimeouts {
+        suspect_ms: 15_000,
+        lost_ms: 60_000,
+        gone_ms: 3_600_000,
+    };
+
+    const EDGE: NodeId = NodeId(3);
+
+    fn ana(lease: LeaseState) -> SessionLease {
+        let agent = AgentId::new("ana").expect("well formed");
+        SessionLease {
+            agent,
+            session: Session(7),
+            lease,
+            timeouts: TIMEOUTS,
+            overdue: false,
+        }
+    }
+
+    fn due(leases: &mut LeaseTracker, lease: LeaseState, now_ms: u64) -> Option<LeaseState> {
+        leases
+            .changes(&[ana(lease)], now_ms)
+            .pop()
+            .map(|(_, _, state)| state)
+    }
+
+    #[test]
+    fn silence_degrades_lease_and_heartbeat_restores_it() {
+        let mut leases = LeaseTracker::default();
+        leases.record_heartbeat(&ana(LeaseState::Alive).agent, Session(7), EDGE, 0);
+        assert_eq!(due(&mut leases, LeaseState::Alive, 14_999), None);
+        assert_eq!(
+            due(&mut leases, LeaseState::Alive, 15_000),
+            Some(LeaseState::Suspect)
+        );
+        assert_eq!(due(&mut leases, LeaseState::Suspect, 59_999), None);
+        assert_eq!(
+            due(&mut leases, LeaseState::Suspect, 60_000),
+            Some(LeaseState::Lost)
+        );
+        leases.record_heartbeat(&ana(LeaseState::Alive).agent, Session(7), EDGE, 61_000);
+        assert_eq!(
+            due(&mut leases, LeaseState::Lost, 61_001),
+            Some(LeaseState::Alive)
+        );
+        assert_eq!(
+            due(&mut leases, LeaseState::Alive, 3_700_000),
+            Some(LeaseState::Gone)
+        );
+    }
+
+    #[test]
+    fn overdue_work_reports_lost_again_after_full_timeout() {
+        let mut leases = LeaseTracker::default();
+        let overdue = SessionLease {
+            overdue: true,
+            ..ana(LeaseState::Lost)
+        };
+        let mut at = |now_ms| leases.changes(std::slice::from_ref(&overdue), now_ms);
+        assert_eq!(at(0), []);
+        assert_eq!(at(59_999), [], "a new leader grants the full timeout");
+        assert_eq!(at(60_000).len(), 1);
+    }
+
+    #[test]
+    fn new_leader_grants_full_timeout() {
+        let mut leases = LeaseTracker::default();
+        assert_eq!(due(&mut leases, LeaseState::Alive, 1_000_000), None);
+        assert_eq!(due(&mut leases, LeaseState::Alive, 1_014_999), None);
+        assert_eq!(
+            due(&mut leases, LeaseState::Alive, 1_015_000),
+            Some(LeaseState::Suspect)
+        );
+    }
+
+    #[test]
+    fn new_leader_needs_heartbeat_to_mark_agent_alive() {
+        let mut leases = LeaseTracker::default();
+        assert_eq!(due(&mut leases, LeaseState::Suspect, 1_000), None);
+        leases.record_heartbeat(&ana(LeaseState::Suspect).agent, Session(7), EDGE, 1_100);
+        assert_eq!(
+            due(&mut leases, LeaseState::Suspect, 1_200),
+            Some(LeaseState::Alive)
+        );
+    }
+
+    #[test]
+    fn heartbeat_from_older_session_is_ignored() {
+        let mut leases = LeaseTracker::default();
+        leases.record_heartbeat(&ana(LeaseState::Alive).agent, Session(6), EDGE, 0);
+        assert_eq!(
+            due(&mut leases, LeaseState::Alive, 20_000),
+            None,
+            "the timer starts now, not at the old heartbeat"
+        );
+    }
+}

@@ -1,0 +1,466 @@
+//! Connects a cell's state machine to its Raft group: applies committed entries and emits replies
+//! and events.
+//!
+//! Readers never observe a partially applied entry. The rules are in `acd`, and `dispatcher`
+//! delivers the events to streams.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use acd::Cell;
+use acd::checkpoint::{ChainHashes, Checkpoint, Digest};
+use acd::command::Command;
+use acd::event::Event;
+use acd::reply::Reply;
+use bytes::Bytes;
+use codec::cell::HashChainApplier;
+use mutants::{Mutant, MutantState, mutant_enabled};
+use parking_lot::{Mutex, RwLock};
+use platform::Tracer;
+use platform::trace::TraceContext;
+use ports::{
+    HaltRemedy, HaltRequest, LogChain, LogPosition, RestoreError, SnapshotView, StateMachine,
+};
+use tokio::sync::watch;
+use tokio::time::Instant;
+use types::ids::{AgentId, CellId, CellTime, ConversationId, LogIndex};
+use types::routing_config::VersionedRoutingConfig;
+
+use crate::alarms::Alarms;
+use crate::clock::CellClock;
+use crate::dispatcher::Dispatcher;
+use crate::leader::ReplicaHashes;
+use crate::state_hashes::StateHashes;
+
+/// Looks up the agent assigned to a conversation, for event fan-out.
+pub(crate) trait AssigneeLookup {
+    /// Returns the agent who owns the conversation, if any.
+    fn owner(&self, conversation: ConversationId) -> Option<AgentId>;
+}
+
+impl AssigneeLookup for Cell {
+    fn owner(&self, conversation: ConversationId) -> Option<AgentId> {
+        crate::event_targets::owner(self, conversation)
+    }
+}
+
+/// State shared by the replica, its readers and the leader tasks.
+pub(crate) struct ReplicaShared {
+    pub(crate) cell: RwLock<Cell>,
+    pub(crate) applied: watch::Sender<u64>,
+    pub(crate) clock: Mutex<CellClock>,
+    pub(crate) dispatcher: Arc<Dispatcher>,
+    /// The description of the last failed checkpoint comparison on this leader, if any.
+    pub(crate) checkpoint_alarm: Mutex<Option<String>>,
+    /// Counters for the alarms that the state machine raised.
+    pub(crate) alarms: Alarms,
+    /// Cells that do not respond to the local leader, with the duration in milliseconds.
+    pub(crate) unreachable_cells: Mutex<BTreeMap<CellId, u64>>,
+    state_hashes: Mutex<StateHashes>,
+    /// The most recent commands that an operator skipped. Their senders retry them, and a retry
+    /// would halt every replica again unless it is refused.
+    skipped_commands: Mutex<VecDeque<(LogIndex, Command)>>,
+    started: Instant,
+}
+
+/// Maximum number of skipped commands to remember. Each is at most 64 KiB, and each required an
+/// operator to write a skip marker.
+const SKIPPED_COMMANDS_MAX: usize = 16;
+
+impl ReplicaShared {
+    /// Returns the log index at which an identical command was skipped, if any.
+    pub(crate) fn skipped_commands(&self, command: &Command) -> Option<LogIndex> {
+        let passed_over = self.skipped_commands.lock();
+        let mut same = passed_over.iter().filter(|(_, known)| known == command);
+        same.next().map(|(index, _)| *index)
+    }
+
+    /// Returns this node's monotonic time in milliseconds.
+    pub(crate) fn mono_ms(&self) -> u64 {
+        u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+}
+
+/// The state machine to which a cell's Raft group applies its entries.
+pub struct CellReplica {
+    shared: Arc<ReplicaShared>,
+    applier: HashChainApplier,
+    log: Option<Arc<dyn LogChain>>,
+    events: Vec<Event>,
+    last_applied: u64,
+    tracer: Tracer,
+    control: MutantState<watch::Receiver<Option<VersionedRoutingConfig>>>,
+    /// Set if the last snapshot could not be restored because this binary is too old to read it.
+    too_old: Option<HaltRequest>,
+}
+
+/// Read access to the local replica, whose state may be stale.
+#[derive(Clone)]
+pub struct ReplicaView {
+    pub(crate) shared: Arc<ReplicaShared>,
+}
+
+impl ReplicaView {
+    /// Calls `read` with the state and its applied index. The closure must be fast because it
+    /// blocks the apply loop.
+    pub fn with<T>(&self, read: impl FnOnce(&Cell, LogIndex) -> T) -> T {
+        let cell = self.shared.cell.read();
+        read(&cell, cell.applied())
+    }
+
+    /// Subscribes to changes of the applied index.
+    pub fn applied(&self) -> watch::Receiver<u64> {
+        self.shared.applied.subscribe()
+    }
+
+    /// Returns this replica's hashes at `index`, given the `log` hash at that index.
+    pub fn hashes_at(&self, index: LogIndex, log: Option<[u8; 16]>) -> ReplicaHashes {
+        match (self.shared.state_hashes.lock().at(index), log) {
+            (Some(machine), Some(log)) => ReplicaHashes::Available {
+                log: Digest(log),
+                machine,
+            },
+            (Some(_), None) => ReplicaHashes::Behind,
+            (None, _) if *self.shared.applied.borrow() < index.0 => ReplicaHashes::Behind,
+            (None, _) => ReplicaHashes::Unknown,
+        }
+    }
+
+    /// Returns the last checkpoint and its age in milliseconds of cell time.
+    pub fn checkpoint(&self) -> Option<(Checkpoint, u64)> {
+        let now = self.shared.clock.lock().stamp(self.shared.mono_ms());
+        let last = self.with(|cell, _| cell.state().meta().checkpoint)?;
+        Some((last, now.since_ms(last.at)))
+    }
+
+    /// Returns the current checkpoint alarm, if this node is the leader and the voters did not
+    /// agree on their hashes.
+    pub fn checkpoint_alarm(&self) -> Option<String> {
+        self.shared.checkpoint_alarm.lock().clone()
+    }
+
+    /// Returns the number of alarms of each kind that were raised while this node was the leader.
+    pub fn alarm_counts(&self) -> Vec<(&'static str, u64)> {
+        self.shared.alarms.counts().collect()
+    }
+
+    /// Corrupts this replica's state machine hash from the next entry on, to simulate a replica
+    /// that has diverged.
+    #[cfg(feature = "defects")]
+    pub fn corrupt_state_hash(&self, with: u8) {
+        let mut cell = self.shared.cell.write();
+        let mut chain = cell.state().meta().chain;
+        chain.0[0] ^= with;
+        cell.set_chain(chain);
+    }
+
+    /// Injects a state that would take a long time to reach normally. Tests must apply it to every
+    /// replica.
+    #[cfg(feature = "defects")]
+    pub fn inject_state(&self, injected: acd::InjectedState) {
+        self.shared.cell.write().inject_state(injected);
+    }
+
+    /// Returns the dispatcher's generation and the conversations whose customer is recorded as
+    /// connected but has no stream on this node. Returns `None` if this node is not serving the
+    /// cell or has no confirmed quorum.
+    pub fn customers_without_streams(&self) -> Option<(u64, Vec<ConversationId>)> {
+        let dispatcher = &self.shared.dispatcher;
+        let served = dispatcher.serving().is_confirmed();
+        let connected = |cell: &Cell, _| {
+            let parts = 0..cell.state().conversation_shard_count();
+            let connected =
+                parts.flat_map(|part| crate::event_targets::recorded_as_connected(cell, part));
+            connected.collect::<Vec<ConversationId>>()
+        };
+        served.then(|| {
+            let mut unattended = self.with(connected);
+            unattended.retain(|id| !dispatcher.has_customer(*id));
+            (dispatcher.generation(), unattended)
+        })
+    }
+
+    /// Returns the number of running conversation actors on this node.
+    pub fn actor_count(&self) -> usize {
+        self.shared.dispatcher.actors()
+    }
+
+    /// Returns the current cell time, which advances even when no entries are applied.
+    pub fn now(&self) -> CellTime {
+        self.with(|cell, _| self.now_with_state(cell))
+    }
+
+    /// Like `now`, but for a caller that already holds the state.
+    pub fn now_with_state(&self, cell: &Cell) -> CellTime {
+        let clock = *self.shared.clock.lock();
+        cell.now().max(clock.stamp(self.shared.mono_ms()))
+    }
+
+    /// Returns the mailbox depth statistics of this cell's actors.
+    pub fn mailbox_stats(&self) -> crate::metrics::MailboxStats {
+        self.shared.dispatcher.mailbox_stats()
+    }
+
+    /// Returns the number of actor panics since startup.
+    pub fn actor_failures(&self) -> u64 {
+        self.shared
+            .dispatcher
+            .panics
+            .load(std::sync::atomic::Ordering::Relaxed)
+    }
+}
+
+/// Creates an empty replica of a cell and a view for reading it.
+pub fn replica(cell: CellId) -> (CellReplica, ReplicaView) {
+    let shared = Arc::new(ReplicaShared {
+        cell: RwLock::new(Cell::new(cell)),
+        applied: watch::Sender::new(0),
+        clock: Mutex::new(CellClock::default()),
+        dispatcher: Arc::new(Dispatcher::new()),
+        checkpoint_alarm: Mutex::new(None),
+        alarms: Alarms::default(),
+        unreachable_cells: Mutex::default(),
+        state_hashes: Mutex::default(),
+        skipped_commands: Mutex::default(),
+        started: Instant::now(),
+    });
+    (
+        CellReplica {
+            shared: shared.clone(),
+            applier: HashChainApplier::default(),
+            log: None,
+            events: Vec::new(),
+            last_applied: 0,
+            tracer: Tracer::default(),
+            control: MutantState::default(),
+            too_old: None,
+        },
+        ReplicaView { shared },
+    )
+}
+
+impl CellReplica {
+    /// Sets the tracer that records spans for the entries of traced requests.
+    #[must_use]
+    pub fn with_tracer(mut self, tracer: Tracer) -> Self {
+        self.tracer = tracer;
+        self
+    }
+
+    /// Gives the replica access to the control group's latest routing configuration. Only the
+    /// `ReadControlInApply` mutant reads it.
+    #[must_use]
+    pub fn with_routing_config(
+        mut self,
+        control: &watch::Receiver<Option<VersionedRoutingConfig>>,
+    ) -> Self {
+        self.control.put(|| control.clone());
+        self
+    }
+
+    /// Records a span for an applied entry. The span links to the proposing trace instead of
+    /// joining it, because otherwise every replica would extend that trace's duration.
+    fn record_apply_span(
+        &self,
+        traceparent: &str,
+        started: Instant,
+        (at, wall_ms): (LogPosition, u64),
+    ) {
+        let cause = TraceContext::parse_sampled(traceparent);
+        let span = cause.and_then(|cause| self.tracer.start_apply_span(cause, started, wall_ms));
+        if let Some(mut span) = span {
+            span.set_number("antiphon.index", at.index);
+            span.set_number("antiphon.term", at.term);
+        }
+    }
+}
+
+impl StateMachine for CellReplica {
+    type Reply = Reply;
+
+    fn set_log_chain(&mut self, log: Arc<dyn LogChain>) {
+        self.log = Some(log);
+    }
+
+    fn apply(&mut self, at: LogPosition, payload: &[u8]) -> Reply {
+        let (mut entry, traceparent) = match codec::cell::decode_traced(payload) {
+            Ok(decoded) => decoded,
+            // The entry is corrupt or from a newer version, so this replica must halt (design rule
+            // 2).
+            Err(error) => halt(decode_failure(&format!("log entry {}", at.index), &error)),
+        };
+        if let Err(too_new) = self.shared.cell.read().check_version(&entry.command) {
+            let reason = format!("log entry {} is invalid: {too_new}", at.index);
+            halt(HaltRequest {
+                reason,
+                remedy: HaltRemedy::Skip,
+            });
+        }
+        if let Command::Checkpoint(mark) = &entry.command {
+            self.verify_checkpoint(mark);
+        }
+        self.shared
+            .clock
+            .lock()
+            .observe(at.term, entry.at, self.shared.mono_ms());
+        if mutant_enabled(Mutant::LocalClockInApply) {
+            entry.at = self.shared.clock.lock().stamp(self.shared.mono_ms());
+        }
+        if mutant_enabled(Mutant::ReadNodeInApply)
+            && let Command::CustomerPresence(presence) = &mut entry.command
+        {
+            presence.attached = self.shared.dispatcher.has_customer(presence.conversation);
+        }
+        if mutant_enabled(Mutant::ReadControlInApply)
+            && let Command::ActivateRoutingConfig(plan) = &mut entry.command
+            && let Some(newest) = self
+                .control
+                .get()
+                .and_then(|newest| newest.borrow().clone())
+        {
+            *plan = newest;
+        }
+        let traced = (!traceparent.is_empty()).then(Instant::now);
+        let index = LogIndex(at.index);
+        let (applied, chain, id) = {
+            let mut cell = self.shared.cell.write();
+            let applied = self.applier.apply(&mut cell, index, &entry);
+            let meta = cell.state().meta();
+            (applied, meta.chain, meta.cell)
+        };
+        self.shared.alarms.report(id, at.term, &applied.events);
+        self.shared.state_hashes.lock().push(index, chain);
+        if let Some(started) = traced {
+            self.record_apply_span(&traceparent, started, (at, entry.wall_ms));
+        }
+        self.events.extend(applied.events);
+        self.last_applied = at.index;
+        applied.reply
+    }
+
+    fn on_skipped(&mut self, at: LogPosition, payload: &[u8]) {
+        let Ok(entry) = codec::cell::decode_entry(payload) else {
+            return;
+        };
+        let mut passed_over = self.shared.skipped_commands.lock();
+        let index = LogIndex(at.index);
+        if passed_over.iter().all(|(known, _)| *known != index) {
+            if passed_over.len() == SKIPPED_COMMANDS_MAX {
+                passed_over.pop_front();
+            }
+            passed_over.push_back((index, entry.command));
+        }
+    }
+
+    fn flush(&mut self) {
+        if let Some(stop) = self.too_old.take() {
+            halt(stop);
+        }
+        let events = std::mem::take(&mut self.events);
+        if !events.is_empty() {
+            let cell = self.shared.cell.read();
+            self.shared.dispatcher.publish(events, &*cell);
+        }
+        self.shared.applied.send_replace(self.last_applied);
+    }
+
+    fn freeze(&mut self) -> Box<dyn SnapshotView> {
+        let frozen = self.shared.cell.read().freeze();
+        Box::new(SnapshotChunks(codec::snapshot::CellChunks::new(frozen)))
+    }
+
+    fn reset(&mut self) {
+        let id = self.shared.cell.read().state().meta().cell;
+        self.install_state(Cell::new(id));
+    }
+
+    fn restore(&mut self, chunks: Vec<Bytes>) -> Result<(), RestoreError> {
+        let cell = match codec::snapshot::decode_cell(&chunks) {
+            Ok(cell) => cell,
+            // Rejecting the snapshot would stop log replication and voting, which must continue.
+            // The replica halts at the next flush instead.
+            Err(error) if error.requires_upgrade() => {
+                self.too_old = Some(decode_failure("the snapshot", &error));
+                return Ok(());
+            }
+            Err(error) => {
+                let reason = error.to_string();
+                return Err(RestoreError { reason });
+            }
+        };
+        self.install_state(cell);
+        Ok(())
+    }
+}
+
+/// Builds the halt reason and remedy for data that this binary cannot decode. `what` names the data
+/// in the message.
+pub fn decode_failure(what: &str, error: &codec::CodecError) -> HaltRequest {
+    if !error.requires_upgrade() {
+        return HaltRequest {
+            reason: format!("{what} cannot be read: {error}"),
+            remedy: HaltRemedy::Skip,
+        };
+    }
+    HaltRequest {
+        remedy: HaltRemedy::Upgrade,
+        reason: format!(
+            "{what} was written by a newer version: {error}; install the program version that \
+             the other nodes run and restart this node (its data is intact)"
+        ),
+    }
+}
+
+/// Halts this replica by unwinding. The Raft group catches the payload and continues to replicate
+/// the log and vote.
+fn halt(stop: HaltRequest) -> ! {
+    std::panic::resume_unwind(Box::new(stop))
+}
+
+impl CellReplica {
+    /// Replaces the state with a restored or empty one.
+    fn install_state(&mut self, cell: Cell) {
+        self.too_old = None;
+        self.last_applied = cell.applied().0;
+        let chain = cell.state().meta().chain;
+        self.shared.state_hashes.lock().reset(cell.applied(), chain);
+        *self.shared.cell.write() = cell;
+        self.events.clear();
+        self.shared.applied.send_replace(self.last_applied);
+    }
+
+    /// Compares a checkpoint with the local hashes that are still available, and halts the replica
+    /// if they differ. A diverged replica must not serve, especially as the leader.
+    fn verify_checkpoint(&self, theirs: &ChainHashes) {
+        let log = self.log.as_ref();
+        let log = log.and_then(|log| log.chain(theirs.index.0)).map(Digest);
+        let machine = self.shared.state_hashes.lock().at(theirs.index);
+        if let Some(ours) = log.filter(|ours| *ours != theirs.log) {
+            halt(divergence("the log hash", theirs.index, ours, theirs.log));
+        }
+        if let Some(ours) = machine.filter(|ours| *ours != theirs.machine) {
+            let what = "the state machine hash";
+            halt(divergence(what, theirs.index, ours, theirs.machine));
+        }
+    }
+}
+
+/// Builds the halt reason for a replica whose hash differs from the majority's.
+fn divergence(what: &str, index: LogIndex, ours: Digest, theirs: Digest) -> HaltRequest {
+    HaltRequest {
+        remedy: HaltRemedy::Replace,
+        reason: format!(
+            "at log index {index}, {what} of this replica is {ours}, but the majority has \
+             {theirs}: the replica has diverged and no longer serves requests. {}",
+            HaltRemedy::HOW_TO_REPLACE
+        ),
+    }
+}
+
+struct SnapshotChunks(codec::snapshot::CellChunks);
+
+impl SnapshotView for SnapshotChunks {
+    fn next_chunk(&mut self) -> Option<Vec<u8>> {
+        self.0.next()
+    }
+}

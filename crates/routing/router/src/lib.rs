@@ -1,0 +1,42 @@
+//! Cross-cell routing: finds agents in other cells for a cell's waiting conversations.
+//!
+//! - `step` is a deterministic state machine that decides what to send to other cells, and `start`
+//!   runs it on a cell's leader. It also manages queue overflow and agent shifts.
+//! - `ewt` and `ewt_estimator` compute the estimated wait time of a queue.
+//! - `intake_rules` matches a customer's first message against the intake rules.
+//!
+//! The router is level-triggered and runs only on the cell's leader, so any lost message is sent
+//! again. `acd::cross_cell` defines the remote agent protocol, and the `forward` crate carries the
+//! messages.
+
+mod cell_selection;
+pub mod ewt;
+pub mod ewt_estimator;
+mod hours;
+pub mod intake_rules;
+mod overflow;
+mod reconcile;
+mod run;
+mod shifts;
+pub mod step;
+mod waiting;
+
+#[cfg(test)]
+mod residency_test;
+#[cfg(test)]
+mod step_test;
+#[cfg(test)]
+mod unresponsive_cell_test;
+
+pub use cell_selection::WorkCategory;
+pub use hours::{parse_all_hours, parse_hours, roster};
+pub use run::{CATEGORIES_PER_REQUEST_MAX, CellDirectory, EwtSource, RouterDeps, start};
+pub use waiting::OutboxCache;
+
+/// Returns the validation errors in a routing configuration's hours, keywords, patterns and intent
+/// phrases. The other crates leave these checks to this one because they require parsing.
+pub fn validate_routing_config(
+    plan: &types::routing_config::RoutingConfig,
+) -> Vec<topology::RoutingValidationError> {
+    [hours::validate(plan), intake_rules::validate(plan)].concat()
+}

@@ -1,0 +1,48 @@
+//! Tests routing for customers with data residency restrictions.
+
+use acd::CellLoad;
+use acd::command::AgentStatus;
+use types::ids::{AccountId, SiteId};
+use types::routing_config::{OverflowStep, OverflowTrigger, Residency};
+
+use super::step::{ActionOutcome, RouterAction};
+use super::step_test::RouterFixture;
+
+/// Anna is eligible for ann's queue but works at a site that may not serve ann. Grace works at an
+/// allowed site and becomes eligible after one overflow step.
+#[test]
+fn overflow_starts_immediately_when_residency_excludes_all_staffed_agents() {
+    let within = Residency::restricted_to([SiteId::new("iad").unwrap()].into());
+    let mut plan = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+    let account = AccountId::new("web-de").unwrap();
+    plan.channel_accounts.get_mut(&account).unwrap().residency = within.clone();
+    for queue in plan.queues.values_mut() {
+        queue.overflow = vec![OverflowStep {
+            after_ms: 600_000,
+            trigger: OverflowTrigger::default(),
+            requires: Vec::new(),
+        }];
+    }
+    let mut fixture = RouterFixture::from_config(plan);
+    fixture.log_in("anna-becker", AgentStatus::Ready);
+    fixture.log_in("grace-miller", AgentStatus::Ready);
+    fixture.open("ann");
+    let mut overflowed = Vec::new();
+    for _ in 0..2 {
+        for action in fixture.poll() {
+            let outcome = match &action {
+                RouterAction::QueryLoad(_, kinds) => {
+                    ActionOutcome::Load(vec![CellLoad::default(); kinds.len()])
+                }
+                RouterAction::SetOverflow(action) => {
+                    overflowed.push((action.steps, action.within.clone()));
+                    ActionOutcome::Done
+                }
+                _ => ActionOutcome::Done,
+            };
+            fixture.complete(action, outcome);
+        }
+        fixture.at_ms += 250;
+    }
+    assert_eq!(overflowed, [(1, within)]);
+}

@@ -1,0 +1,403 @@
+//! The router's event loop, which performs the actions that `step` decides on.
+//!
+//! It is only active on the serving leader, and every action completes or times out. `step` decides
+//! what to send and when, and `cell_selection` picks the target cell.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use acd::command::{Command, RemoteAgentPresence, RemoteRequestAnswered, Reserve};
+use acd::cross_cell::{PRESENCE_QUERY_MAX, RemoteAgentSession, ReservationReply};
+use acd::{CellLoad, State};
+use actors::CellHandle;
+use codec::cell::cross_cell::{
+    release_reservation_to_wire, remote_agent_presence, remote_agent_presence_to_wire,
+    reservation_reply, reserve_to_wire,
+};
+use codec::routing_config::{priority, residency_to_wire};
+use futures::FutureExt;
+use futures::future::{BoxFuture, join_all};
+use futures::stream::{self, FuturesUnordered, StreamExt};
+use platform::{CancellationToken, Env, Task, WallClock};
+use ports::LeaderClient;
+use proto_internal::raft::v1::forward_call::Request;
+use proto_internal::raft::v1::forward_reply::Response;
+use proto_internal::raft::v1::{
+    AgentPresenceQuery, AgentPresenceRequest, CellLoadRequest, ForwardCall, WorkKind,
+};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use types::ids::{AgentId, CellId, CellTime, QueueId, SiteId};
+
+use crate::cell_selection::WorkCategory;
+use crate::ewt::QueueRates;
+use crate::step::{
+    ActionOutcome, CompletionContext, POLL_INTERVAL_MS, Router, RouterAction, RouterInputs,
+};
+use crate::waiting::OutboxCache;
+
+/// Timeout for a request to another cell, in milliseconds.
+const CALL_TIMEOUT_MS: u64 = 2_000;
+/// Maximum number of work categories in one request for idle slots.
+pub const CATEGORIES_PER_REQUEST_MAX: usize = 256;
+/// Interval between checks for commands to propose on behalf of abandoned cells.
+const ABANDONED_CELL_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of in-flight proposals on behalf of an abandoned or unreachable cell.
+const CLEANUP_CONCURRENCY: usize = 64;
+
+/// Provides a router with information about the other cells in the cluster.
+pub trait CellDirectory: Send + Sync + 'static {
+    /// Returns all other active cells, in order.
+    fn cells(&self) -> Vec<CellId>;
+    /// Returns the cell that manages an agent, or `None` if the agent belongs to this cell.
+    fn cell_of(&self, agent: &AgentId) -> Option<CellId>;
+    /// Returns the cells that were permanently abandoned.
+    fn abandoned_cells(&self) -> Vec<CellId>;
+    /// Returns a cell's home site.
+    fn site_of(&self, cell: CellId) -> Option<SiteId>;
+    /// Returns true if this cell's site is unhealthy or draining.
+    fn is_site_unhealthy(&self) -> bool;
+}
+
+/// Provides the queue rates behind the wait estimates that a cell reports to customers.
+pub trait EwtSource: Send + Sync + 'static {
+    /// Returns a queue's service and abandonment rates, or `None` if no agent is serving it.
+    fn rates(&self, state: &State, now: CellTime, queue: &QueueId) -> Option<QueueRates>;
+}
+
+/// The dependencies of a router.
+pub struct RouterDeps {
+    /// The ID of the cell whose waiting conversations are routed.
+    pub cell: CellId,
+    /// The node's platform services, such as executors and randomness.
+    pub env: Env,
+    /// The wall clock that determines when shifts start and end.
+    pub calendar: Arc<dyn WallClock>,
+    /// The handle to the local cell.
+    pub handle: CellHandle,
+    /// The client for sending requests to the leaders of other cells.
+    pub leader_client: Arc<dyn LeaderClient>,
+    /// Information about the other cells.
+    pub directory: Arc<dyn CellDirectory>,
+    /// The source of wait estimates for the cell's queues.
+    pub ewt: Arc<dyn EwtSource>,
+    /// Cancels the router's task.
+    pub stop: CancellationToken,
+}
+
+type ActionFuture = BoxFuture<'static, (RouterAction, ActionOutcome)>;
+
+/// Starts a cell's router. The returned task runs until `stop` is canceled.
+pub fn start(deps: RouterDeps) -> Task<()> {
+    let executor = deps.env.edge.clone();
+    let deps = Arc::new(deps);
+    let running = RouterTask {
+        deps: deps.clone(),
+        started: Instant::now(),
+        in_flight: FuturesUnordered::new(),
+        router: Router::default(),
+        outbox: OutboxCache::default(),
+    };
+    executor.spawn("router", async move {
+        tokio::select! {
+            biased;
+            () = running.run() => {}
+            () = deps.clean_up_abandoned_cells() => {}
+            () = deps.reconcile_loop() => {}
+        }
+    })
+}
+
+struct RouterTask {
+    deps: Arc<RouterDeps>,
+    started: Instant,
+    in_flight: FuturesUnordered<ActionFuture>,
+    router: Router,
+    outbox: OutboxCache,
+}
+
+impl RouterTask {
+    async fn run(mut self) {
+        let mut applied = self.deps.handle.view().applied();
+        loop {
+            self.poll();
+            let now = Instant::now();
+            let poll_at = now + Duration::from_millis(POLL_INTERVAL_MS);
+            let now_ms = self.now_ms();
+            let sleep_ms = self.router.next_poll_ms(now_ms) - now_ms;
+            let round_at = now + Duration::from_millis(sleep_ms.max(POLL_INTERVAL_MS));
+            tokio::select! {
+                biased;
+                () = self.deps.stop.cancelled() => return,
+                Some((action, outcome)) = self.in_flight.next() => {
+                    let random = self.deps.env.random.next_u64();
+                    let at = CompletionContext { now_ms: self.now_ms(), random };
+                    self.router.complete(action, outcome, at);
+                }
+                changed = async {
+                    sleep_until(poll_at).await;
+                    applied.changed().await
+                } => if changed.is_err() { return },
+                () = sleep_until(round_at) => {}
+            }
+        }
+    }
+
+    /// Starts all actions that are due. Does nothing unless this node is serving the cell.
+    fn poll(&mut self) {
+        let deps = &self.deps;
+        if !deps.handle.is_serving() {
+            return self.router.reset();
+        }
+        let now_ms = self.now_ms();
+        let cells = deps.directory.cells();
+        let view = deps.handle.view();
+        // Entries applied after this index are picked up by the next poll.
+        let applied = view.with(|cell, _| cell.applied());
+        let due = self
+            .outbox
+            .due_at(applied, || deps.handle.pending_cross_cell_messages());
+        let actions = view.with(|cell, _| {
+            let cell_now = view.now_with_state(cell);
+            self.router.poll(RouterInputs {
+                now_ms,
+                cell_now,
+                wall_ms: deps.calendar.now_ms(),
+                state: cell.state(),
+                due,
+                cells: &cells,
+                cell_of: &|agent| deps.directory.cell_of(agent),
+                site_of: &|cell| deps.directory.site_of(cell),
+                rates: &|queue| deps.ewt.rates(cell.state(), cell_now, queue),
+                site_unhealthy: deps.directory.is_site_unhealthy(),
+            })
+        });
+        for action in actions {
+            let deps = self.deps.clone();
+            let done = async move {
+                let outcome = deps.perform(&action).await;
+                (action, outcome)
+            };
+            self.in_flight.push(done.boxed());
+        }
+    }
+
+    fn now_ms(&self) -> u64 {
+        u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+}
+
+impl RouterDeps {
+    /// Proposes the commands that abandoned cells can no longer send, until `stop` is canceled.
+    async fn clean_up_abandoned_cells(&self) {
+        loop {
+            tokio::select! {
+                biased;
+                () = self.stop.cancelled() => return,
+                () = sleep(ABANDONED_CELL_INTERVAL) => {}
+            }
+            for abandoned in self.directory.abandoned_cells() {
+                let view = self.handle.view();
+                let due = match self.handle.is_serving() {
+                    true => {
+                        view.with(|cell, _| cell.state().commands_for_abandoned_cell(abandoned))
+                    }
+                    false => Vec::new(),
+                };
+                self.propose_all(due).await;
+            }
+        }
+    }
+
+    /// Proposes commands on behalf of another cell that cannot send them. A command that is refused
+    /// becomes due again in the next round.
+    pub(crate) async fn propose_all(&self, due: Vec<Command>) {
+        let proposed = stream::iter(due).for_each_concurrent(CLEANUP_CONCURRENCY, |command| {
+            self.propose(command).map(drop)
+        });
+        proposed.await;
+    }
+
+    async fn perform(&self, action: &RouterAction) -> ActionOutcome {
+        match action {
+            RouterAction::QueryLoad(cell, kinds) => self.query_load(*cell, kinds).await,
+            RouterAction::Reserve(requested) => self
+                .reserve(requested)
+                .await
+                .unwrap_or(ActionOutcome::Failed),
+            RouterAction::ReleaseReservation(payload) => {
+                let request = Request::ReleaseReservation(release_reservation_to_wire(*payload));
+                match self.call_cell(payload.offer.agent_cell, request).await {
+                    Some(Response::ReleaseReservation(_)) => {
+                        self.propose(Command::RemoteRequestReleased(payload.offer))
+                            .await
+                    }
+                    _ => ActionOutcome::Failed,
+                }
+            }
+            RouterAction::ReportPresence(cell, away) => {
+                let request = Request::RemoteAgentPresence(remote_agent_presence_to_wire(away));
+                match self.call_cell(*cell, request).await {
+                    Some(Response::RemoteAgentPresence(_)) => ActionOutcome::Done,
+                    _ => ActionOutcome::Failed,
+                }
+            }
+            RouterAction::QueryPresence(cell, requested) => {
+                self.query_agent_presence(*cell, requested).await
+            }
+            RouterAction::CreateRequest(start) => {
+                self.propose(Command::RequestRemoteAgent(start.clone()))
+                    .await
+            }
+            RouterAction::SetShift(set) => self.propose(Command::SetShift(set.clone())).await,
+            RouterAction::SetOverflow(overflow) => {
+                self.propose(Command::OverflowQueue(overflow.clone())).await
+            }
+            RouterAction::AbandonRequest(offer) => {
+                self.propose(Command::CancelRemoteRequest(*offer)).await
+            }
+        }
+    }
+
+    /// Queries a cell's load for all categories, splitting them into as many requests as necessary.
+    async fn query_load(&self, cell: CellId, kinds: &[WorkCategory]) -> ActionOutcome {
+        let batches = kinds.chunks(CATEGORIES_PER_REQUEST_MAX);
+        let answers = join_all(batches.map(|kinds| self.query_load_batch(cell, kinds))).await;
+        let loads: Option<Vec<Vec<CellLoad>>> = answers.into_iter().collect();
+        loads.map_or(ActionOutcome::Failed, |loads| {
+            ActionOutcome::Load(loads.concat())
+        })
+    }
+
+    async fn query_load_batch(
+        &self,
+        cell: CellId,
+        kinds: &[WorkCategory],
+    ) -> Option<Vec<CellLoad>> {
+        let requested = kinds.iter().map(|kind| WorkKind {
+            queue: kind.queue.to_string(),
+            channel: kind.channel.to_string(),
+            overflow_level: kind.overflow_level.into(),
+            residency: residency_to_wire(&kind.residency),
+        });
+        let request = Request::CellLoad(CellLoadRequest {
+            kinds: requested.collect(),
+        });
+        match self.call_cell(cell, request).await {
+            Some(Response::CellLoad(reported)) => {
+                Some(reported.loads.iter().map(cell_load_from_wire).collect())
+            }
+            _ => None,
+        }
+    }
+
+    /// Queries the presence of remote agents with work on hold, and proposes only the changes that
+    /// affect that work.
+    async fn query_agent_presence(
+        &self,
+        cell: CellId,
+        requested: &[RemoteAgentSession],
+    ) -> ActionOutcome {
+        let agents = requested.iter().map(|requested| AgentPresenceQuery {
+            agent: requested.agent.to_string(),
+            session: requested.session.0,
+        });
+        let request = Request::AgentPresence(AgentPresenceRequest {
+            agents: agents.collect(),
+        });
+        let Some(Response::AgentPresence(reported)) = self.call_cell(cell, request).await else {
+            return ActionOutcome::Failed;
+        };
+        let reported = reported.agents.iter().take(PRESENCE_QUERY_MAX);
+        let mut reported: Vec<RemoteAgentPresence> = reported
+            .filter_map(|reported| remote_agent_presence(reported).ok())
+            .collect();
+        let view = self.handle.view();
+        view.with(|cell, _| {
+            reported.retain(|reported| cell.state().remote_lease_report_has_effect(reported))
+        });
+        // If a proposal fails, the agent is queried again later.
+        let proposed = reported
+            .into_iter()
+            .map(|reported| self.propose(Command::RemoteAgentPresence(reported)));
+        join_all(proposed).await;
+        ActionOutcome::Done
+    }
+
+    /// Requests a reservation from the agent's cell and commits the response. Returns `None` if
+    /// there was no valid response or the commit failed.
+    async fn reserve(&self, requested: &Reserve) -> Option<ActionOutcome> {
+        let offer = requested.offer;
+        let request = Request::ReserveAgent(reserve_to_wire(requested));
+        let Some(Response::ReserveAgent(payload)) = self.call_cell(offer.agent_cell, request).await
+        else {
+            return None;
+        };
+        let answer = reservation_reply(&payload).ok()?;
+        if answer == ReservationReply::Queued {
+            return Some(ActionOutcome::ReservationAnswered(answer));
+        }
+        let answered = RemoteRequestAnswered {
+            offer,
+            reply: answer.clone(),
+        };
+        let proposed = self
+            .handle
+            .execute(Command::RemoteRequestAnswered(answered))
+            .await;
+        proposed
+            .ok()
+            .map(|_| ActionOutcome::ReservationAnswered(answer))
+    }
+
+    /// Sends a request to another cell's leader. Returns `None` on a refusal or timeout.
+    pub(crate) async fn call_cell(&self, cell: CellId, request: Request) -> Option<Response> {
+        let call = ForwardCall {
+            group: cell.0,
+            deadline_ms: CALL_TIMEOUT_MS,
+            request: Some(request),
+            ..ForwardCall::default()
+        };
+        let answer = timeout(
+            Duration::from_millis(CALL_TIMEOUT_MS),
+            self.leader_client.call(call),
+        )
+        .await;
+        match answer.ok()? {
+            Ok(response) => Some(response),
+            Err(refusal) => {
+                let reason = refusal.reason().as_str_name();
+                tracing::debug!(
+                    cell = self.cell.0,
+                    requested = cell.0,
+                    reason,
+                    "another cell refused a request"
+                );
+                None
+            }
+        }
+    }
+
+    async fn propose(&self, command: Command) -> ActionOutcome {
+        match self.handle.execute(command).await {
+            Ok(_) => ActionOutcome::Done,
+            Err(_) => ActionOutcome::Failed,
+        }
+    }
+}
+
+/// Converts another cell's load for one category of work from its wire format.
+fn cell_load_from_wire(reported: &proto_internal::raft::v1::CellLoad) -> CellLoad {
+    CellLoad {
+        idle: reported.idle,
+        waiting: reported.waiting,
+        staffed_from: reported
+            .staffed_from_level
+            .and_then(|steps| steps.try_into().ok()),
+        served_from: reported
+            .ready_from_level
+            .and_then(|steps| steps.try_into().ok()),
+        priority: priority(reported.priority).ok().flatten(),
+        waited_ms: reported.waited_ms,
+        cost_ms: reported.cost_ms,
+    }
+}

@@ -1,0 +1,448 @@
+//! What-if analysis: replays recorded customers and agents through the real state machines under a
+//! changed routing configuration.
+//!
+//! The original and changed configurations are replayed with the same workload and seed. The actual
+//! results are reported too, which shows how accurate the replay is. The workload comes from
+//! `recording`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::thread;
+
+use acd::queue_stats::Totals;
+use acd::service_level::service_level_bp;
+use serde::Serialize;
+use types::ids::{AccountId, AgentId, QueueId};
+use types::routing_config::{RoutingConfig, ServiceLevel};
+
+use crate::arrival_profile::DAY_MS;
+use crate::benchmark::join_thread;
+use crate::metrics::{CustomerOutcome, RunResult, fairness, on_duty_ms};
+use crate::new_agents::add_new_agents;
+use crate::progress::{ProgressCallback, ProgressTracker};
+use crate::recording::{CoverageError, HISTORY_WINDOW_MS, Recorder, Recording};
+use crate::simulator::{CellLatency, SimulationConfig, simulate_observed};
+
+/// The seed for sampling values that the journal does not contain.
+const SEED: u64 = 1;
+/// A timeout longer than any replay (ten years).
+const NEVER_MS: u64 = 3_650 * DAY_MS;
+
+/// The results for one queue.
+#[derive(Debug, Clone, Default, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct QueueResults {
+    /// The number of customers who entered the queue.
+    pub came: u64,
+    /// The number of customers who were answered.
+    pub served: u64,
+    /// The number of customers who abandoned while waiting.
+    pub left: u64,
+    /// The service level in hundredths of a percent, or `None` if it is undefined. All three result
+    /// sets use the queue's objective from the changed routing configuration.
+    pub service_level: Option<u32>,
+    /// The service level threshold, in milliseconds.
+    pub within_ms: u64,
+    /// Which of the six service level definitions applies, as numbered in the manual. 0 if neither
+    /// routing configuration has the queue.
+    pub definition: u32,
+    /// The mean wait in milliseconds, including customers who abandoned.
+    pub mean_wait_ms: u64,
+}
+
+/// The results for all customers in one actual or simulated run.
+#[derive(Debug, Clone, Default, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RunSummary {
+    /// The number of customers who were answered.
+    pub served: u64,
+    /// The number of customers who abandoned while waiting.
+    pub left: u64,
+    /// The number of customers refused because their queue was full, paused or closed, or the
+    /// channel account does not exist. A customer who retried counts once.
+    pub refused: u64,
+    /// The mean wait in milliseconds, including customers who abandoned.
+    pub mean_wait_ms: u64,
+    /// The 80th-percentile wait, in milliseconds.
+    pub p80_wait_ms: u64,
+    /// The number of customers who were still waiting when a later arrival in the same queue was
+    /// answered.
+    pub overtaken: u64,
+    /// The number of customers served by an agent in another site's cell.
+    pub elsewhere: u64,
+    /// Jain's fairness index of agent load, where 1 means equal load.
+    pub fairness: f64,
+    /// The results for each queue, by name.
+    pub queues: BTreeMap<String, QueueResults>,
+}
+
+/// The result of a what-if analysis: the actual run, a baseline replay, and a replay with the
+/// changed routing configuration.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct WhatIfReport {
+    /// The number of customers who arrived in the requested period.
+    pub customers: u64,
+    /// The number of agents who were on duty.
+    pub agents: usize,
+    /// The actual results.
+    pub was: RunSummary,
+    /// The results of a replay with the original routing configuration. Compare them with `was` to
+    /// see how accurate the replay is.
+    pub again: RunSummary,
+    /// The results of a replay with the changed routing configuration.
+    pub changed: RunSummary,
+    /// True if queues were selected again by intake rules that look further back than the one week
+    /// of customer history that is available.
+    pub without_older: bool,
+    /// The number of conversations that a bot handled without an agent. They never entered a queue,
+    /// so routing does not affect them and no other metric includes them.
+    pub by_bots: u64,
+    /// How many times the routing configuration changed during the period. The baseline replay uses
+    /// the last version throughout.
+    pub plan_changes: usize,
+    /// Agents who exist only in the changed routing configuration and have no shift. They handle no
+    /// conversations in the replay.
+    pub never_there: Vec<String>,
+}
+
+/// An error from a what-if analysis.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum WhatIfError {
+    /// The journals do not cover the whole cluster, so every metric would be wrong.
+    #[error(transparent)]
+    IncompleteJournals(#[from] CoverageError),
+    /// No customers arrived in the requested period.
+    #[error("no customers entered a queue in the requested period")]
+    NoCustomers,
+    /// The changed routing configuration is invalid.
+    #[error("the routing configuration is invalid")]
+    InvalidConfig {
+        /// The validation errors in order, each formatted as `line:column: message`.
+        errors: Vec<String>,
+    },
+}
+
+/// Parses and validates the changed routing configuration.
+///
+/// # Errors
+/// Returns every validation error with its line and column.
+pub fn routing_config(text: &str) -> Result<RoutingConfig, WhatIfError> {
+    codec::routing_toml::parse_with(text, router::validate_routing_config).map_err(|errors| {
+        let summary = errors.iter().map(|fault| {
+            let suggestion = fault.suggestion.as_ref();
+            let suggestion = suggestion.map_or(String::new(), |suggestion| {
+                format!("; did you mean \"{suggestion}\"?")
+            });
+            format!(
+                "{}:{}: {}{suggestion}",
+                fault.line, fault.column, fault.message
+            )
+        });
+        WhatIfError::InvalidConfig {
+            errors: summary.collect(),
+        }
+    })
+}
+
+/// Replays the recording with both the original and the changed routing configuration.
+///
+/// # Errors
+/// Fails if no customers arrived or a cell was not read.
+pub fn analyze(
+    recorder: &Recorder,
+    changed: RoutingConfig,
+    latency: CellLatency,
+) -> Result<WhatIfReport, WhatIfError> {
+    analyze_with_progress(recorder, changed, (latency, &|_| {}))
+}
+
+/// Like [`analyze`], but reports progress. A replay takes minutes per simulated day with 100
+/// agents. The two replays run on separate threads.
+///
+/// # Errors
+/// The same as for [`analyze`].
+pub fn analyze_with_progress(
+    recorder: &Recorder,
+    changed: RoutingConfig,
+    (latency, on_progress): (CellLatency, ProgressCallback<'_>),
+) -> Result<WhatIfReport, WhatIfError> {
+    recorder.check_complete()?;
+    let before = recorder
+        .routing_config()
+        .cloned()
+        .ok_or(WhatIfError::NoCustomers)?;
+    let workloads = ReplayWorkloads::new(recorder, &before, &changed);
+    let objectives = ServiceObjectives {
+        changed: &changed,
+        before: &before,
+    };
+    let baseline = &workloads.baseline;
+    let was = summary(baseline, &baseline.actual, objectives);
+    let customers = was.served + was.left + was.refused;
+    if customers == 0 {
+        return Err(WhatIfError::NoCustomers);
+    }
+    let last = baseline.workload.customers.last();
+    let progress = ProgressTracker::new(last.map_or(0, |last| last.at_ms), on_progress);
+    let original = (&*before, latency);
+    let (again, changed) = thread::scope(|threads| {
+        let again = threads.spawn(|| replay(baseline, original, (objectives, &progress, 0)));
+        let other = workloads.changed.as_ref().unwrap_or(baseline);
+        let changed = replay(other, (&changed, latency), (objectives, &progress, 1));
+        (join_thread(again), changed)
+    });
+    let hours_ms = on_duty_ms(&baseline.workload);
+    Ok(WhatIfReport {
+        customers,
+        agents: hours_ms.iter().filter(|ms| **ms > 0).count(),
+        was,
+        again,
+        changed,
+        without_older: workloads.history_truncated,
+        by_bots: recorder.bot_only_count(),
+        plan_changes: recorder.config_changes(),
+        never_there: workloads.unscheduled_agents,
+    })
+}
+
+/// The workloads for the two replays.
+struct ReplayWorkloads {
+    baseline: Recording,
+    /// A separate workload for the changed routing configuration, if it selects queues differently
+    /// or adds agents.
+    changed: Option<Recording>,
+    history_truncated: bool,
+    unscheduled_agents: Vec<String>,
+}
+
+impl ReplayWorkloads {
+    fn new(recorder: &Recorder, before: &RoutingConfig, changed: &RoutingConfig) -> Self {
+        let needs_rerouting = before.intake != changed.intake
+            || before.channel_accounts != changed.channel_accounts
+            || before.attributes != changed.attributes
+            || before.intents != changed.intents;
+        let baseline = recorder.recording(None, SEED);
+        let recorded_agents: BTreeSet<&AgentId> = baseline
+            .workload
+            .agents
+            .iter()
+            .map(|one| &one.name)
+            .collect();
+        let others = changed.agents.iter().filter(|(name, _)| {
+            let is_known = before.agents.contains_key(*name) || recorded_agents.contains(name);
+            !is_known
+        });
+        let (new_agents, unscheduled_agents): (Vec<_>, Vec<_>) =
+            others.partition(|(_, profile)| profile.shift.is_some());
+        let new_agents: Vec<&AgentId> = new_agents.into_iter().map(|(name, _)| name).collect();
+        let other = (needs_rerouting || !new_agents.is_empty()).then(|| {
+            let mut other = recorder.recording(needs_rerouting.then_some(changed), SEED);
+            add_new_agents(&mut other, changed, &new_agents);
+            other
+        });
+        let rules_with_conditions = changed
+            .intake
+            .iter()
+            .filter_map(|row| row.criteria.as_deref());
+        let mut recent = rules_with_conditions.filter_map(|words| words.recent.as_ref());
+        let unscheduled_agents = unscheduled_agents.iter().map(|(name, _)| name.to_string());
+        Self {
+            changed: other,
+            history_truncated: needs_rerouting
+                && recent.any(|recent| recent.within_ms > HISTORY_WINDOW_MS),
+            unscheduled_agents: unscheduled_agents.collect(),
+            baseline,
+        }
+    }
+}
+
+/// Returns a copy of the routing configuration with idle timers disabled. Not every customer
+/// message is replayed, so customers must not time out as idle or disconnected unless the recording
+/// says so.
+fn replay_config(routing_config: &RoutingConfig) -> RoutingConfig {
+    let mut routing_config = routing_config.clone();
+    for queue in routing_config.queues.values_mut() {
+        (
+            queue.timers.customer_idle_warning_ms,
+            queue.timers.customer_idle_hold_ms,
+        ) = (NEVER_MS, NEVER_MS);
+    }
+    for channel in routing_config.channels.values_mut() {
+        // This timeout applies to customers whose client never connected, which is true of all
+        // simulated customers.
+        channel.abandon_timeout_outage_ms = NEVER_MS;
+    }
+    routing_config
+}
+
+fn replay(
+    recording: &Recording,
+    (routing_config, latency): (&RoutingConfig, CellLatency),
+    (objectives, progress, run_index): (ServiceObjectives<'_>, &ProgressTracker<'_>, usize),
+) -> RunSummary {
+    let rules = SimulationConfig {
+        routing_config: Arc::new(replay_config(routing_config)),
+        cells: recording.cells,
+        latency: Some(latency),
+        seed: SEED,
+        start_wall_ms: recording.start_wall_ms,
+    };
+    let replay = simulate_observed(&recording.workload, &rules, &mut |_, entry, _| {
+        progress.reached(run_index, entry.at.0);
+    });
+    summary(recording, &replay, objectives)
+}
+
+/// Selects the service level objectives. All three result sets use the same ones, so that they are
+/// comparable.
+#[derive(Clone, Copy)]
+struct ServiceObjectives<'p> {
+    /// The changed routing configuration, whose objectives take precedence.
+    changed: &'p RoutingConfig,
+    /// The original routing configuration, used for anything that the changed one lacks.
+    before: &'p RoutingConfig,
+}
+
+impl<'p> ServiceObjectives<'p> {
+    fn configs(self) -> impl Iterator<Item = &'p RoutingConfig> {
+        [self.changed, self.before].into_iter()
+    }
+
+    fn objective(self, queue: &QueueId) -> Option<&'p ServiceLevel> {
+        let mut rules = self
+            .configs()
+            .filter_map(|routing_config| routing_config.queues.get(queue));
+        rules.next().map(|rules| &rules.service_level)
+    }
+
+    /// Returns the short-abandon threshold of a channel account, in milliseconds.
+    fn short_abandon_ms(self, account: &AccountId) -> u64 {
+        let mut channels = self.configs().filter_map(|routing_config| {
+            let account = routing_config.channel_accounts.get(account)?;
+            routing_config.channels.get(&account.channel)
+        });
+        channels
+            .next()
+            .map_or(0, |channel| channel.short_abandon_ms)
+    }
+}
+
+/// Running totals for one queue.
+#[derive(Default)]
+struct QueueTotals {
+    totals: Totals,
+    waited_ms: u64,
+    /// For each customer in arrival order, when the wait ended and when an agent accepted, if one
+    /// did.
+    wait_ends: Vec<(u64, Option<u64>)>,
+}
+
+impl QueueTotals {
+    fn add(&mut self, at_ms: u64, outcome: &CustomerOutcome, (within, short): (bool, bool)) {
+        let excess_ms = at_ms + outcome.waited_ms;
+        let admitted_ms = outcome.agent.map(|_| excess_ms);
+        self.wait_ends.push((excess_ms, admitted_ms));
+        self.waited_ms += outcome.waited_ms;
+        let totals = &mut self.totals;
+        if outcome.agent.is_some() {
+            totals.answered += 1;
+            totals.answered_in += u64::from(within);
+        } else {
+            totals.abandoned += 1;
+            totals.abandoned_in += u64::from(within);
+            totals.abandoned_short += u64::from(short);
+        }
+    }
+
+    fn results(&self, objective: Option<&ServiceLevel>) -> QueueResults {
+        let came = self.totals.answered + self.totals.abandoned;
+        QueueResults {
+            came,
+            served: self.totals.answered,
+            left: self.totals.abandoned,
+            service_level: objective
+                .and_then(|level| service_level_bp(&self.totals, level.definition)),
+            within_ms: objective.map_or(0, |level| level.threshold_ms),
+            definition: objective.map_or(0, |level| level.definition.number()),
+            mean_wait_ms: self.waited_ms.checked_div(came).unwrap_or(0),
+        }
+    }
+}
+
+/// Computes the results for customers who arrived in the measured period.
+fn summary(
+    recording: &Recording,
+    replay: &RunResult,
+    objectives: ServiceObjectives<'_>,
+) -> RunSummary {
+    let workload = &recording.workload;
+    let mut summary = RunSummary {
+        fairness: fairness(&on_duty_ms(workload), replay),
+        ..RunSummary::default()
+    };
+    let mut queues: BTreeMap<&QueueId, QueueTotals> = BTreeMap::new();
+    let mut waits = Vec::new();
+    let all = workload
+        .customers
+        .iter()
+        .zip(&replay.outcomes)
+        .zip(&replay.queues);
+    for ((customer, outcome), queue) in
+        all.filter(|((one, _), _)| recording.measured_period.contains(&one.at_ms))
+    {
+        let Some(queue) = queue else {
+            summary.refused += 1;
+            continue;
+        };
+        let contact = &workload.contacts[customer.contact];
+        let objective = objectives.objective(queue);
+        let within = objective.is_some_and(|level| outcome.waited_ms <= level.threshold_ms);
+        let short = outcome.waited_ms < objectives.short_abandon_ms(&contact.account);
+        let sums = queues.entry(queue).or_default();
+        sums.add(customer.at_ms, outcome, (within, short));
+        waits.push(outcome.waited_ms);
+        match outcome.agent {
+            Some(agent) => {
+                summary.served += 1;
+                summary.elsewhere += u64::from(workload.agents[agent].cell != contact.cell);
+            }
+            None => summary.left += 1,
+        }
+    }
+    summary.overtaken = queues
+        .values()
+        .map(|sums| count_overtaken(&sums.wait_ends))
+        .sum();
+    let waited_ms: u64 = waits.iter().sum();
+    summary.mean_wait_ms = waited_ms.checked_div(waits.len() as u64).unwrap_or(0);
+    summary.p80_wait_ms = p80_ms(waits);
+    let rows = queues.into_iter();
+    let rows =
+        rows.map(|(queue, sums)| (queue.to_string(), sums.results(objectives.objective(queue))));
+    summary.queues = rows.collect();
+    summary
+}
+
+/// Returns the 80th percentile of the waits, or 0 if there are none.
+fn p80_ms(mut waits: Vec<u64>) -> u64 {
+    waits.sort_unstable();
+    let count = (waits.len() * 4).div_ceil(5);
+    let last = count.checked_sub(1).and_then(|last| waits.get(last));
+    last.copied().unwrap_or(0)
+}
+
+/// Counts the customers who were still waiting when a later arrival was answered. The input is in
+/// arrival order, with each customer's end of wait and accept time.
+fn count_overtaken(wait_ends: &[(u64, Option<u64>)]) -> u64 {
+    let mut earliest_ms = u64::MAX;
+    let mut count = 0;
+    for (excess_ms, admitted_ms) in wait_ends.iter().rev() {
+        count += u64::from(earliest_ms < *excess_ms);
+        earliest_ms = earliest_ms.min(admitted_ms.unwrap_or(u64::MAX));
+    }
+    count
+}
+
+#[cfg(test)]
+mod analysis_test;

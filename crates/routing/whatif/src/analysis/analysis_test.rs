@@ -1,0 +1,666 @@
+//! Tests for what-if analysis. The recordings come from the simulator, so every log entry is known.
+
+use std::ops::Range;
+use std::sync::{Mutex, OnceLock};
+
+use acd::command::{AgentAssignment, Entry, RoutingHookResult};
+use types::ids::AttributeId;
+use types::routing_config::{
+    AttributeConfig, CustomerAttribute, HoursConfig, IntakeCriteria, IntakeRule, Level,
+    OverflowStep, OverflowTrigger, Pool, Priority, QueueTimers, Requirement, RoutingConfig,
+};
+
+use super::*;
+use crate::arrival_profile::ArrivalProfile;
+use crate::erlang::QueueModel;
+use crate::scenario::{Scenario, SimulationSetup, name};
+use crate::simulator::simulate_observed;
+use crate::workload::{
+    ConversationScript, DutyChange, DutyStatus, OfferResponseKind, QueuePauseChange, Reassignment,
+    ScriptedAction, ScriptedActionKind, ScriptedOfferResponse,
+};
+
+mod last_agent_test;
+mod nodes_test;
+
+const LATENCY: CellLatency = CellLatency {
+    round_trip_ms: 100,
+    commit_ms: 100,
+};
+const HOUR_MS: u64 = 3_600_000;
+
+/// Returns one day at four sites, recorded from the second hour on. All tests share this recording.
+fn shared_recording() -> &'static (SimulationSetup, Recorder) {
+    static RECORDED: OnceLock<(SimulationSetup, Recorder)> = OnceLock::new();
+    RECORDED.get_or_init(record)
+}
+
+fn record() -> (SimulationSetup, Recorder) {
+    let scenario = Scenario {
+        agents: 16,
+        days: 1,
+        seed: 3,
+        local_wait_ms: 0,
+    };
+    let setup = scenario.generate(&ArrivalProfile::built_in());
+    let recorder = record_workload(&setup, 4);
+    (setup, recorder)
+}
+
+/// Simulates a workload and records its log entries.
+fn record_workload(setup: &SimulationSetup, cells: usize) -> Recorder {
+    record_period(HOUR_MS..48 * HOUR_MS, setup, cells)
+}
+
+fn record_period(period: Range<u64>, setup: &SimulationSetup, cells: usize) -> Recorder {
+    let mut recorder = Recorder::new(period);
+    simulate_observed(
+        &setup.workload,
+        &config(setup, cells),
+        &mut |cell, entry, applied| {
+            recorder.observe(cell, entry, applied);
+        },
+    );
+    recorder
+}
+
+fn config(setup: &SimulationSetup, cells: usize) -> SimulationConfig {
+    SimulationConfig {
+        routing_config: setup.routing_config.clone(),
+        cells,
+        latency: Some(LATENCY),
+        seed: SEED,
+        start_wall_ms: 0,
+    }
+}
+
+/// Returns an overloaded site with two agents who each handle one conversation at a time.
+fn overloaded_queue(
+    change: impl FnOnce(&mut SimulationSetup, &mut RoutingConfig),
+) -> SimulationSetup {
+    let line = QueueModel {
+        arrivals_per_hour: 50.0,
+        handle_s: 180.0,
+        agents: 2,
+    };
+    let mut setup = line.generate(400, Some(600.0), 5);
+    let mut plan = (*setup.routing_config).clone();
+    change(&mut setup, &mut plan);
+    setup.routing_config = Arc::new(plan);
+    setup
+}
+
+/// Gives every third customer a modified copy of the first contact profile.
+fn vary_every_third_contact(
+    setup: &mut SimulationSetup,
+    change: impl FnOnce(&mut crate::workload::ContactProfile),
+) {
+    let mut other = setup.workload.contacts[0].clone();
+    change(&mut other);
+    setup.workload.contacts.push(other);
+    let customers = setup.workload.customers.iter_mut();
+    customers.step_by(3).for_each(|one| one.contact = 1);
+}
+
+/// Returns a copy of the routing configuration in which half of the agents speak only one language.
+fn with_fewer_languages(plan: &RoutingConfig) -> RoutingConfig {
+    let mut plan = plan.clone();
+    for agent in plan.agents.values_mut().step_by(2) {
+        let best = agent.languages.values().copied().max().unwrap_or(Level(5));
+        let mut kept = false;
+        agent.languages.retain(|_, level| {
+            let keep = *level == best && !kept;
+            kept |= keep;
+            keep
+        });
+    }
+    plan
+}
+
+#[test]
+fn unchanged_config_reproduces_actual_outcomes() {
+    let (setup, recorder) = shared_recording();
+    let report = analyze(recorder, (*setup.routing_config).clone(), LATENCY).unwrap();
+    assert!(report.customers > 500, "{}", report.customers);
+    assert!(
+        report.was.left > 0 && report.was.elsewhere > 0,
+        "{:?}",
+        report.was
+    );
+    assert_eq!(report.again, report.was);
+    assert_eq!(report.changed, report.was);
+    let decisions = recorder.decisions();
+    assert!(decisions.choices > 0);
+    assert_eq!(
+        decisions.choices_otherwise, 0,
+        "each request logs the inputs of its decision"
+    );
+}
+
+#[test]
+fn analysis_reports_progress() {
+    let setup = overloaded_queue(|_, _| {});
+    let percents = Mutex::new(Vec::new());
+    let on_progress = |done: u64| percents.lock().unwrap().push(done);
+    let report = analyze_with_progress(
+        &record_workload(&setup, 1),
+        (*setup.routing_config).clone(),
+        (LATENCY, &on_progress),
+    );
+    report.unwrap();
+    let reported = percents.into_inner().unwrap();
+    assert!(reported.len() > 50, "{reported:?}");
+    assert_eq!(reported.iter().max(), Some(&100));
+}
+
+#[test]
+fn priority_from_intake_rule_or_hook_is_reproduced() {
+    let by_service = overloaded_queue(|setup, _| {
+        vary_every_third_contact(setup, |contact| {
+            contact.hook_decision = Some(RoutingHookResult {
+                queue: None,
+                priority: Some(Priority::Emergency),
+                boost_ms: 0,
+            });
+        });
+    });
+    let by_rule = overloaded_queue(|setup, plan| {
+        let queue = setup.workload.contacts[0].queue.clone().unwrap();
+        let config = plan.queues.get_mut(&queue).unwrap();
+        config.boost_max_ms = 300_000;
+        plan.intake.push(IntakeRule {
+            language: None,
+            channel: None,
+            criteria: None,
+            topic: Some("gold".to_owned()),
+            queue,
+            boost_ms: 300_000,
+            priority: None,
+        });
+        vary_every_third_contact(setup, |contact| {
+            contact.queue = None;
+            contact.topics = vec!["gold".to_owned()];
+        });
+    });
+    for setup in [by_service, by_rule] {
+        let report = analyze(
+            &record_workload(&setup, 1),
+            (*setup.routing_config).clone(),
+            LATENCY,
+        )
+        .unwrap();
+        assert!(report.was.overtaken > 20, "{:?}", report.was);
+        assert_eq!(report.again, report.was);
+    }
+}
+
+#[test]
+fn new_priority_rule_uses_recorded_customer_attributes() {
+    let level = || AttributeId::new("level").unwrap();
+    let gold = || vec!["gold".to_owned()];
+    let line = overloaded_queue(|setup, plan| {
+        plan.attributes
+            .insert(level(), AttributeConfig::Listed(gold()));
+        let queue = setup.workload.contacts[0].queue.clone().unwrap();
+        plan.queues.get_mut(&queue).unwrap().boost_max_ms = 300_000;
+        vary_every_third_contact(setup, |contact| {
+            contact.queue = None;
+            contact.attributes = vec![CustomerAttribute {
+                name: level(),
+                value: "gold".into(),
+            }];
+        });
+    });
+    let mut changed = (*line.routing_config).clone();
+    let words = IntakeCriteria {
+        attributes: [("level".to_owned(), gold())].into(),
+        ..IntakeCriteria::default()
+    };
+    changed.intake.push(IntakeRule {
+        criteria: Some(Box::new(words)),
+        boost_ms: 300_000,
+        ..IntakeRule::catch_all(line.workload.contacts[0].queue.clone().unwrap())
+    });
+    let report = analyze(&record_workload(&line, 1), changed, LATENCY).unwrap();
+    assert!(
+        report.changed.overtaken > report.was.overtaken + 20,
+        "{report:?}"
+    );
+}
+
+#[test]
+fn new_agent_works_shift_or_is_reported_as_unscheduled() {
+    let setup = overloaded_queue(|_, _| {});
+    // Move the recording three days later. No shift starts before 1970, so one already running at
+    // the epoch would be missed.
+    let mut recorder = Recorder::new(73 * HOUR_MS..120 * HOUR_MS);
+    simulate_observed(
+        &setup.workload,
+        &config(&setup, 1),
+        &mut |cell, entry, applied| {
+            let later = Entry {
+                wall_ms: entry.wall_ms + 72 * HOUR_MS,
+                ..entry.clone()
+            };
+            recorder.observe(cell, &later, applied);
+        },
+    );
+    let with = |shift| {
+        let mut changed = (*setup.routing_config).clone();
+        let always = HoursConfig {
+            time_zone: "Europe/Berlin".to_owned(),
+            open: vec!["daily 00:00-24:00".to_owned()],
+        };
+        changed.hours.insert(name("always"), always);
+        let mut ana = changed.agents.values().next().unwrap().clone();
+        ana.shift = shift;
+        changed.agents.insert(name("ana"), ana);
+        analyze(&recorder, changed, LATENCY).unwrap()
+    };
+    let without = with(None);
+    assert_eq!(without.never_there, ["ana"]);
+    assert_eq!(
+        without.changed, without.again,
+        "an agent without a shift handles nothing"
+    );
+    let hired = with(Some(name("always")));
+    assert!(hired.never_there.is_empty());
+    assert_eq!(hired.again, without.again);
+    assert!(hired.changed.left < hired.again.left, "{hired:?}");
+}
+
+#[test]
+fn agent_logout_is_reproduced() {
+    let late = overloaded_queue(|setup, plan| {
+        let queue = setup.workload.contacts[0].queue.clone().unwrap();
+        let config = plan.queues.get_mut(&queue).unwrap();
+        // The second agent takes customers after a long wait, or immediately if the first agent is
+        // logged out.
+        config.requires.push(Requirement::Tier(1));
+        config.overflow = vec![OverflowStep {
+            after_ms: HOUR_MS,
+            trigger: OverflowTrigger::default(),
+            requires: vec![Requirement::Tier(2)],
+        }];
+        plan.agents.values_mut().nth(1).unwrap().tier = 2;
+        setup.workload.duty_changes.push(DutyChange {
+            at_ms: 3 * HOUR_MS,
+            agent: 0,
+            status: DutyStatus::LogOut,
+        });
+    });
+    let report = analyze(
+        &record_workload(&late, 1),
+        (*late.routing_config).clone(),
+        LATENCY,
+    )
+    .unwrap();
+    assert!(report.was.served > 80, "{:?}", report.was);
+    assert_eq!(report.again, report.was);
+}
+
+#[test]
+fn customer_served_after_period_is_not_abandoned() {
+    let setup = overloaded_queue(|setup, _| {
+        let customers = setup.workload.customers.iter_mut();
+        customers.for_each(|one| one.patience_ms = 48 * HOUR_MS);
+        setup.workload.duty_changes[1].at_ms = 5 * HOUR_MS;
+    });
+    let recorder = record_period(HOUR_MS..3 * HOUR_MS, &setup, 1);
+    let report = analyze(&recorder, (*setup.routing_config).clone(), LATENCY).unwrap();
+    assert_eq!(report.was.left, 0);
+}
+
+#[test]
+fn customers_waiting_at_period_end_compete_with_later_arrivals() {
+    let setup = overloaded_queue(|_, _| {});
+    let recorder = record_period(HOUR_MS..3 * HOUR_MS, &setup, 1);
+    let report = analyze(&recorder, (*setup.routing_config).clone(), LATENCY).unwrap();
+    assert!((50..200).contains(&report.customers), "{report:?}");
+    // Fairness also includes agent load during the warm-up and cool-down.
+    let fairness = report.was.fairness;
+    let again = RunSummary {
+        fairness,
+        ..report.again
+    };
+    assert_eq!(again, report.was);
+}
+
+#[test]
+fn refused_customers_are_counted_and_replayed() {
+    let full = overloaded_queue(|setup, plan| {
+        let queue = setup.workload.contacts[0].queue.clone().unwrap();
+        plan.queues.get_mut(&queue).unwrap().waiting_max = 2;
+    });
+    let mut roomy = (*full.routing_config).clone();
+    for queue in roomy.queues.values_mut() {
+        queue.waiting_max = 1_000;
+    }
+    let report = analyze(&record_workload(&full, 1), roomy, LATENCY).unwrap();
+    assert!(report.was.refused > 20, "{:?}", report.was);
+    assert_eq!(report.again.refused, report.was.refused);
+    assert_eq!(report.changed.refused, 0);
+    let all = report.changed.served + report.changed.left;
+    assert_eq!(all, report.customers);
+}
+
+#[test]
+fn queue_pause_is_reproduced() {
+    let paused = overloaded_queue(|setup, _| {
+        let queue = setup.workload.contacts[0].queue.clone().unwrap();
+        let pause = |(hour, begins)| QueuePauseChange {
+            at_ms: hour * HOUR_MS,
+            cell: 0,
+            queue: queue.clone(),
+            paused: begins,
+        };
+        setup.workload.pauses = [(2, true), (3, false)].map(pause).to_vec();
+    });
+    let report = analyze(
+        &record_workload(&paused, 1),
+        (*paused.routing_config).clone(),
+        LATENCY,
+    )
+    .unwrap();
+    assert!(report.was.refused > 20, "{:?}", report.was);
+    assert_eq!(report.again, report.was);
+}
+
+#[test]
+fn agent_reassignment_is_reproduced() {
+    let helped = overloaded_queue(|setup, plan| {
+        let queue = setup.workload.contacts[0].queue.clone().unwrap();
+        let config = plan.queues.get_mut(&queue).unwrap();
+        config
+            .requires
+            .push(Requirement::Pools([Pool::Frontline].into()));
+        // The second agent works in the back office and helps out for two hours.
+        plan.agents.values_mut().nth(1).unwrap().pool = Pool::BackOffice;
+        let put = |(hour, pool)| Reassignment {
+            at_ms: hour * HOUR_MS,
+            agent: 1,
+            assignment: AgentAssignment {
+                pool,
+                ..AgentAssignment::default()
+            },
+        };
+        setup.workload.reassignments = [(2, Some(Pool::Frontline)), (4, None)].map(put).to_vec();
+    });
+    let report = analyze(
+        &record_workload(&helped, 1),
+        (*helped.routing_config).clone(),
+        LATENCY,
+    )
+    .unwrap();
+    assert!(
+        report.was.fairness > 0.55,
+        "one agent alone would give 0.5: {report:?}"
+    );
+    assert_eq!(report.again, report.was);
+}
+
+/// Builds the actions of one segment from delays in seconds since its start.
+fn actions<const N: usize>(steps: [(u64, ScriptedActionKind); N]) -> Vec<ScriptedAction> {
+    let actions = steps.map(|(after_s, kind)| ScriptedAction {
+        after_ms: after_s * 1_000,
+        kind,
+    });
+    actions.to_vec()
+}
+
+/// Returns a script in which the first agent performs these actions.
+fn first_agent_script(steps: Vec<ScriptedAction>) -> ConversationScript {
+    ConversationScript {
+        segments: vec![Vec::new(), steps],
+        ..ConversationScript::default()
+    }
+}
+
+/// Returns a script in which the first offer gets the given response.
+fn offer_response_script(response: OfferResponseKind) -> ConversationScript {
+    let after_ms = 5_000;
+    ConversationScript {
+        offer_responses: vec![ScriptedOfferResponse { after_ms, response }],
+        ..ConversationScript::default()
+    }
+}
+
+#[test]
+fn declines_missed_offers_holds_and_transfers_are_reproduced() {
+    let second = || name::<QueueId>("second");
+    let agent = || name("agent-001");
+    let scripts = [
+        offer_response_script(OfferResponseKind::Decline),
+        offer_response_script(OfferResponseKind::NoAnswer),
+        first_agent_script(actions([
+            (0, ScriptedActionKind::AgentReply),
+            (20, ScriptedActionKind::Hold),
+            (80, ScriptedActionKind::CustomerMessage),
+            (150, ScriptedActionKind::AgentClose),
+        ])),
+        first_agent_script(actions([(
+            30,
+            ScriptedActionKind::TransferToQueue(second()),
+        )])),
+        first_agent_script(actions([(
+            30,
+            ScriptedActionKind::TransferToAgent {
+                agent: agent(),
+                wait: true,
+            },
+        )])),
+        first_agent_script(actions([(30, ScriptedActionKind::Requeue)])),
+        ConversationScript::default(),
+    ];
+    for (nth, script) in scripts.iter().enumerate() {
+        let setup = overloaded_queue(|setup, plan| {
+            let first = setup.workload.contacts[0].queue.clone().unwrap();
+            let config = plan.queues[&first].clone();
+            plan.queues.insert(second(), config);
+            let customers = 0..setup.workload.customers.len();
+            let every_third = customers.map(|at| match at % 3 {
+                0 => script.clone(),
+                _ => ConversationScript::default(),
+            });
+            setup.workload.scripts = every_third.collect();
+        });
+        let report = analyze(
+            &record_workload(&setup, 1),
+            (*setup.routing_config).clone(),
+            LATENCY,
+        )
+        .unwrap();
+        assert!(report.was.served > 100, "script {nth}: {:?}", report.was);
+        assert_eq!(report.again, report.was, "script {nth}");
+    }
+}
+
+#[test]
+fn immediate_not_ready_returns_offers_in_replay() {
+    let setup = overloaded_queue(|setup, _| {
+        let customers = setup.workload.customers.iter_mut();
+        customers.for_each(|one| one.accept_ms = 15_000);
+        let minutes = (60..480).step_by(5).zip([0, 1].into_iter().cycle());
+        let pauses = minutes.flat_map(|(minute, agent)| {
+            [
+                (minute, DutyStatus::NotReadyNow),
+                (minute + 1, DutyStatus::Ready),
+            ]
+            .map(|(minute, status)| DutyChange {
+                at_ms: minute * 60_000,
+                agent,
+                status,
+            })
+        });
+        setup.workload.duty_changes.extend(pauses);
+    });
+    let report = analyze(
+        &record_workload(&setup, 1),
+        (*setup.routing_config).clone(),
+        LATENCY,
+    )
+    .unwrap();
+    assert!(report.was.served > 100, "{:?}", report.was);
+    assert_eq!(report.again, report.was);
+}
+
+#[test]
+fn agent_return_after_missed_offers_is_reproduced() {
+    let setup = overloaded_queue(|setup, _| {
+        let scripts = setup.workload.customers.iter().map(|one| {
+            // No agent answers offers for twenty minutes.
+            let is_missed = (60..80).contains(&(one.at_ms / 60_000));
+            let answers = usize::from(is_missed) * 20;
+            let missed = ScriptedOfferResponse {
+                after_ms: 0,
+                response: OfferResponseKind::NoAnswer,
+            };
+            ConversationScript {
+                offer_responses: vec![missed; answers],
+                ..ConversationScript::default()
+            }
+        });
+        setup.workload.scripts = scripts.collect();
+        let back = [0, 1].map(|agent| DutyChange {
+            at_ms: 3 * HOUR_MS,
+            agent,
+            status: DutyStatus::Ready,
+        });
+        setup.workload.duty_changes.extend(back);
+    });
+    let report = analyze(
+        &record_workload(&setup, 1),
+        (*setup.routing_config).clone(),
+        LATENCY,
+    )
+    .unwrap();
+    assert!(report.was.served > 100, "{:?}", report.was);
+    assert_eq!(report.again, report.was);
+}
+
+#[test]
+fn default_timers_reclaim_same_conversations_in_replay() {
+    let setup = overloaded_queue(|setup, plan| {
+        for queue in plan.queues.values_mut() {
+            queue.timers = QueueTimers::default();
+        }
+        for channel in plan.channels.values_mut() {
+            channel.abandon_timeout_ms = 120_000;
+        }
+        let customers = 0..setup.workload.customers.len();
+        let scripts = customers.map(|at| ConversationScript {
+            // For every fifth customer, the first agent never replies.
+            segments: match at % 5 {
+                0 => vec![Vec::new(), actions([(900, ScriptedActionKind::AgentClose)])],
+                _ => Vec::new(),
+            },
+            abandons_silently: true,
+            ..ConversationScript::default()
+        });
+        setup.workload.scripts = scripts.collect();
+    });
+    let report = analyze(
+        &record_workload(&setup, 1),
+        (*setup.routing_config).clone(),
+        LATENCY,
+    )
+    .unwrap();
+    assert!(report.was.left > 20, "{:?}", report.was);
+    assert_eq!(report.again, report.was);
+}
+
+#[test]
+fn fewer_eligible_agents_gives_worse_results() {
+    let (setup, recorder) = shared_recording();
+    let report = analyze(
+        recorder,
+        with_fewer_languages(&setup.routing_config),
+        LATENCY,
+    )
+    .unwrap();
+    let (was, changed) = (&report.was, &report.changed);
+    assert!(
+        changed.left > was.left && changed.mean_wait_ms > was.mean_wait_ms,
+        "{report:?}"
+    );
+    assert_eq!(changed.served + changed.left, was.served + was.left);
+}
+
+#[test]
+fn refused_customers_are_neither_served_nor_abandoned() {
+    let (setup, recorder) = shared_recording();
+    let mut closed = (*setup.routing_config).clone();
+    let day = HoursConfig {
+        time_zone: "Europe/Berlin".to_owned(),
+        open: vec!["daily 08:00-16:00".to_owned()],
+    };
+    closed.hours.insert("day".parse().unwrap(), day);
+    let mut queues = closed.queues.values_mut();
+    queues.next().unwrap().paused = true;
+    queues.next().unwrap().hours = Some("day".parse().unwrap());
+    let report = analyze(recorder, closed, LATENCY).unwrap();
+    let (was, changed) = (&report.was.queues, &report.changed);
+    let mut arrivals = was.keys().map(|queue| {
+        changed
+            .queues
+            .get(queue)
+            .map_or(0, |reported| reported.came)
+    });
+    assert_eq!(arrivals.next(), Some(0), "paused");
+    let by_day = arrivals.next().unwrap();
+    let all_day = was.values().nth(1).unwrap().came;
+    assert!(0 < by_day && by_day < all_day, "{by_day} of {all_day}");
+    let all = changed.refused + changed.served + changed.left;
+    assert_eq!(all, report.customers);
+}
+
+#[test]
+fn changed_objective_applies_to_all_runs() {
+    let setup = overloaded_queue(|_, _| {});
+    let mut changed = (*setup.routing_config).clone();
+    for queue in changed.queues.values_mut() {
+        queue.service_level.threshold_ms = 600_000;
+    }
+    let report = analyze(&record_workload(&setup, 1), changed, LATENCY).unwrap();
+    assert_eq!(report.changed, report.was);
+    let mut queues = report.was.queues.values();
+    assert_eq!(queues.next().unwrap().within_ms, 600_000);
+}
+
+#[test]
+fn p80_of_five_waits_is_fourth() {
+    assert_eq!(p80_ms(vec![50, 10, 40, 20, 30]), 40);
+    assert_eq!([vec![7], vec![]].map(p80_ms), [7, 0]);
+}
+
+#[test]
+fn period_without_customers_is_an_error() {
+    let recorder = Recorder::new(0..1);
+    let plan = routing_config(codec::routing_toml::SAMPLE).unwrap();
+    assert_eq!(
+        analyze(&recorder, plan, LATENCY),
+        Err(WhatIfError::NoCustomers)
+    );
+}
+
+#[test]
+fn counts_customers_overtaken_by_later_arrivals() {
+    let served = |ms| (ms, Some(ms));
+    let left = |ms| (ms, None);
+    assert_eq!(count_overtaken(&[served(10), served(20), served(30)]), 0);
+    assert_eq!(
+        count_overtaken(&[served(25), served(20), left(15), served(30)]),
+        1
+    );
+    assert_eq!(count_overtaken(&[left(50), served(60)]), 0);
+    assert_eq!(count_overtaken(&[left(50), left(55), served(40)]), 2);
+}
+
+#[test]
+fn invalid_business_hours_are_rejected() {
+    let text = codec::routing_toml::SAMPLE.replacen("daily 00:00", "dayly 00:00", 1);
+    let Err(WhatIfError::InvalidConfig { errors }) = routing_config(&text) else {
+        panic!("the invalid configuration was accepted");
+    };
+    assert!(errors[0].contains("hours.germany.open"), "{errors:?}");
+}

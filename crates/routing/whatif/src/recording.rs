@@ -1,0 +1,373 @@
+//! Reconstructs a workload from journals: customer arrivals, agent availability and the actual
+//! outcomes.
+//!
+//! Everything is derived from the results of log entries, and the only message text kept is each
+//! customer's first. Memory use is bounded by the customers in the requested period. The result
+//! does not depend on the order in which cells are read or on which node supplied them.
+//!
+//! The caller reads the journals. `simulator` replays the workload, and `analysis` compares the
+//! results.
+
+mod cell_history;
+mod customer_history;
+mod merge;
+mod sampler;
+mod timeline;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use acd::command::{Entry, RoutingHookResult};
+use acd::{Applied, Cell};
+use router::intake_rules;
+use serde::Serialize;
+use topology::ControlStateMachine;
+use types::ids::{AgentId, CellId};
+use types::routing_config::RoutingConfig;
+
+use crate::metrics::{CustomerOutcome, RunResult};
+use crate::workload::{
+    ContactProfile, DutyChange, QueuePauseChange, Reassignment, SimulatedAgent, Workload,
+};
+pub(crate) use cell_history::HISTORY_WINDOW_MS;
+use cell_history::{CellHistory, ContactRecord, RecordedAgent, RoutingInputs};
+pub use merge::{CoverageError, assign_cells_to_directories};
+use sampler::BehaviorSampler;
+
+/// How much time before the requested period is also replayed, in milliseconds, so that the period
+/// does not start with empty queues.
+pub const WARM_UP_MS: u64 = 3_600_000;
+/// How much time after the requested period is also replayed, in milliseconds, so that customers
+/// who are still waiting compete with later arrivals.
+const COOL_DOWN_MS: u64 = 3_600_000;
+
+/// Counts of the routing decisions that were recomputed while reading the journal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ReplayedDecisions {
+    /// The number of offers, each reproduced exactly.
+    pub offers: u64,
+    /// The number of remote cell selections, each recomputed from the inputs logged with its remote
+    /// agent request.
+    pub choices: u64,
+    /// The number of those selections that now choose a different cell.
+    pub choices_otherwise: u64,
+}
+
+/// Builds a recording from the log entries of all cells.
+#[derive(Debug)]
+pub struct Recorder {
+    /// The period to analyze, by arrival time in Unix milliseconds.
+    requested: Range<u64>,
+    /// The period to record, which adds the warm-up and cool-down.
+    recorded_period: Range<u64>,
+    cells: BTreeMap<CellId, CellHistory>,
+    /// The cells whose logs were read, including those without entries.
+    read_cells: BTreeSet<CellId>,
+    /// The control group's state, as known to one of the nodes that were read.
+    control: Option<ControlStateMachine>,
+}
+
+impl Recorder {
+    /// Creates a recorder for customers who arrive during the given period, in Unix milliseconds.
+    pub fn new(requested: Range<u64>) -> Self {
+        Self {
+            recorded_period: requested.start.saturating_sub(WARM_UP_MS)
+                ..requested.end.saturating_add(COOL_DOWN_MS),
+            requested,
+            cells: BTreeMap::new(),
+            read_cells: BTreeSet::new(),
+            control: None,
+        }
+    }
+
+    /// Returns the most recent routing configuration that was active.
+    pub fn routing_config(&self) -> Option<&Arc<RoutingConfig>> {
+        let plans = self
+            .cells
+            .values()
+            .filter_map(|history| history.routing_config.as_ref());
+        let newest = plans.max_by_key(|(version, _)| *version);
+        newest.map(|(_, plan)| plan)
+    }
+
+    /// Returns how many times the routing configuration changed during the covered period.
+    pub fn config_changes(&self) -> usize {
+        let all = || {
+            self.cells
+                .values()
+                .flat_map(|history| &history.config_versions)
+        };
+        let start_ms = self.covered_period().start;
+        let before = all().filter(|(at_ms, _)| *at_ms <= start_ms);
+        let before = before.map(|(_, version)| *version).max();
+        // A cluster bootstrapped during the period starts with its first version.
+        let first = before.or_else(|| all().map(|(_, version)| *version).min());
+        let later = all().map(|(_, version)| Some(*version));
+        let later: BTreeSet<_> = later.filter(|version| *version > first).collect();
+        later.len()
+    }
+
+    /// Returns the number of conversations in the covered period that a bot handled without an
+    /// agent.
+    pub fn bot_only_count(&self) -> u64 {
+        let covered_period = self.covered_period();
+        let ended = self
+            .cells
+            .values()
+            .flat_map(|history| &history.bot_only_ends);
+        ended
+            .filter(|at_ms| covered_period.contains(*at_ms))
+            .count() as u64
+    }
+
+    /// Returns the counts of recomputed routing decisions, summed over all cells.
+    pub fn decisions(&self) -> ReplayedDecisions {
+        let all = self.cells.values().map(|history| history.decisions);
+        all.fold(ReplayedDecisions::default(), |sum, one| ReplayedDecisions {
+            offers: sum.offers + one.offers,
+            choices: sum.choices + one.choices,
+            choices_otherwise: sum.choices_otherwise + one.choices_otherwise,
+        })
+    }
+
+    /// Returns the part of the requested period that the logs of all cells cover, in Unix
+    /// milliseconds. Only customers who arrive in it count toward the results.
+    pub fn covered_period(&self) -> Range<u64> {
+        let begins = self.cells.values().map(|history| history.start_ms);
+        let start_ms = begins.fold(self.requested.start, u64::max);
+        let cells = self.cells.iter();
+        let ends = cells.map(|(id, history)| self.complete_until_ms(*id, history));
+        let end_ms = ends.fold(self.requested.end, u64::min);
+        start_ms..end_ms.max(start_ms)
+    }
+
+    /// Records one applied entry and the resulting cell state. The entries of each cell must be
+    /// passed in log order.
+    pub fn observe(&mut self, cell: &Cell, entry: &Entry, applied: &Applied) {
+        let state = cell.state();
+        let history = self.cells.entry(state.meta().cell);
+        let history = history
+            .or_insert_with(|| CellHistory::new(self.recorded_period.clone(), &self.requested));
+        history.observe(state, entry, applied);
+    }
+
+    /// Returns the workload from the start of the warm-up, with the actual outcomes.
+    ///
+    /// If `reroute_with` is set, its intake rules select the queue for customers who did not
+    /// request one. The same seed gives each customer the same patience.
+    pub fn recording(&self, reroute_with: Option<&RoutingConfig>, seed: u64) -> Recording {
+        let cells: BTreeMap<CellId, usize> = self.cells.keys().copied().zip(0..).collect();
+        let mut workload = Workload::default();
+        let mut agents = BTreeMap::new();
+        for (at, (name, (cell, agent_state))) in self.agent_homes().into_iter().enumerate() {
+            agents.insert(name, at);
+            workload.agents.push(SimulatedAgent {
+                name: name.clone(),
+                cell: cells[&cell],
+                site: agent_state.site.clone(),
+            });
+        }
+        workload.duty_changes = self.duty_changes(&agents);
+        workload.pauses = self.pauses(&cells);
+        workload.reassignments = self.reassignments(&agents);
+        let mut actual = RunResult {
+            busy_ms: vec![0; workload.agents.len()],
+            ..RunResult::default()
+        };
+        let mut contacts = BTreeMap::new();
+        let history = self.cells.values();
+        let mut records: Vec<&ContactRecord> = history
+            .flat_map(|history| history.contacts.values())
+            .collect();
+        // Skip customers who are still waiting, since they have no outcome yet.
+        records.retain(|record| record.arrived_ms.is_some() && record.waited_ms.is_some());
+        let sampler = BehaviorSampler::fit(&records, seed);
+        let history = self.cells.values();
+        records.extend(history.flat_map(|history| history.refused.values()));
+        records.sort_by_key(|record| record.arrived_ms);
+        let read_cells = reroute_with.map(intake_matcher);
+        for record in records {
+            let profile_key = (
+                &record.inputs,
+                read_cells.as_ref().map(|read_cells| read_cells(record)),
+            );
+            let contact = *contacts
+                .entry(profile_key)
+                .or_insert_with_key(|profile_key| {
+                    workload.contacts.push(contact(profile_key.clone(), &cells));
+                    workload.contacts.len() - 1
+                });
+            let arrived_ms = record.arrived_ms.unwrap_or(0);
+            let arrival = (arrived_ms - self.recorded_period.start, contact);
+            let (customer, script) = sampler.customer(record, arrival);
+            let agent = record
+                .agent
+                .as_ref()
+                .and_then(|name| agents.get(name))
+                .copied();
+            for (name, busy_ms) in record.timeline.busy_ms() {
+                if let Some(agent) = agents.get(name) {
+                    actual.busy_ms[*agent] += busy_ms;
+                }
+            }
+            actual.outcomes.push(CustomerOutcome {
+                waited_ms: record.waited_ms.unwrap_or(0),
+                agent,
+            });
+            let was_admitted = record.waited_ms.is_some();
+            let queue = was_admitted.then(|| record.inputs.queue.clone());
+            actual.queues.push(queue);
+            workload.customers.push(customer);
+            workload.scripts.push(script);
+        }
+        let covered_period = self.covered_period();
+        Recording {
+            workload,
+            actual,
+            cells: cells.len(),
+            start_wall_ms: self.recorded_period.start,
+            measured_period: covered_period.start - self.recorded_period.start
+                ..covered_period.end - self.recorded_period.start,
+        }
+    }
+
+    /// Returns the supervisors' queue pauses and resumptions. Those before the warm-up are moved to
+    /// its start.
+    fn pauses(&self, cells: &BTreeMap<CellId, usize>) -> Vec<QueuePauseChange> {
+        let all = self.cells.iter().flat_map(|(cell, history)| {
+            let pauses = history.pauses.iter();
+            pauses.map(|(at_ms, queue, begins)| QueuePauseChange {
+                at_ms: at_ms.saturating_sub(self.recorded_period.start),
+                cell: cells[cell],
+                queue: queue.clone(),
+                paused: *begins,
+            })
+        });
+        all.collect()
+    }
+
+    /// Returns the supervisors' agent reassignments. Those before the warm-up are moved to its
+    /// start.
+    fn reassignments(&self, agents: &BTreeMap<&AgentId, usize>) -> Vec<Reassignment> {
+        let history = self.cells.values();
+        let mut all: Vec<_> = history.flat_map(|history| &history.reassignments).collect();
+        all.sort_by_key(|(at_ms, ..)| *at_ms);
+        let groups = all.into_iter().filter_map(|(at_ms, name, group)| {
+            Some(Reassignment {
+                at_ms: at_ms.saturating_sub(self.recorded_period.start),
+                agent: *agents.get(name)?,
+                assignment: group.clone(),
+            })
+        });
+        groups.collect()
+    }
+
+    /// Returns each agent with their most recent home cell.
+    fn agent_homes(&self) -> BTreeMap<&AgentId, (CellId, &RecordedAgent)> {
+        let mut agent_homes: BTreeMap<&AgentId, (CellId, &RecordedAgent)> = BTreeMap::new();
+        for (cell, history) in &self.cells {
+            for (name, agent_state) in &history.agents {
+                let known = agent_homes.get(name);
+                if known.is_none_or(|(_, other)| other.since_ms < agent_state.since_ms) {
+                    agent_homes.insert(name, (*cell, agent_state));
+                }
+            }
+        }
+        agent_homes
+    }
+
+    /// Returns the agents' duty changes from the start of the warm-up, beginning with each agent's
+    /// status at that time.
+    fn duty_changes(&self, agents: &BTreeMap<&AgentId, usize>) -> Vec<DutyChange> {
+        let mut duties: Vec<DutyChange> = Vec::new();
+        let mut before = BTreeMap::new();
+        let history = self.cells.values();
+        let mut all: Vec<_> = history.flat_map(|history| &history.duty_changes).collect();
+        all.sort_by_key(|(at_ms, ..)| *at_ms);
+        for (at_ms, name, status) in all {
+            let (agent, status) = (agents[name], *status);
+            match at_ms.checked_sub(self.recorded_period.start) {
+                None => drop(before.insert(agent, status)),
+                Some(at_ms) => duties.push(DutyChange {
+                    at_ms,
+                    agent,
+                    status,
+                }),
+            }
+        }
+        let initial = before.into_iter().map(|(agent, status)| DutyChange {
+            at_ms: 0,
+            agent,
+            status,
+        });
+        duties.splice(0..0, initial);
+        duties.sort_by_key(|duty| duty.at_ms);
+        duties
+    }
+}
+
+/// Returns a function that finds the intake rules that match a customer's first message and
+/// history, as a leader would.
+fn intake_matcher(plan: &RoutingConfig) -> impl Fn(&ContactRecord) -> Vec<u32> {
+    let (reader, intents) = (
+        intake_rules::compile(plan).ok().flatten(),
+        intake_rules::train_intents(plan),
+    );
+    move |record| {
+        let first = record.first_message.as_ref();
+        let matching_rules = |reader: &intake_rules::IntakeMatcher| {
+            reader.matching_rows(first, &record.earlier, intents.as_ref())
+        };
+        reader.as_ref().map(matching_rules).unwrap_or_default()
+    }
+}
+
+/// Builds a contact profile from routing inputs. The matching intake rules are given only if the
+/// queue is to be selected again.
+fn contact(
+    (inputs, matching_rules): (&RoutingInputs, Option<Vec<u32>>),
+    cells: &BTreeMap<CellId, usize>,
+) -> ContactProfile {
+    let inputs = inputs.clone();
+    let (queue, hook_decision) = match matching_rules.is_some() {
+        true => (inputs.requested_queue, inputs.hook_decision),
+        // Use the recorded result of the intake rules. Naming the queue prevents them from being
+        // evaluated again.
+        false => {
+            let given = RoutingHookResult {
+                queue: None,
+                priority: inputs.priority,
+                boost_ms: inputs.boost_ms,
+            };
+            (Some(inputs.queue), Some(given))
+        }
+    };
+    ContactProfile {
+        cell: cells[&inputs.cell],
+        account: inputs.account,
+        site: inputs.site,
+        queue,
+        language: inputs.language,
+        topics: inputs.topics,
+        attributes: inputs.attributes,
+        hook_decision,
+        matching_rules: matching_rules.unwrap_or_default(),
+    }
+}
+
+/// A recorded workload and its actual outcomes.
+pub struct Recording {
+    /// The workload. Times are relative to the start of the warm-up.
+    pub workload: Workload,
+    /// The outcomes that actually occurred.
+    pub actual: RunResult,
+    /// The number of cells.
+    pub cells: usize,
+    /// The start of the warm-up, in Unix milliseconds.
+    pub start_wall_ms: u64,
+    /// The arrival times that count toward the results, in milliseconds since the start of the
+    /// warm-up.
+    pub measured_period: Range<u64>,
+}

@@ -1,0 +1,100 @@
+//! Samples the values that a journal cannot show, such as a served customer's patience, from other
+//! customers' data.
+//!
+//! The same seed gives each customer the same values. The observed data comes from `cell_history`.
+
+use platform::Random;
+
+use super::cell_history::ContactRecord;
+use super::timeline::DefaultDurations;
+use crate::distributions::exponential_ms;
+use crate::workload::{ConversationScript, SimulatedCustomer};
+
+/// Upper bound on a customer's patience, in milliseconds (one day).
+const PATIENCE_MS_MAX: u64 = 86_400_000;
+/// Default conversation and wrap-up durations if the journal has no samples, in milliseconds.
+const DEFAULT_WORK_MS: (u64, u64) = (300_000, 0);
+/// Default time for an agent to accept an offer if the journal has no samples, in milliseconds.
+const DEFAULT_ACCEPT_MS: u64 = 3_000;
+
+/// Samples a customer's unobserved values from distributions fitted to all customers.
+pub(super) struct BehaviorSampler {
+    random: Random,
+    /// The mean of the exponential patience distribution, in milliseconds, or `None` if no customer
+    /// abandoned. It is total wait time divided by abandonments: the maximum likelihood estimate
+    /// with served customers censored.
+    patience_ms: Option<f64>,
+    work_ms: Vec<(u64, u64)>,
+    accept_ms: Vec<u64>,
+}
+
+impl BehaviorSampler {
+    /// Fits the distributions to customers whose first wait has ended.
+    pub(super) fn fit(records: &[&ContactRecord], seed: u64) -> Self {
+        let all = || records.iter();
+        let waited = all().filter_map(|record| record.waited_ms).sum::<u64>() as f64;
+        let abandoned = all().filter(|record| record.agent.is_none()).count();
+        let served = || all().filter(|record| record.agent.is_some() && record.handle_ms > 0);
+        Self {
+            random: Random::from_seed(seed),
+            patience_ms: (abandoned > 0).then(|| waited / abandoned as f64),
+            work_ms: served()
+                .map(|record| (record.handle_ms, record.wrap_up_ms))
+                .collect(),
+            accept_ms: served()
+                .filter_map(|record| record.timeline.accepted_ms().next())
+                .collect(),
+        }
+    }
+
+    /// Builds a simulated customer and a conversation script from a recorded contact.
+    pub(super) fn customer(
+        &self,
+        record: &ContactRecord,
+        (at_ms, contact): (u64, usize),
+    ) -> (SimulatedCustomer, ConversationScript) {
+        let waited_ms = record.waited_ms.unwrap_or(0);
+        // Always draw these values, so that later customers' samples do not depend on this
+        // customer's outcome.
+        let extra_patience_ms = self
+            .patience_ms
+            .map(|mean| exponential_ms(&self.random, mean) as u64);
+        let extra_patience_ms = extra_patience_ms.unwrap_or(PATIENCE_MS_MAX);
+        let work_ms = choose(&self.random, &self.work_ms).unwrap_or(DEFAULT_WORK_MS);
+        let accept_ms = choose(&self.random, &self.accept_ms).unwrap_or(DEFAULT_ACCEPT_MS);
+        let all_served = record.agent.is_some();
+        let has_abandoned = !all_served && record.waited_ms.is_some();
+        let (handle_ms, wrap_up_ms) = match all_served && record.handle_ms > 0 {
+            true => (record.handle_ms, record.wrap_up_ms),
+            false => work_ms,
+        };
+        let patience_ms = match has_abandoned {
+            true => waited_ms,
+            false => waited_ms.saturating_add(extra_patience_ms),
+        };
+        let customer = SimulatedCustomer {
+            at_ms,
+            contact,
+            patience_ms: patience_ms.min(PATIENCE_MS_MAX),
+            accept_ms: record.timeline.accepted_ms().next().unwrap_or(accept_ms),
+            handle_ms,
+            wrap_up_ms,
+        };
+        let defaults = DefaultDurations {
+            accept_ms,
+            work_ms: work_ms.0,
+            patience_ms: extra_patience_ms.min(PATIENCE_MS_MAX),
+        };
+        let script = ConversationScript {
+            abandons_silently: record.abandoned_silently,
+            previous_agent: record.previous_agent.clone(),
+            ..record.timeline.to_script(&defaults)
+        };
+        (customer, script)
+    }
+}
+
+fn choose<T: Copy>(random: &Random, all: &[T]) -> Option<T> {
+    let at = random.below(all.len().max(1) as u64) as usize;
+    all.get(at).copied()
+}

@@ -1,0 +1,129 @@
+#!/usr/bin/env bash
+# Enables mutants (deliberate bugs) one at a time and reports the first seed that detects each.
+#
+#   crates/testing/sim/mutants.sh [NAME...] [--few N] [--seeds N] [--hours H] [--table]
+#
+# A seed detects a mutant if it reports a violation with the mutant enabled and passes without it.
+#
+#   NAME...      Mutants to test. Default: all that `sim --mutants` lists.
+#   --few N      Test only N mutants, rotating through the list daily. Intended for a separate CI job.
+#   --seeds N    Try seeds 1 to N for each mutant. Default: 100.
+#   --hours H    Simulated hours of faults per seed. Default: what the mutant needs.
+#   --table      Write the results to MUTANTS.md in this directory.
+#
+# Environment:
+#   JOBS         Seeds to run in parallel. Default: 1.
+#   SECONDS_MAX  Start no further mutant after this many seconds. The last line counts those skipped.
+#   SIM          Path of the `sim` binary. Default: build it.
+#
+# Exits with 1 if a mutant was not detected or none was tested.
+set -euo pipefail
+here=$(cd "$(dirname "$0")" && pwd)
+seeds=100
+hours=""
+few=0
+table=false
+names=()
+while [ $# -gt 0 ]; do
+    case $1 in
+    --seeds) seeds=${2:?--seeds needs a number} && shift ;;
+    --hours) hours=${2:?--hours needs a number} && shift ;;
+    --few) few=${2:?--few needs a number} && shift ;;
+    --table) table=true ;;
+    *) names+=("$1") ;;
+    esac
+    shift
+done
+jobs=${JOBS:-1}
+cd "$here/../.."
+if [ -z "${SIM:-}" ]; then
+    cargo build --quiet --release -p sim --features mutants
+    SIM=${CARGO_TARGET_DIR:-target}/release/sim
+fi
+list=$("$SIM" --mutants)
+if [ ${#names[@]} -eq 0 ]; then
+    mapfile -t names < <(cut -f1 <<<"$list")
+    if [ "$few" -gt 0 ] && [ "$few" -lt ${#names[@]} ]; then
+        from=$(($(date +%s) / 86400 * few % ${#names[@]}))
+        names=("${names[@]:from}" "${names[@]:0:from}")
+        names=("${names[@]:0:few}")
+    fi
+fi
+deadline=$(($(date +%s) + ${SECONDS_MAX:-864000}))
+logs=$(mktemp -d)
+export SIM logs
+
+# Succeeds if the seed passes without any mutant. Otherwise its violation cannot be attributed to one. Results are cached.
+passes_without_mutant() {
+    local seed=$1 hours=$2 faults=$3 control="$logs/control-$1-$2-$3"
+    if [ ! -e "$control" ]; then
+        if timeout 600 "$SIM" --seed "$seed" --hours "$hours" --faults "$faults" >"$control.txt" 2>&1; then
+            echo passed >"$control"
+        else
+            echo "seed $seed ($hours h) fails without any mutant: see $control.txt" >&2
+            echo failed >"$control"
+        fi
+    fi
+    [ "$(cat "$control")" = passed ]
+}
+
+# Runs one seed with a mutant enabled, unless another seed has already detected it.
+run_seed() {
+    local name=$1 hours=$2 faults=$3 seed=$4 out="$logs/$1-$4.txt" code=0
+    [ -e "$logs/found-$name" ] && return 0
+    timeout 600 "$SIM" --seed "$seed" --hours "$hours" --faults "$faults" --mutant "$name" >"$out" 2>&1 || code=$?
+    echo "$seed" >>"$logs/ran-$name"
+    if [ "$code" -eq 1 ] && grep -q '^violation' "$out" && passes_without_mutant "$seed" "$hours" "$faults"; then
+        echo "$seed" >>"$logs/found-$name"
+    else
+        [ "$code" -le 1 ] || echo "$name: seed $seed exited with code $code: $(tail -n 1 "$out")" >&2
+        rm "$out"
+    fi
+}
+export -f passes_without_mutant run_seed
+
+commit=$(git rev-parse --short HEAD)
+tested=0
+missed=0
+: >"$logs/took"
+: >"$logs/rows"
+for name in "${names[@]}"; do
+    row=$(grep -P "^$name\t" <<<"$list") || { echo "unknown mutant: $name" >&2 && exit 2; }
+    [ "$(date +%s)" -lt "$deadline" ] || continue
+    tested=$((tested + 1))
+    mutant_hours=${hours:-$(cut -f2 <<<"$row" | awk '{ print $1 / 60 }')}
+    faults=$(cut -f4 <<<"$row")
+    seq 1 "$seeds" | xargs -P "$jobs" -I{} bash -c 'run_seed "$@"' _ "$name" "$mutant_hours" "$faults" {}
+    if [ -e "$logs/found-$name" ]; then
+        seed=$(sort -n "$logs/found-$name" | head -n 1)
+        out="$logs/$name-$seed.txt"
+        rule=$(sed -n 's/^violation: //p' "$out" | head -n 1)
+        machine_rule=$(sed -n 's/^ *rule: //p' "$out" | head -n 1)
+        [ "$rule" != "state machine invariants" ] || rule=$machine_rule
+        echo "$name found by seed $seed after $(wc -l <"$logs/ran-$name") seeds: $rule"
+        echo "$seed" >>"$logs/took"
+        echo "| $name | $(cut -f3 <<<"$row") | $seed | $rule | $commit |" >>"$logs/rows"
+    else
+        echo "$name NOT FOUND in $seeds seeds"
+        echo "$((seeds + 1))" >>"$logs/took"
+        echo "| $name | $(cut -f3 <<<"$row") | not in $seeds | | $commit |" >>"$logs/rows"
+        missed=$((missed + 1))
+    fi
+done
+median=$(sort -n "$logs/took" | awk '{ all[NR] = $1 } END { print all[int((NR + 1) / 2)] }')
+summary="$tested tested, $missed not found, median ${median:-0} seeds"
+[ "$tested" -eq ${#names[@]} ] || summary+=", $((${#names[@]} - tested)) not started within $SECONDS_MAX s"
+echo "$summary, logs in $logs"
+if "$table"; then
+    file="$here/MUTANTS.md"
+    {
+        sed '/^| --- /q' "$file"
+        # Keep the existing rows of mutants that were not tested.
+        {
+            sed '1,/^| --- /d' "$file" | grep -vFf <(cut -d'|' -f1,2 "$logs/rows" | sed 's/$/|/') || true
+            cat "$logs/rows"
+        } | sort
+    } >"$logs/table"
+    cp "$logs/table" "$file"
+fi
+[ "$missed" -eq 0 ] && [ "$tested" -gt 0 ]

@@ -1,0 +1,565 @@
+//! The simulated cluster: production nodes on simulated hosts, restarted as a process supervisor
+//! would.
+//!
+//! A node's disk survives process restarts, and each running node reports its replica state to the
+//! checker. Fault injection is in `faults` and invariant checking is in `checker`.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use platform::Env;
+use platform::memory::{Faults, MemoryDisk, Unsynced};
+use server::config::Config;
+use server::{InitOptions, NodeError, NodeInspector, init};
+use tokio::time::sleep;
+use topology::placement::{cells_of_node, control_voters};
+use types::ids::NodeId;
+
+use crate::checker::{Checker, ViolationReport};
+use crate::invariants::fatal_errors;
+use crate::params::RunParams;
+use crate::world::{HostId, Termination, World, address};
+use crate::{duplicates, stale_proposals};
+
+/// Port on which every node serves the client API.
+const API_PORT: u16 = 7400;
+const PEER_PORT: u16 = 7401;
+/// Raft group ID of the control group.
+const CONTROL: u32 = 0;
+/// Raft group ID of the first cell.
+const FIRST_CELL: u32 = 1;
+/// Delay before retrying a node that failed to start.
+const RESTART_DELAY: Duration = Duration::from_secs(1);
+
+/// A node together with its simulated host and disk.
+pub struct NodeHost {
+    /// The simulated host that runs the node.
+    pub host: HostId,
+    /// Zero-based index of the node's site.
+    pub site: usize,
+    /// The node's current disk.
+    pub disk: MemoryDisk,
+    config: Config,
+    bootstraps: bool,
+    /// True if the node left permanently and must not be restarted.
+    has_left: bool,
+    /// True if the node lost its disk but kept its name, which the cluster still assigns to the old
+    /// node.
+    name_conflict: bool,
+    /// Names that this host used before losing its disk. Those nodes never return.
+    former_names: Vec<String>,
+    state: Arc<ProcessState>,
+}
+
+/// State of a running node process, shared with the simulation driver.
+#[derive(Default)]
+struct ProcessState {
+    inspector: Mutex<Option<NodeInspector>>,
+    ready: Mutex<bool>,
+    exit: Mutex<Option<ExitReason>>,
+    /// True if the node hit a fatal error, or failed to start for a reason other than a failed
+    /// join.
+    failed: Mutex<bool>,
+    stop: tokio::sync::Notify,
+}
+
+/// The reason why a node process exited without being killed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ExitReason {
+    /// The process shut down gracefully on request.
+    Shutdown,
+    /// The process stopped with the given fatal error.
+    Fatal(String),
+}
+
+impl fmt::Display for ExitReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Shutdown => f.write_str("graceful shutdown"),
+            Self::Fatal(reason) => f.write_str(reason),
+        }
+    }
+}
+
+/// All nodes of a simulation run.
+pub struct Cluster {
+    nodes: Vec<NodeHost>,
+    /// Index of the node that joins after bootstrap. Cleared once that node starts.
+    late_joiner: Option<usize>,
+    checker: Checker,
+    sync_latency: Duration,
+}
+
+impl Cluster {
+    /// Creates the nodes described by `params`, each on its own host, without starting them.
+    pub fn new(world: &mut World, params: &RunParams, checker: &Checker) -> Self {
+        let mut nodes: Vec<NodeHost> = Vec::new();
+        for (site, count) in params.sites.iter().enumerate() {
+            for number in 1..=*count {
+                let name = format!("s{}-n{number}", site + 1);
+                let host = world.add_host(&name);
+                let off_ms = params.clock_offsets_ms.get(nodes.len()).copied();
+                world.clock(host).set_offset_ms(off_ms.unwrap_or(0));
+                let drift_ppm = params.drifts_ppm.get(nodes.len()).copied();
+                world.set_drift_ppm(host, drift_ppm.unwrap_or(0));
+                let bootstraps = nodes.is_empty();
+                let mut config = config(site, &name, host, nodes.first());
+                config.raft.snapshot_threshold_mib = params.snapshot_log_mib;
+                config.raft.trailing_entries = params.keep_entries;
+                nodes.push(NodeHost {
+                    host,
+                    site,
+                    disk: MemoryDisk::default(),
+                    config,
+                    bootstraps,
+                    has_left: false,
+                    name_conflict: false,
+                    former_names: Vec::new(),
+                    state: Arc::default(),
+                });
+            }
+        }
+        Self {
+            late_joiner: params.joins_late.then(|| nodes.len() - 1),
+            nodes,
+            checker: checker.clone(),
+            sync_latency: Duration::from_millis(params.sync_ms),
+        }
+    }
+
+    /// Returns all nodes, running or not.
+    pub fn nodes(&self) -> &[NodeHost] {
+        &self.nodes
+    }
+
+    /// Returns the API addresses of all nodes, with those of `site` first.
+    pub fn api_addresses(&self, site: usize) -> Vec<String> {
+        let mut nodes: Vec<&NodeHost> = self.nodes.iter().collect();
+        nodes.sort_by_key(|node| (node.site != site, node.host));
+        let addresses = nodes
+            .iter()
+            .map(|node| address(node.host, API_PORT).to_string());
+        addresses.collect()
+    }
+
+    /// Returns the API address of the node on `host`.
+    pub fn api_address(&self, host: HostId) -> String {
+        address(host, API_PORT).to_string()
+    }
+
+    /// Returns the indexes of the nodes that bootstrap the cluster.
+    pub fn initial_nodes(&self) -> Vec<usize> {
+        let all = 0..self.nodes.len();
+        all.filter(|index| self.late_joiner != Some(*index))
+            .collect()
+    }
+
+    /// Starts the late-joining node. Returns false if there is none or it has already started.
+    pub fn join_late(&mut self, world: &mut World, params: &RunParams) -> bool {
+        let late = self.late_joiner;
+        if let Some(index) = late {
+            self.start(world, index, params);
+        }
+        late.is_some()
+    }
+
+    /// Returns the node that claims to lead the first cell. If several do, returns the one with the
+    /// highest term.
+    pub fn leader(&self) -> Option<usize> {
+        let term = |index: usize| {
+            let leadership = self.inspector(index)?.leadership(FIRST_CELL)?;
+            leadership.is_self.then_some((leadership.term, index))
+        };
+        let leading = (0..self.nodes.len()).filter_map(term).max();
+        leading.map(|(_, index)| index)
+    }
+
+    /// Returns the voter that normally campaigns first if `leader` fails in the first cell.
+    ///
+    /// This is a voter in the same site, or else the one with the next node ID. Returns `None` if
+    /// `leader` does not lead the first cell.
+    pub fn successor(&self, leader: usize) -> Option<usize> {
+        let id = |index: usize| self.inspector(index).map(|inspector| inspector.node_id());
+        let leading = self
+            .inspector(leader)
+            .filter(|_| self.leader() == Some(leader))?;
+        let (us, voters) = (leading.node_id(), leading.status(FIRST_CELL)?.voters);
+        let site = self.nodes[leader].site;
+        let others = (0..self.nodes.len()).filter(|index| *index != leader);
+        let voting = others.filter_map(|index| Some((index, id(index)?)));
+        let voting = voting.filter(|(_, id)| voters.contains(id));
+        let successor =
+            voting.min_by_key(|(index, id)| (self.nodes[*index].site != site, *id < us, *id));
+        successor.map(|(index, _)| index)
+    }
+
+    /// Returns true if `leader` leads the first cell and has committed an entry that `other` lacks.
+    pub fn has_committed_beyond(&self, leader: usize, other: usize) -> bool {
+        let status = |index: usize| self.inspector(index)?.status(FIRST_CELL);
+        let (Some(ours), Some(theirs)) = (status(leader), status(other)) else {
+            return false;
+        };
+        self.leader() == Some(leader) && ours.committed > theirs.last_log
+    }
+
+    /// Shuts a node down gracefully and permanently.
+    pub fn leave(&mut self, index: usize) {
+        self.nodes[index].has_left = true;
+        self.stop(index);
+    }
+
+    /// Cuts a node's power and wipes its disk. When restarted, the node rejoins under its old name
+    /// if `same_name` is set, or else under a new name.
+    pub fn wipe_disk(&mut self, world: &mut World, index: usize, same_name: bool) {
+        self.terminate(world, index, Termination::PowerCut, &Unsynced::Lost);
+        self.checker
+            .replicas(|replicas| replicas.record_disk_loss(index));
+        let join = self.peers_of(index);
+        let node = &mut self.nodes[index];
+        node.disk = MemoryDisk::default();
+        node.bootstraps = false;
+        node.config.cluster.join = join;
+        node.name_conflict = same_name;
+        if !same_name {
+            node.former_names.push(node.config.node.name.clone());
+            let number = node.former_names.len() + 1;
+            node.config.node.name = format!("{}-{number}", node.former_names[0]);
+        }
+    }
+
+    /// Replaces every node that left permanently or that cannot rejoin under its old name.
+    pub fn replace_lost(&mut self, world: &mut World, params: &RunParams) {
+        for index in 0..self.nodes.len() {
+            if self.nodes[index].has_left || self.nodes[index].name_conflict {
+                self.replace(world, index, params);
+            }
+        }
+    }
+
+    /// Restarts a node with an empty disk and a new name.
+    pub fn replace(&mut self, world: &mut World, index: usize, params: &RunParams) {
+        self.wipe_disk(world, index, false);
+        self.nodes[index].has_left = false;
+        self.start(world, index, params);
+    }
+
+    /// Clears the record of fatal errors, because the faults that caused them may have ended.
+    pub fn clear_failures(&self) {
+        for node in &self.nodes {
+            *node.state.failed.lock() = false;
+        }
+    }
+
+    /// Returns a node that has hit a fatal error since the record was last cleared.
+    pub fn failed_node(&self) -> Option<usize> {
+        let mut nodes = self.nodes.iter();
+        nodes.position(|node| *node.state.failed.lock())
+    }
+
+    /// Returns true if the node is running but its log has failed. Only an operator can recover
+    /// from this.
+    pub fn has_failed_log(&self, index: usize) -> bool {
+        let inspector = self.inspector(index);
+        inspector.is_some_and(|inspector| inspector.log_failure().is_some())
+    }
+
+    /// Returns the name of each permanently lost node, paired with the name of its replacement.
+    pub fn lost_nodes(&self) -> Vec<(String, String)> {
+        let lost = self.nodes.iter().flat_map(|node| {
+            let now = &node.config.node.name;
+            node.former_names
+                .iter()
+                .map(|name| (name.clone(), now.clone()))
+        });
+        lost.collect()
+    }
+
+    /// Returns true if the node runs a voting replica for every cell that the control group assigns
+    /// to it.
+    pub fn runs_assigned_voters(&self, index: usize) -> bool {
+        let Some(inspector) = self.inspector(index) else {
+            return false;
+        };
+        let us = inspector.node_id();
+        let control = inspector.control();
+        let mut cells = cells_of_node(&control, NodeId(us));
+        cells.all(|cell| {
+            let status = inspector.status(cell.0).unwrap_or_default();
+            status.applied > 0 && status.voters.contains(&us)
+        })
+    }
+
+    /// Returns true if, in this node's view, no removed node is still a member of the control
+    /// group.
+    pub fn has_forgotten_removed(&self, index: usize) -> bool {
+        self.inspector(index).is_some_and(|inspector| {
+            let control = inspector.control();
+            let is_living = |id: &u64| control.member_nodes().any(|(node, _)| node.0 == *id);
+            let status = inspector.status(CONTROL).unwrap_or_default();
+            status.voters.iter().chain(&status.learners).all(is_living)
+        })
+    }
+
+    /// Returns true if every group has its intended voters and each voter's log holds every applied
+    /// entry. In that state, losing all disks of one site loses no data.
+    pub fn is_fully_replicated(&self) -> bool {
+        let all = (0..self.nodes.len()).filter_map(|index| self.inspector(index));
+        let all: Vec<NodeInspector> = all.collect();
+        let states = all.iter().map(NodeInspector::control);
+        let Some(control) = states.max_by_key(|state| state.applied) else {
+            return false;
+        };
+        let cells = control.cells.iter();
+        let cells = cells.map(|(id, cell)| (id.0, cell.voters().collect::<BTreeSet<NodeId>>()));
+        let of_control: BTreeSet<NodeId> = control_voters(&control).into_values().collect();
+        let mut groups = std::iter::once((CONTROL, of_control)).chain(cells);
+        groups.all(|(group, members)| {
+            let status = |inspector: &NodeInspector| inspector.status(group);
+            let applied = all.iter().filter_map(status).map(|status| status.applied);
+            let applied = applied.max().unwrap_or(u64::MAX);
+            let votes = |inspector: &NodeInspector, id: u64| {
+                let status = inspector.status(group).unwrap_or_default();
+                let is_member = |voter: &u64| members.contains(&NodeId(*voter));
+                inspector.node_id() == id
+                    && status.voters.len() == members.len()
+                    && status.voters.iter().all(is_member)
+                    && inspector.last_log(group) >= applied
+            };
+            let mut ids = members.iter().map(|member| member.0);
+            ids.all(|id| all.iter().any(|inspector| votes(inspector, id)))
+        })
+    }
+
+    /// Returns the peer addresses of all other nodes.
+    fn peers_of(&self, index: usize) -> Vec<String> {
+        let others = self
+            .nodes
+            .iter()
+            .enumerate()
+            .filter(|(other, _)| *other != index);
+        others
+            .map(|(_, node)| address(node.host, PEER_PORT).to_string())
+            .collect()
+    }
+
+    /// Starts a node's process, unless the node has left permanently.
+    pub fn start(&mut self, world: &mut World, index: usize, params: &RunParams) {
+        if self.nodes[index].has_left {
+            return;
+        }
+        if self.late_joiner == Some(index) {
+            // The original seed node may have left by now, so try all peers.
+            self.nodes[index].config.cluster.join = self.peers_of(index);
+            self.late_joiner = None;
+        }
+        let node = &mut self.nodes[index];
+        node.state = Arc::default();
+        let sync = self.sync_latency;
+        node.disk
+            .faults(|faults: &mut Faults| faults.sync_delay = sync);
+        let process = Process {
+            index,
+            config: node.config.clone(),
+            bootstrap: node.bootstraps.then(|| InitOptions {
+                profile: Some(params.profile),
+                routing_config: Some(crate::load::initial_routing_config(params)),
+                one_cell: params.one_cell,
+            }),
+            state: node.state.clone(),
+            checker: self.checker.clone(),
+            disk: node.disk.clone(),
+            poll_interval: Duration::from_millis(params.poll_ms),
+        };
+        world.start(node.host, node.disk.clone(), |env| process.run(env));
+    }
+
+    /// Terminates a node's process. `unsynced` decides what happens to writes that were not yet
+    /// synced.
+    pub fn terminate(
+        &mut self,
+        world: &mut World,
+        index: usize,
+        end: Termination,
+        unsynced: &Unsynced,
+    ) {
+        self.checker.replicas(|replicas| replicas.unregister(index));
+        let node = &mut self.nodes[index];
+        world.terminate(node.host, end);
+        node.disk = node.disk.crash(unsynced);
+        if !matches!(unsynced, Unsynced::Kept) {
+            self.checker
+                .groups(|groups| groups.record_power_loss(index));
+        }
+        *node.state.inspector.lock() = None;
+        *node.state.ready.lock() = false;
+    }
+
+    /// Requests a graceful shutdown of a node's process.
+    pub fn stop(&self, index: usize) {
+        self.nodes[index].state.stop.notify_one();
+    }
+
+    /// Returns the sync latency of a healthy disk.
+    pub fn sync_latency(&self) -> Duration {
+        self.sync_latency
+    }
+
+    /// Returns the introspection handle of a node, or `None` if it is not running.
+    pub fn inspector(&self, index: usize) -> Option<NodeInspector> {
+        self.nodes[index].state.inspector.lock().clone()
+    }
+
+    /// Returns true if the node is ready to serve clients.
+    pub fn is_ready(&self, index: usize) -> bool {
+        *self.nodes[index].state.ready.lock()
+    }
+
+    /// Returns true if every log on the node is compacted to within its configured limits.
+    pub fn logs_are_bounded(&self, index: usize) -> bool {
+        let raft_config = &self.nodes[index].config.raft;
+        let found = self
+            .checker
+            .replicas(|replicas| replicas.check_compaction(index, raft_config));
+        found.is_ok()
+    }
+
+    /// Returns the reason why the node's process exited, if it did so without being killed.
+    pub fn exit_reason(&self, index: usize) -> Option<ExitReason> {
+        self.nodes[index].state.exit.lock().clone()
+    }
+}
+
+/// Checks that a node's fatal error is explained by a failure of its disk.
+pub fn check_fatal_error(
+    index: usize,
+    disk: &MemoryDisk,
+    reason: impl fmt::Display,
+) -> Result<(), ViolationReport> {
+    let found = fatal_errors::check(disk.has_failed(), reason);
+    found.map_err(|(rule, seen)| ViolationReport::new(rule, format!("node {index}"), seen))
+}
+
+fn config(site: usize, name: &str, host: HostId, first: Option<&NodeHost>) -> Config {
+    let mut config = Config::default();
+    config.cluster.name = "sim".to_owned();
+    config.site.name = crate::load::SITES[site].to_owned();
+    config.site.region = "sim".to_owned();
+    config.node.name = name.to_owned();
+    config.node.data_dir = "/node".to_owned();
+    // Use the smallest segment size so that a run exercises segment rollover, segment deletion and
+    // recovery from several segments.
+    config.limits.log_segment_mib = 0;
+    config.listen.api = SocketAddr::from(([0, 0, 0, 0], API_PORT));
+    config.listen.peer = SocketAddr::from(([0, 0, 0, 0], PEER_PORT));
+    config.listen.admin = String::new();
+    config.listen.allow_non_loopback = true;
+    config.listen.advertise_api = address(host, API_PORT).to_string();
+    config.listen.advertise_peer = address(host, PEER_PORT).to_string();
+    config.cluster.join = first
+        .map(|first| address(first.host, PEER_PORT).to_string())
+        .into_iter()
+        .collect();
+    config
+}
+
+/// One node process, including the loop that retries a failed start.
+struct Process {
+    index: usize,
+    config: Config,
+    bootstrap: Option<InitOptions>,
+    state: Arc<ProcessState>,
+    checker: Checker,
+    disk: MemoryDisk,
+    poll_interval: Duration,
+}
+
+impl Process {
+    async fn run(self, env: Env) {
+        loop {
+            match self.start(&env).await {
+                Ok(node) => {
+                    let mut ready = node.ready();
+                    let inspector = node.inspector();
+                    *self.state.inspector.lock() = Some(inspector.clone());
+                    self.register(&inspector);
+                    let random = env.random.fork();
+                    let duplicates = duplicates::redeliver(&self.checker, &inspector, &random);
+                    let stale_proposals = stale_proposals::propose(&self.checker, &inspector);
+                    let observing = self.observe(inspector.clone(), &mut ready);
+                    tokio::select! {
+                        biased;
+                        reason = node.failure() => {
+                            *self.state.failed.lock() = true;
+                            *self.state.exit.lock() = Some(ExitReason::Fatal(reason.to_string()));
+                        }
+                        () = self.state.stop.notified() => {
+                            node.shutdown().await;
+                            *self.state.exit.lock() = Some(ExitReason::Shutdown);
+                        }
+                        () = observing => {}
+                        () = duplicates => {}
+                        () = stale_proposals => {}
+                    }
+                    *self.state.ready.lock() = false;
+                    return;
+                }
+                Err(error) => {
+                    tracing::info!(%error, "node failed to start");
+                    self.report_start_failure(&error);
+                    sleep(RESTART_DELAY).await;
+                }
+            }
+        }
+    }
+
+    async fn start(&self, env: &Env) -> Result<server::Node, NodeError> {
+        if let Some(options) = self.bootstrap.clone() {
+            match init(&self.config, env, options).await {
+                Ok(_) | Err(NodeError::AlreadyInitialized { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        server::run(self.config.clone(), env.clone()).await
+    }
+
+    /// Reports a startup failure to the checker. A refused or unanswered join request is expected
+    /// and is ignored.
+    fn report_start_failure(&self, error: &NodeError) {
+        use NodeError::{JoinRefused, JoinTimedOut};
+        if matches!(error, JoinRefused { .. } | JoinTimedOut { .. }) {
+            return;
+        }
+        *self.state.failed.lock() = true;
+        self.checker
+            .check(check_fatal_error(self.index, &self.disk, error));
+    }
+
+    /// Registers the process with the checker. Must be called before any fault can terminate it.
+    fn register(&self, inspector: &NodeInspector) {
+        let segment_bytes = self.config.limits.log_segment_bytes();
+        let started = self.checker.replicas(|replicas| {
+            replicas.register(self.index, inspector, &self.disk, segment_bytes)
+        });
+        let subject = || format!("node {}", self.index);
+        self.checker
+            .check(started.map_err(|(rule, seen)| ViolationReport::new(rule, subject(), seen)));
+    }
+
+    /// Periodically reports the node's readiness and replica state. Never returns.
+    async fn observe(
+        &self,
+        inspector: NodeInspector,
+        ready: &mut tokio::sync::watch::Receiver<bool>,
+    ) {
+        let mut observer = self.checker.observer(self.index);
+        loop {
+            *self.state.ready.lock() = *ready.borrow_and_update();
+            observer.poll(&inspector).await;
+            sleep(self.poll_interval).await;
+        }
+    }
+}

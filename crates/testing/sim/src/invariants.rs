@@ -1,0 +1,83 @@
+//! Invariants between the nodes of a cluster, and between the cluster and its clients.
+//!
+//! Each module checks one invariant using only recorded observations (leaders, applied entries,
+//! acknowledgments and reads), so it also works outside the simulation. A failed check returns the
+//! invariant's name and a description. `checker` records the observations, and
+//! `acd::invariants` defines the invariants within a single cell.
+//!
+//! | Module | Invariant |
+//! | --- | --- |
+//! | `election_safety` | There is at most one leader per term. |
+//! | `log_matching` | All nodes have the same chain hash at each index. |
+//! | `leader_completeness` | A leader has every entry applied in earlier terms. |
+//! | `committed_immutable` | All nodes apply the same entry at each index. |
+//! | `committed_on_quorum` | Committed entries are synced on a majority of voters. |
+//! | `no_gap` | Entries are applied in order, without gaps. |
+//! | `restart_durability` | Applied entries survive a restart. |
+//! | `fatal_errors` | Only disk failures are fatal to a node. |
+//! | `no_halts` | Replicas never halt. |
+//! | `deterministic_state` | Replica state matches a replay of the log. |
+//! | `cell_time` | Cell time is independent of wall clocks. |
+//! | `files_bounded` | Disk usage is bounded. |
+//! | `archive_quorum` | Evicted conversations are archived on a quorum. |
+//! | `acknowledged_present` | Acknowledged messages are never lost. |
+//! | `idempotent_requests` | A retried request gets the original response. |
+//! | `same_transcripts` | All clients see the same transcript. |
+//! | `refusal_final` | A refused message never appears. |
+//! | `monotonic_reads` | A later read never returns less than an earlier one. |
+//! | `no_duplicates` | Retries do not duplicate messages. |
+//! | `waiting_served` | Customers who keep waiting are served. |
+//! | `spool_delivered` | Spooled messages are delivered. |
+//! | `customer_attributes` | Customer attributes are preserved. |
+//! | `stream_contiguous` | Streams have no gaps or duplicates. |
+//! | `stats_match_state` | Reported statistics match the cell state. |
+//! | `stale_actions_fenced` | Actions of a previous owner are fenced. |
+//! | `single_cell` | Each customer and agent is in one cell. |
+//! | `remote_requests_kept` | Remote agent requests are kept until released. |
+//! | `remote_capacity_reserved` | Remote agent capacity is reserved in the agent's cell. |
+//! | `node_ids_unique` | Node IDs are not reused after disk loss. |
+//! | `proposal_term` | Proposals are appended only in their own term. |
+//! | `no_panics` | Nothing panics and no command fails in the state machine. |
+//! | `disconnects_detected` | Customer disconnects are detected. |
+
+pub mod acknowledged_present;
+pub mod archive_quorum;
+pub mod cell_time;
+pub mod committed_immutable;
+pub mod committed_on_quorum;
+pub mod customer_attributes;
+pub mod deterministic_state;
+pub mod disconnects_detected;
+pub mod election_safety;
+pub mod facts;
+pub mod fatal_errors;
+pub mod files_bounded;
+#[cfg(test)]
+mod fixtures;
+pub mod idempotent_requests;
+pub mod leader_completeness;
+pub mod log_matching;
+pub mod monotonic_reads;
+pub mod no_duplicates;
+pub mod no_gap;
+pub mod no_halts;
+pub mod no_panics;
+pub mod node_ids_unique;
+pub mod proposal_term;
+pub mod refusal_final;
+pub mod remote_capacity_reserved;
+pub mod remote_requests_kept;
+pub mod restart_durability;
+pub mod same_transcripts;
+pub mod single_cell;
+pub mod spool_delivered;
+pub mod stale_actions_fenced;
+pub mod stats_match_state;
+pub mod stream_contiguous;
+pub mod waiting_served;
+
+/// A failed check: the name of the invariant and a description of what was observed.
+pub type CheckFailure = (&'static str, String);
+
+/// The result of checking an invariant.
+pub type CheckResult = Result<(), CheckFailure>;

@@ -1,0 +1,289 @@
+//! The parameters of a run: cluster layout, network latency, workload and fault rate.
+//!
+//! All values are derived from the seed and the options. The fault schedule is generated in
+//! `faults::schedule`.
+
+use std::fmt;
+
+use platform::Random;
+use server::TimingProfile;
+
+/// Milliseconds per simulated hour.
+const HOUR_MS: f64 = 3_600_000.0;
+
+/// Runs of at least this many hours use a night workload: distant regions, little traffic and
+/// infrequent faults. This lets timers of minutes or hours expire.
+const NIGHT_HOURS: f64 = 2.0;
+
+/// Maximum offset of an unsynchronized wall clock, in milliseconds.
+pub const CLOCK_OFFSET_MS_MAX: u64 = 600_000;
+/// Maximum clock drift, in parts per million. This is the most that a system time service corrects.
+pub const DRIFT_PPM_MAX: u64 = 500;
+
+/// One in this many seeds is crowded, with far more customers than agents.
+const CROWDED_ONE_IN: u64 = 16;
+/// Customers per site in a crowded run. When all are queued, one agent's login yields more matches
+/// than fit in one log entry.
+const CROWD_CUSTOMERS: usize = 150;
+/// Minimum mean pause between a customer's actions in a crowded run, in milliseconds.
+const CROWD_PACE_MS: u64 = 20_000;
+
+/// The user's inputs, from which all other parameters are derived.
+#[derive(Debug, Clone, PartialEq)]
+pub struct RunOptions {
+    /// The random seed.
+    pub seed: u64,
+    /// Length of the fault phase, in simulated hours.
+    pub hours: f64,
+}
+
+/// The parameters of one run.
+#[derive(Debug, Clone, PartialEq)]
+pub struct RunParams {
+    /// The random seed.
+    pub seed: u64,
+    /// Length of the fault phase, in simulated milliseconds.
+    pub fault_phase_ms: u64,
+    /// Number of nodes in each site.
+    pub sites: Vec<usize>,
+    /// If true, all sites share one cell. Otherwise each site has its own, and conversations are
+    /// routed across cells.
+    pub one_cell: bool,
+    /// A site with no agents logged in, whose customers must be served by other sites.
+    pub unstaffed: Option<usize>,
+    /// If true, the last node joins after the cluster has bootstrapped.
+    pub joins_late: bool,
+    /// Length of one simulation tick, in milliseconds.
+    pub tick_ms: u64,
+    /// The cluster's timing profile.
+    pub profile: TimingProfile,
+    /// Range of the one-way latency between sites, in microseconds. Each pair of sites gets a value
+    /// in this range.
+    pub delay_us: (u64, u64),
+    /// Maximum random extra latency per packet, in microseconds.
+    pub jitter_us: u64,
+    /// Maximum bytes in flight per connection and direction.
+    pub window: usize,
+    /// Number of customers per site.
+    pub customers: usize,
+    /// If true, most customers wait in a queue, and a few high-capacity agents all log in at the
+    /// same moments.
+    pub is_crowded: bool,
+    /// Mean pause between the actions of a customer or agent, in milliseconds.
+    pub pace_ms: u64,
+    /// Disk sync latency, in milliseconds.
+    pub sync_ms: u64,
+    /// Log growth that triggers a snapshot, in MiB. With 0, a snapshot is due at twice the size of
+    /// the previous one.
+    pub snapshot_log_mib: u32,
+    /// Number of log entries retained behind a snapshot.
+    pub keep_entries: u32,
+    /// Mean interval between faults, in milliseconds.
+    pub fault_every_ms: u64,
+    /// Interval at which the checker polls the nodes, in milliseconds.
+    pub poll_ms: u64,
+    /// Each node's wall clock offset when no fault overrides it, in milliseconds.
+    pub clock_offsets_ms: Vec<i64>,
+    /// Each node's clock drift when no fault overrides it, in parts per million.
+    pub drifts_ppm: Vec<i64>,
+}
+
+impl RunParams {
+    /// Derives the parameters from the seed and run length in `options`.
+    #[must_use]
+    pub fn draw(options: &RunOptions) -> Self {
+        let random = Random::from_seed(options.seed ^ 0x5eed);
+        let between = |min: u64, max: u64| min + random.below(max - min + 1);
+        let night = options.hours >= NIGHT_HOURS;
+        let far = random.below(4) == 0 || night;
+        let sites = between(3, 4 + u64::from(random.below(4) == 0)) as usize;
+        let nodes = (0..sites).map(|_| 1 + usize::from(random.below(4) == 0));
+        let sites: Vec<usize> = nodes.collect();
+        // A cluster needs three sites to bootstrap, so only an additional node can join late.
+        let spare = sites.len() > 3 || sites.last().is_some_and(|nodes| *nodes > 1);
+        // Most contact centers are quiet most of the time. Quiet runs exercise idle behavior and
+        // timeouts.
+        let quiet = random.below(3) == 0 || night;
+        let snapshot_log_mib = u32::from(random.below(3) == 0);
+        let keep_entries = [0, 20, 1_000][random.below(3) as usize];
+        let nodes = sites.iter().sum();
+        let clock_offsets_ms = draw_clock_errors(options.seed ^ 0xc10c, nodes, CLOCK_OFFSET_MS_MAX);
+        let drifts_ppm = draw_clock_errors(options.seed ^ 0xd41f, nodes, DRIFT_PPM_MAX);
+        let one_cell = Random::from_seed(options.seed ^ 0xce11).below(2) == 0;
+        let closed = Random::from_seed(options.seed ^ 0xab5e).below(2 * sites.len() as u64);
+        let is_crowded =
+            !night && Random::from_seed(options.seed ^ 0xc40d).below(CROWDED_ONE_IN) == 0;
+        let unstaffed = Some(closed as usize).filter(|site| !one_cell && *site < sites.len());
+        Self {
+            seed: options.seed,
+            fault_phase_ms: (options.hours * HOUR_MS) as u64,
+            sites,
+            one_cell,
+            unstaffed,
+            joins_late: spare && random.below(2) == 0,
+            tick_ms: match (quiet, far) {
+                _ if night => between(10, 25),
+                (true, _) => between(3, 8),
+                (false, true) => between(2, 5),
+                (false, false) => between(1, 5),
+            },
+            profile: if far {
+                TimingProfile::Global
+            } else {
+                TimingProfile::Lan
+            },
+            delay_us: if far { (20_000, 110_000) } else { (200, 2_000) },
+            jitter_us: if far {
+                between(0, 20_000)
+            } else {
+                between(0, 1_000)
+            },
+            window: 1 << between(14, 19),
+            customers: match between(2, 6) as usize {
+                _ if is_crowded => CROWD_CUSTOMERS,
+                few => few,
+            },
+            is_crowded,
+            pace_ms: match (night, quiet) {
+                (true, _) => between(20_000, 120_000),
+                (false, true) => between(3_000, 20_000),
+                (false, false) => between(200, 3_000),
+            }
+            .max(u64::from(is_crowded) * CROWD_PACE_MS),
+            sync_ms: match random.below(4) {
+                0 => between(10, 60),
+                _ => between(0, 3),
+            },
+            snapshot_log_mib,
+            // With frequent snapshots and no retained entries, an entry could be purged before any
+            // observer sees it.
+            keep_entries: keep_entries.max(if snapshot_log_mib == 0 { 100 } else { 0 }),
+            // Cap the interval so that short runs also get faults.
+            fault_every_ms: (between(4_000, 40_000) * if night { 10 } else { 1 })
+                .min((options.hours * HOUR_MS) as u64 / 4)
+                .max(1),
+            poll_ms: if night { 200 } else { 20 },
+            clock_offsets_ms,
+            drifts_ppm,
+        }
+    }
+
+    /// Returns the total number of nodes.
+    #[must_use]
+    pub fn nodes(&self) -> usize {
+        self.sites.iter().sum()
+    }
+}
+
+/// Returns a clock error for each node. All are zero for half of the seeds, and otherwise each is
+/// drawn from `-max..=max`.
+fn draw_clock_errors(seed: u64, nodes: usize, max: u64) -> Vec<i64> {
+    let random = Random::from_seed(seed);
+    let off = random.below(2) == 0;
+    let one = || random.below(2 * max + 1) as i64 - max as i64;
+    (0..nodes).map(|_| if off { one() } else { 0 }).collect()
+}
+
+impl fmt::Display for RunParams {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "sites {:?}{}{}{}, profile {:?}, tick {} ms, delay {}-{} us + {} us, window {} B, {} \
+             customers per site, pace {} ms, sync {} ms, {} trailing entries, mean fault \
+             interval {} ms, {} s of faults, clock offsets {:?} ms, clock drifts {:?} ppm",
+            self.sites,
+            if self.one_cell { ", one cell" } else { "" },
+            match self.unstaffed {
+                Some(site) => format!(", no agents at site {site}"),
+                None => String::new(),
+            },
+            if self.joins_late {
+                ", the last node joins late"
+            } else {
+                ""
+            },
+            self.profile,
+            self.tick_ms,
+            self.delay_us.0,
+            self.delay_us.1,
+            self.jitter_us,
+            self.window,
+            self.customers,
+            self.pace_ms,
+            self.sync_ms,
+            self.keep_entries,
+            self.fault_every_ms,
+            self.fault_phase_ms / 1_000,
+            self.clock_offsets_ms,
+            self.drifts_ppm
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Maximum number of matches in one log entry.
+    const MATCHES_MAX: usize = 64;
+
+    fn params_for(seed: u64) -> RunParams {
+        RunParams::draw(&RunOptions { seed, hours: 0.1 })
+    }
+
+    #[test]
+    fn long_run_has_little_traffic_and_infrequent_faults() {
+        for seed in 1..=40 {
+            let night = RunParams::draw(&RunOptions { seed, hours: 4.0 });
+            assert!(
+                night.pace_ms >= 20_000 && night.fault_every_ms >= 40_000,
+                "{night}"
+            );
+            assert!(params_for(seed).pace_ms <= 20_000);
+        }
+    }
+
+    #[test]
+    fn few_seeds_are_crowded_and_those_have_slow_pace() {
+        let all: Vec<RunParams> = (1..=200).map(params_for).collect();
+        let crowded = all.iter().filter(|params| params.is_crowded);
+        let crowded: Vec<&RunParams> = crowded.collect();
+        assert!((5..=25).contains(&crowded.len()), "{}", crowded.len());
+        for params in crowded {
+            assert!(params.customers > 2 * MATCHES_MAX, "{params}");
+            assert!(params.pace_ms >= CROWD_PACE_MS, "{params}");
+        }
+    }
+
+    #[test]
+    fn about_half_of_seeds_have_bounded_clock_offsets() {
+        let all: Vec<RunParams> = (1..=40).map(params_for).collect();
+        let max = CLOCK_OFFSET_MS_MAX as i64;
+        for params in &all {
+            assert_eq!(params.clock_offsets_ms.len(), params.nodes());
+            let within = |off: &i64| (-max..=max).contains(off);
+            assert!(params.clock_offsets_ms.iter().all(within), "{params}");
+        }
+        let right = |params: &&RunParams| params.clock_offsets_ms.iter().all(|off| *off == 0);
+        let right = all.iter().filter(right).count();
+        assert!(
+            (10..=30).contains(&right),
+            "{right} seeds have exact clocks"
+        );
+        assert_eq!(params_for(7), params_for(7));
+    }
+
+    #[test]
+    fn about_half_of_seeds_have_bounded_clock_drift() {
+        let all: Vec<RunParams> = (1..=40).map(params_for).collect();
+        let max = DRIFT_PPM_MAX as i64;
+        for params in &all {
+            assert_eq!(params.drifts_ppm.len(), params.nodes());
+            let within = |drift: &i64| (-max..=max).contains(drift);
+            assert!(params.drifts_ppm.iter().all(within), "{params}");
+        }
+        let wrong = |params: &&RunParams| params.drifts_ppm.iter().any(|drift| *drift != 0);
+        let wrong = all.iter().filter(wrong).count();
+        assert!((10..=30).contains(&wrong), "{wrong} seeds have clock drift");
+    }
+}

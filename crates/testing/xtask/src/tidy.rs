@@ -1,0 +1,81 @@
+//! Project-specific lints that run over every text file in the repository.
+//!
+//! Reports all findings instead of stopping at the first, and reads only the tree that it is given.
+//! Crate dependencies are checked by `layers`. Rules that clippy, rustfmt, buf or cargo-deny
+//! enforce are not repeated here.
+
+mod calls;
+mod isolation;
+mod links;
+mod manifests;
+mod mutant_guard;
+mod proto;
+mod shape;
+mod text;
+mod waivers;
+
+use crate::finding::Finding;
+use crate::rust_code::RustCode;
+use crate::tree::{TextFile, Tree};
+
+/// Runs every lint on `tree` and returns the sorted findings.
+pub fn check(tree: &Tree) -> Vec<Finding> {
+    let mut findings = shape::file_names(tree);
+    for file in tree.files() {
+        text::check(file, &mut findings);
+    }
+    for file in tree.with_extension("rs") {
+        check_rust(file, &mut findings);
+    }
+    for file in tree.with_extension("proto") {
+        proto::check(file, &mut findings);
+    }
+    for file in tree.with_extension("md") {
+        links::check(tree, file, &mut findings);
+    }
+    manifests::check(tree, &mut findings);
+    mutant_guard::check(tree, &mut findings);
+    findings.sort();
+    findings
+}
+
+fn check_rust(file: &TextFile, findings: &mut Vec<Finding>) {
+    let mut found = Vec::new();
+    shape::check_text(file, &mut found);
+    match RustCode::parse(&file.text) {
+        Ok(code) => {
+            shape::check_code(file, &code, &mut found);
+            calls::check(file, &code, &mut found);
+            isolation::check(file, &code, &mut found);
+        }
+        Err((line, error)) => found.push(Finding::at(&file.path, line, "parse", error)),
+    }
+    findings.extend(waivers::apply(file, found));
+}
+
+/// Returns true if the path marks the whole file as test or benchmark code.
+fn is_test_file(path: &str) -> bool {
+    let folder =
+        |name: &str| path.starts_with(&format!("{name}/")) || path.contains(&format!("/{name}/"));
+    path.ends_with("_test.rs") || folder("tests") || folder("benches")
+}
+
+#[cfg(test)]
+mod fixture {
+    use super::*;
+
+    /// Runs tidy on a single file and returns the findings as (line, rule).
+    pub fn found(path: &str, text: &str) -> Vec<(usize, &'static str)> {
+        let findings = check(&Tree::from_pairs(&[(path, text)]));
+        findings
+            .iter()
+            .map(|finding| (finding.line, finding.rule))
+            .collect()
+    }
+
+    /// Prepends a valid module header to `code`, runs tidy on it, and returns the findings as
+    /// (line, rule).
+    pub fn found_in_code(path: &str, code: &str) -> Vec<(usize, &'static str)> {
+        found(path, &format!("//! Owns the fixture.\n{code}"))
+    }
+}
