@@ -74,7 +74,7 @@ pub(crate) fn trip(point: InjectionPoint, text: &[u8]) {
 
 /// Does nothing in this build.
 #[cfg(not(any(test, feature = "defects")))]
-pub(crate) fn trip(_spot: Spot, _text: &[u8]) {}
+pub(crate) fn trip(_point: InjectionPoint, _text: &[u8]) {}
 
 /// A state that a cell would normally reach only after a long time or in a cluster with other
 /// cells.
