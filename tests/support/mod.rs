@@ -60,7 +60,7 @@ pub async fn run(arguments: &[&str]) -> anyhow::Result<CommandOutput> {
 /// Returns the path of a file in `tests/data`.
 pub fn data(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../../tests/data")
+        .join("../../../tests/data")
         .join(name)
 }
 

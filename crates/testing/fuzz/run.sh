@@ -11,7 +11,7 @@ cd "$(dirname "$0")"
 
 wanted=${1:?run.sh TARGET|all SECONDS}
 seconds=${2:?run.sh TARGET|all SECONDS}
-export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$PWD/../../target}/fuzz"
+export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$PWD/../../../target}/fuzz"
 export CARGO_INCREMENTAL=0
 # The flags that cargo-fuzz uses with --sanitizer none. All of them work on stable Rust.
 export RUSTFLAGS="-Cpasses=sancov-module

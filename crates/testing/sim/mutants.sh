@@ -35,7 +35,7 @@ while [ $# -gt 0 ]; do
     shift
 done
 jobs=${JOBS:-1}
-cd "$here/../.."
+cd "$here/../../.."
 if [ -z "${SIM:-}" ]; then
     cargo build --quiet --release -p sim --features mutants
     SIM=${CARGO_TARGET_DIR:-target}/release/sim

@@ -29,7 +29,7 @@ for word in "$@"; do
     esac
 done
 jobs=${JOBS:-$(nproc)}
-cd "$here/../.."
+cd "$here/../../.."
 if [ -z "${SIM:-}" ]; then
     cargo build --quiet --release -p sim
     SIM=${CARGO_TARGET_DIR:-target}/release/sim

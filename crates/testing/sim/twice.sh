@@ -7,7 +7,7 @@
 # runs differ or a run reports a violation.
 set -euo pipefail
 [ $# -gt 0 ] || { echo "usage: crates/testing/sim/twice.sh SEED [SEED ...]" >&2 && exit 2; }
-cd "$(dirname "$0")/../.."
+cd "$(dirname "$0")/../../.."
 if [ -z "${SIM:-}" ]; then
     cargo build --quiet --release -p sim
     SIM=${CARGO_TARGET_DIR:-target}/release/sim

@@ -1,6 +1,9 @@
 //! The rules for which crate may depend on which, checked against direct and transitive
 //! dependencies.
 //!
+//! A crate's group is its directory under `crates/`, so adding a crate needs no change here. Where
+//! a rule lists crates, `name` selects one crate and `group/` selects every crate in a group.
+//!
 //! Each violation is reported with its manifest and a suggested fix. Licenses, sources and banned
 //! packages are configured in `deny.toml`, and `tidy` checks file contents.
 
@@ -10,32 +13,22 @@ mod graph;
 pub use check::check;
 pub use graph::Graph;
 
-/// The workspace crates in layer order. A crate may depend only on crates listed before it.
-pub const ORDER: &[&str] = &[
-    "mutants",
-    "schedule",
-    "pb",
-    "domain",
-    "wire",
-    "triage",
-    "rpc",
-    "client",
-    "runtime",
-    "ports",
-    "store",
-    "raft",
-    "conversation",
-    "router",
-    "channels",
-    "api",
+/// The groups in layer order. A crate may depend only on its own group and on earlier groups.
+pub const GROUPS: &[&str] = &[
+    "base",
+    "protocol",
+    "model",
+    "consensus",
+    "routing",
     "node",
-    "rehearsal",
-    "cli",
-    "sim",
-    "chaos",
-    "fuzz",
-    "xtask",
+    "services",
+    "apps",
+    "testing",
 ];
+/// The one crate that any other may list as a dev-dependency, regardless of group.
+pub const TESTKIT: &str = "testkit";
+/// The one crate in `services` that the other services may depend on.
+pub const SERVICE_KIT: &str = "service-kit";
 
 /// Restricts a crate to fewer workspace dependencies than the layer order allows.
 pub struct AllowedImports {
@@ -51,13 +44,23 @@ pub struct AllowedImports {
 pub const ALLOWED_IMPORTS: &[AllowedImports] = &[
     AllowedImports {
         name: "client",
-        imports: &["mutants", "pb", "rpc"],
+        imports: &["mutants", "proto-api", "grpc"],
         reason: "applications embed the SDK without the server",
     },
     AllowedImports {
-        name: "domain",
+        name: "types",
         imports: &["mutants"],
         reason: "domain logic must not depend on encoding or I/O",
+    },
+    AllowedImports {
+        name: "acd",
+        imports: &["mutants", "types"],
+        reason: "a state machine must not depend on encoding, I/O or the other state machine",
+    },
+    AllowedImports {
+        name: "topology",
+        imports: &["mutants", "types"],
+        reason: "a state machine must not depend on encoding, I/O or the other state machine",
     },
     AllowedImports {
         name: "mutants",
@@ -70,7 +73,7 @@ pub const ALLOWED_IMPORTS: &[AllowedImports] = &[
         reason: "several crates use time zones and schedules, so it must stay a leaf crate",
     },
     AllowedImports {
-        name: "triage",
+        name: "classifier",
         imports: &[],
         reason: "text classification must not depend on its callers",
     },
@@ -94,13 +97,13 @@ pub struct ForbiddenDeps {
 /// The forbidden dependencies. Only normal dependencies are checked.
 pub const FORBIDDEN_DEPS: &[ForbiddenDeps] = &[
     ForbiddenDeps {
-        crates: &["pb"],
+        crates: &["proto-api", "proto-internal"],
         forbidden: &["tonic*", "tokio*", "hyper*"],
         reason: "messages are plain data that tools must be able to read without a network stack",
     },
     ForbiddenDeps {
-        crates: &["conversation", "router", "channels", "api"],
-        forbidden: &["raft", "store", "openraft", "sled"],
+        crates: &["actors", "router", "services/", "api"],
+        forbidden: &["raft", "storage", "openraft", "sled"],
         reason: "these crates use the traits in `ports`, so tests and the simulation can substitute implementations",
     },
 ];
@@ -136,19 +139,27 @@ pub const CONFINED_PACKAGES: &[ConfinedPackage] = &[
     },
     ConfinedPackage {
         package: "sled",
-        allowed_in: &["store"],
+        allowed_in: &["storage"],
         sections: Sections::All,
         reason: "the archive index must be replaceable within one crate",
     },
     ConfinedPackage {
         package: "tonic*",
-        allowed_in: &["rpc", "client", "raft", "api", "node", "cli", "sim", "fuzz"],
+        allowed_in: &[
+            "grpc",
+            "client",
+            "raft",
+            "node/",
+            "services/",
+            "apps/",
+            "testing/",
+        ],
         sections: Sections::All,
         reason: "gRPC types must not leak past the transport layer",
     },
     ConfinedPackage {
         package: "rand*",
-        allowed_in: &["runtime", "sim"],
+        allowed_in: &["platform", "sim"],
         sections: Sections::All,
         reason: "each node has one seeded random generator, which `Env` provides",
     },
@@ -166,47 +177,54 @@ pub const CONFINED_PACKAGES: &[ConfinedPackage] = &[
     },
     ConfinedPackage {
         package: "anyhow",
-        allowed_in: &["cli", "sim", "chaos", "xtask"],
+        allowed_in: &["cli", "testing/"],
         sections: Sections::Product,
         reason: "callers need typed errors in order to handle them",
     },
 ];
 
-/// Restricts the transitive normal dependencies of a deterministic crate to an allowlist.
-pub struct PureCrate {
-    /// The deterministic crate.
-    pub name: &'static str,
-    /// Every package that it may depend on. None of them uses a clock, randomness, an async
+/// Restricts the transitive normal dependencies of deterministic crates to an allowlist.
+pub struct PureCrates {
+    /// The deterministic crates.
+    pub crates: &'static [&'static str],
+    /// Every package that they may depend on. None of them uses a clock, randomness, an async
     /// runtime, files or sockets.
     pub allowed: &'static [&'static str],
 }
 
 /// The crates that must be deterministic, because the same log must produce the same bytes on every
 /// replica.
-pub const PURE: &[PureCrate] = &[
-    PureCrate {
-        name: "domain",
-        allowed: &["mutants", "thiserror", "thiserror-impl", "xxhash-rust"],
-    },
-    PureCrate {
-        name: "wire",
+pub const PURE: &[PureCrates] = &[
+    PureCrates {
+        crates: &["types", "acd", "topology"],
         allowed: &[
+            "mutants",
+            "thiserror",
+            "thiserror-impl",
+            "types",
+            "xxhash-rust",
+        ],
+    },
+    PureCrates {
+        crates: &["codec"],
+        allowed: &[
+            "acd",
             "arrayvec",
             "blake3",
             "bytes",
             "cfg-if",
             "constant_time_eq",
             "cpufeatures", // detects CPU instruction sets
-            "domain",
             "equivalent",
             "hashbrown", // used by toml through indexmap, which keeps insertion order, so the hasher has no visible effect
             "indexmap",
             "libc", // used by cpufeatures only on ARM, where the kernel reports the instruction sets
             "memchr",
             "mutants", // compiles to constants outside the simulation
-            "pb",
             "prost",
             "prost-derive",
+            "proto-api",
+            "proto-internal",
             "serde",
             "serde_core",
             "serde_derive",
@@ -218,6 +236,8 @@ pub const PURE: &[PureCrate] = &[
             "toml_edit",
             "toml_parser",
             "toml_writer",
+            "topology",
+            "types",
             "winnow",
             "xxhash-rust",
         ],

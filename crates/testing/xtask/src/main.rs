@@ -55,6 +55,9 @@ fn check(root: &Path) -> Result<bool> {
 
 fn tidy(root: &Path) -> Result<bool> {
     let tree = tree::Tree::read(root)?;
+    for warning in tidy::warnings(&tree) {
+        println!("warning: {warning}");
+    }
     Ok(finding::report("tidy", tidy::check(&tree)))
 }
 
@@ -68,7 +71,7 @@ fn root() -> PathBuf {
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR"));
     manifest
         .ancestors()
-        .nth(2)
+        .nth(3)
         .unwrap_or(manifest)
         .to_path_buf()
 }

@@ -15,11 +15,22 @@ fn format_findings(findings: &[Finding]) -> String {
 fn repository_passes_tidy() {
     let tree = tree::Tree::read(&root()).unwrap();
     assert!(
-        tree.contains("crates/xtask/src/house_test.rs"),
+        tree.contains("crates/testing/xtask/src/repo_test.rs"),
         "the tree must cover the whole repository"
     );
     let findings = tidy::check(&tree);
     assert!(findings.is_empty(), "{}", format_findings(&findings));
+}
+
+#[test]
+fn every_path_in_a_tidy_rule_exists() {
+    let tree = tree::Tree::read(&root()).unwrap();
+    for path in tidy::configured_paths() {
+        assert!(
+            tree.contains(path.trim_end_matches('/')),
+            "a tidy rule refers to {path}, which does not exist"
+        );
+    }
 }
 
 #[test]

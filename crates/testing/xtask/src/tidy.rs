@@ -39,6 +39,27 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
+/// Returns advice that does not fail the check.
+pub fn warnings(tree: &Tree) -> Vec<Finding> {
+    tree.with_extension("rs")
+        .filter_map(shape::length_warning)
+        .collect()
+}
+
+/// Returns the paths that rules apply to or exempt, so that a test notices when one has moved.
+#[cfg(test)]
+pub fn configured_paths() -> Vec<&'static str> {
+    [
+        calls::STATE_MACHINES,
+        &[calls::CODEC, calls::PLATFORM],
+        calls::SIMULATION_AWARE,
+        isolation::NON_NODE_CRATES,
+        isolation::REAL_IMPLEMENTATIONS,
+        &[isolation::TEST_ONLY_GLOBALS, mutant_guard::MUTANTS_MANIFEST],
+    ]
+    .concat()
+}
+
 fn check_rust(file: &TextFile, findings: &mut Vec<Finding>) {
     let mut found = Vec::new();
     shape::check_text(file, &mut found);
@@ -51,6 +72,11 @@ fn check_rust(file: &TextFile, findings: &mut Vec<Finding>) {
         Err((line, error)) => found.push(Finding::at(&file.path, line, "parse", error)),
     }
     findings.extend(waivers::apply(file, found));
+}
+
+/// Returns true if `path` starts with one of `prefixes`.
+fn is_under(path: &str, prefixes: &[&str]) -> bool {
+    prefixes.iter().any(|prefix| path.starts_with(prefix))
 }
 
 /// Returns true if the path marks the whole file as test or benchmark code.

@@ -43,6 +43,28 @@ pub struct Package {
     pub edges: Vec<Dependency>,
 }
 
+impl Package {
+    /// Returns the group of a workspace crate: `model` for `crates/model/acd`, and `testing` for
+    /// `chaos`.
+    pub fn group(&self) -> Option<&str> {
+        match self.manifest.as_deref()?.split('/').collect::<Vec<_>>()[..] {
+            ["crates", group, _, _] => Some(group),
+            ["chaos", _] => Some("testing"),
+            _ => None,
+        }
+    }
+
+    /// Returns true if `selectors` contains the name of this package, or its group followed by `/`.
+    pub fn is_in(&self, selectors: &[&str]) -> bool {
+        selectors
+            .iter()
+            .any(|selector| match selector.strip_suffix('/') {
+                Some(group) => self.group() == Some(group),
+                None => self.name == *selector,
+            })
+    }
+}
+
 /// All packages, keyed by package ID, which is unique per version.
 #[derive(Clone, Debug, Default)]
 pub struct Graph {
@@ -148,16 +170,14 @@ impl Graph {
         reached
     }
 
-    /// Builds a test graph from one line per package: `name: dependency, build dependency, dev
-    /// dependency`. Packages without a line are external, and `name!` marks a proc macro.
+    /// Builds a test graph from one line per package: `group/name: dependency, build dependency,
+    /// dev dependency`. Packages without a group are external, and `name!` marks a proc macro.
     #[cfg(test)]
     pub fn from_lines(lines: &str) -> Self {
         let mut packages = BTreeMap::new();
         for line in lines.lines().map(str::trim).filter(|line| !line.is_empty()) {
-            let (name, dependencies) = line.split_once(':').unwrap();
-            let (name, outside) = name
-                .strip_prefix("outside ")
-                .map_or((name, false), |name| (name, true));
+            let (path, dependencies) = line.split_once(':').unwrap();
+            let name = crate::tree::file_name(path);
             let (name, proc_macro) = name
                 .strip_suffix('!')
                 .map_or((name, false), |name| (name, true));
@@ -172,7 +192,9 @@ impl Graph {
                     .entry(edge.to.clone())
                     .or_insert_with(|| test_package(&edge.to));
             }
-            let manifest = (!outside).then(|| format!("crates/{name}/Cargo.toml"));
+            let manifest = path
+                .contains('/')
+                .then(|| format!("crates/{path}/Cargo.toml"));
             packages.insert(
                 name.to_owned(),
                 Package {

@@ -6,7 +6,7 @@
 
 use crate::finding::Finding;
 use crate::rust_code::{RustCode, TestClock, Token, TokenKind};
-use crate::tidy::is_test_file;
+use crate::tidy::{is_test_file, is_under};
 use crate::tree::TextFile;
 
 /// Placeholder macros that would panic in production.
@@ -26,14 +26,23 @@ const IMPURE: &[&str] = &[
 ];
 /// The sources of nondeterminism that are forbidden in `codec`. It may use hash maps while parsing,
 /// but not clocks or async code.
-const IMPURE_WIRE: &[&str] = &["Instant", "SystemTime", "async", "await"];
+const IMPURE_IN_CODEC: &[&str] = &["Instant", "SystemTime", "async", "await"];
 
-/// Crates that test or lint the product and are not part of it.
-const NON_PRODUCT_CRATES: &[&str] = &[
-    "crates/sim/",
-    "crates/mutants/",
-    "crates/fuzz/",
-    "crates/xtask/",
+/// The source of the replicated state machines, in which all of [`IMPURE`] is forbidden.
+pub const STATE_MACHINES: &[&str] = &[
+    "crates/model/acd/src/",
+    "crates/model/topology/src/",
+    "crates/model/types/src/",
+];
+/// The source of the `codec` crate.
+pub const CODEC: &str = "crates/model/codec/src/";
+/// The source of the `platform` crate.
+pub const PLATFORM: &str = "crates/base/platform/src/";
+/// Crates that may refer to a simulation: test tools, and `whatif`, which simulates a workload.
+pub const SIMULATION_AWARE: &[&str] = &[
+    "crates/base/mutants/",
+    "crates/routing/whatif/",
+    "crates/testing/",
 ];
 /// The substring that marks an identifier as referring to the simulation.
 const SIMULATED: &str = "simulat";
@@ -98,7 +107,7 @@ fn unbiased_selects(code: &RustCode, found: &mut Found) {
         if call && !(first.text == "biased" && second.text == ";") {
             let text =
                 "`select!` must start with `biased;` so that a run is reproducible from its seed";
-            found.push((name.line, "select", text.to_owned()));
+            found.push((name.line, "unbiased-select", text.to_owned()));
         }
     }
 }
@@ -129,19 +138,19 @@ fn is_thread_sleep(tokens: &[Token], at: usize) -> bool {
 }
 
 fn impurities(file: &TextFile, code: &RustCode, found: &mut Found) {
-    let (forbidden, location) = match &file.path {
-        path if path.starts_with("crates/domain/src/") => (IMPURE, "domain"),
-        path if path.starts_with("crates/wire/src/") => (IMPURE_WIRE, "wire"),
+    let (forbidden, floats_allowed) = match &file.path {
+        path if is_under(path, STATE_MACHINES) => (IMPURE, false),
+        path if path.starts_with(CODEC) => (IMPURE_IN_CODEC, true),
         _ => return,
     };
     for (at, token) in code.tokens.iter().enumerate() {
         let word = token.kind == TokenKind::Ident && forbidden.contains(&token.text.as_str());
-        let float = location == "domain" && is_float_literal(&code.tokens, at);
+        let float = !floats_allowed && is_float_literal(&code.tokens, at);
         if word || float {
             let in_test = is_test_file(&file.path) || code.in_test_module(token.line);
             let rule = if in_test { "test-purity" } else { "purity" };
             let text = format!(
-                "`{}` is not allowed in {location}: it could make replicas of the same log diverge",
+                "`{}` is not allowed in this crate: it could make replicas of the same log diverge",
                 token.text
             );
             found.push((token.line, rule, text));
@@ -152,7 +161,7 @@ fn impurities(file: &TextFile, code: &RustCode, found: &mut Found) {
 /// Reports `(&self) -> bool` methods on platform traits. A node must not be able to detect whether
 /// its environment is real, or it could behave differently in the simulation.
 fn environment_probes(file: &TextFile, code: &RustCode, found: &mut Found) {
-    if !file.path.starts_with("crates/runtime/src/") {
+    if !file.path.starts_with(PLATFORM) {
         return;
     }
     let signature = ["(", "&", "self", ")", "-", ">", "bool"];
@@ -171,7 +180,7 @@ fn environment_probes(file: &TextFile, code: &RustCode, found: &mut Found) {
         if trait_depth.is_some() && next.take(signature.len()).eq(signature) {
             let text = "a boolean query on a platform trait lets a node detect the simulation: inject the \
              behavior that differs instead";
-            found.push((token.line, "probe", text.to_owned()));
+            found.push((token.line, "simulation-detection", text.to_owned()));
         }
     }
 }
@@ -179,11 +188,7 @@ fn environment_probes(file: &TextFile, code: &RustCode, found: &mut Found) {
 /// Reports identifiers and Cargo features in production code that refer to the simulation. Such
 /// code could differ from the code that the simulation verified.
 fn simulation_references(file: &TextFile, code: &RustCode, found: &mut Found) {
-    let in_product = file.path.starts_with("crates/")
-        && !NON_PRODUCT_CRATES
-            .iter()
-            .any(|location| file.path.starts_with(*location));
-    if !in_product {
+    if !file.path.starts_with("crates/") || is_under(&file.path, SIMULATION_AWARE) {
         return;
     }
     for (at, token) in code.tokens.iter().enumerate() {
@@ -198,7 +203,7 @@ fn simulation_references(file: &TextFile, code: &RustCode, found: &mut Found) {
         if mentions_sim {
             let text = "production code must not know whether it runs in the simulation: inject the \
              behavior that differs instead";
-            found.push((token.line, "probe", text.to_owned()));
+            found.push((token.line, "simulation-detection", text.to_owned()));
         }
     }
 }
@@ -263,7 +268,7 @@ mod tests {
         let select = |first: &str| {
             format!("async fn a() {{\n tokio::select! {{ {first} x = b() => x }}\n}}\n")
         };
-        assert_eq!(found_in_code("a.rs", &select("")), [(3, "select")]);
+        assert_eq!(found_in_code("a.rs", &select("")), [(3, "unbiased-select")]);
         assert_eq!(found_in_code("a.rs", &select("biased;")), []);
     }
 
@@ -327,44 +332,49 @@ mod tests {
             .filter(|word| !matches!(**word, "async" | "await"))
         {
             let code = format!("type A = {word};\n");
+            for source in STATE_MACHINES {
+                let found = found_in_code(&format!("{source}a.rs"), &code);
+                assert_eq!(found, [(2, "purity")], "{word} in {source}");
+            }
             assert_eq!(
-                found_in_code("crates/domain/src/a.rs", &code),
-                [(2, "purity")],
-                "{word}"
-            );
-            assert_eq!(
-                found_in_code("crates/store/src/a.rs", &code),
+                found_in_code("crates/consensus/storage/src/a.rs", &code),
                 [],
                 "{word} elsewhere"
             );
         }
         let awaiting = "async fn a() {\n b().await;\n}\n";
         assert_eq!(
-            found_in_code("crates/domain/src/a.rs", awaiting),
+            found_in_code("crates/model/acd/src/a.rs", awaiting),
             [(2, "purity"), (3, "purity")]
         );
         assert_eq!(
-            found_in_code("crates/domain/src/a.rs", "const A: u8 = b(1.5, c.0.1);\n"),
+            found_in_code(
+                "crates/model/acd/src/a.rs",
+                "const A: u8 = b(1.5, c.0.1);\n"
+            ),
             [(2, "purity")]
         );
         assert_eq!(
-            found_in_code("crates/domain/src/a_test.rs", "type A = f64;\n"),
+            found_in_code("crates/model/acd/src/a_test.rs", "type A = f64;\n"),
             [(2, "test-purity")]
         );
         assert_eq!(
-            found_in_code("crates/wire/src/a.rs", "type A = SystemTime;\n"),
+            found_in_code("crates/model/codec/src/a.rs", "type A = SystemTime;\n"),
             [(2, "purity")]
         );
-        assert_eq!(found_in_code("crates/wire/src/a.rs", "type A = f64;\n"), []);
+        assert_eq!(
+            found_in_code("crates/model/codec/src/a.rs", "type A = f64;\n"),
+            []
+        );
     }
 
     #[test]
     fn boolean_query_on_platform_trait_is_reported() {
         let code = "pub trait Disk {\n fn free(&self) -> u64;\n fn is_real(&self) -> bool;\n}\n\
                     impl Task {\n fn is_over(&self) -> bool { true }\n}\n";
-        let found = found_in_code("crates/runtime/src/a.rs", code);
-        assert_eq!(found, [(4, "probe")]);
-        assert_eq!(found_in_code("crates/store/src/a.rs", code), []);
+        let found = found_in_code("crates/base/platform/src/a.rs", code);
+        assert_eq!(found, [(4, "simulation-detection")]);
+        assert_eq!(found_in_code("crates/consensus/storage/src/a.rs", code), []);
     }
 
     #[test]
@@ -375,12 +385,19 @@ mod tests {
             "#[cfg(feature = \"simulated\")]\nfn a() {}\n",
             "fn a() -> bool { cfg!(feature = \"sim\") }\n",
         ] {
-            let found = found_in_code("crates/store/src/a.rs", code);
-            assert_eq!(found, [(2, "probe")], "{code}");
-            assert_eq!(found_in_code("crates/sim/src/a.rs", code), [], "{code}");
+            let found = found_in_code("crates/consensus/storage/src/a.rs", code);
+            assert_eq!(found, [(2, "simulation-detection")], "{code}");
+            assert_eq!(
+                found_in_code("crates/testing/sim/src/a.rs", code),
+                [],
+                "{code}"
+            );
         }
         let prose = "/// As in the simulation.\nfn a() -> &'static str { \"simulated\" }\n";
-        assert_eq!(found_in_code("crates/store/src/a.rs", prose), []);
+        assert_eq!(
+            found_in_code("crates/consensus/storage/src/a.rs", prose),
+            []
+        );
     }
 
     #[test]

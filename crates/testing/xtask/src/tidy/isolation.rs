@@ -7,26 +7,25 @@
 
 use crate::finding::Finding;
 use crate::rust_code::{RustCode, Token, TokenKind};
-use crate::tidy::is_test_file;
+use crate::tidy::{is_test_file, is_under};
 use crate::tree::TextFile;
 
 /// Crates whose code never runs inside a node.
-const NON_NODE_CRATES: &[&str] = &[
-    "crates/cli/",
-    "crates/fuzz/",
-    "crates/mutants/",
-    "crates/rehearsal/",
-    "crates/sim/",
-    "crates/xtask/",
+pub const NON_NODE_CRATES: &[&str] = &[
+    "crates/apps/cli/",
+    "crates/base/mutants/",
+    "crates/routing/whatif/",
+    "crates/testing/",
 ];
 /// The real implementations of the injected interfaces, which may access the operating system.
-const REAL_IMPLEMENTATIONS: &[&str] = &[
-    "crates/client/src/deps.rs",
-    "crates/runtime/src/real/",
-    "crates/store/src/archive/sled_index.rs",
+pub const REAL_IMPLEMENTATIONS: &[&str] = &[
+    "crates/protocol/client/src/deps.rs",
+    "crates/base/platform/src/real.rs",
+    "crates/base/platform/src/real/",
+    "crates/consensus/storage/src/archive/sled_index.rs",
 ];
 /// A file that may keep process-wide state, because only tests enable it.
-const TEST_ONLY_GLOBALS: &str = "crates/domain/src/cell/defects.rs";
+pub const TEST_ONLY_GLOBALS: &str = "crates/model/acd/src/defects.rs";
 /// Modules that access the operating system directly.
 const OS_MODULES: &[(&str, &str)] = &[
     ("std", "fs"),
@@ -42,12 +41,11 @@ const INTERIOR_MUTABLE_TYPES: &[&str] = &["Mutex", "RwLock", "RefCell", "OnceCel
 /// Reports direct operating system access and mutable global state in one file.
 pub fn check(file: &TextFile, code: &RustCode, findings: &mut Vec<Finding>) {
     let path = file.path.as_str();
-    let is_in = |prefixes: &[&str]| prefixes.iter().any(|prefix| path.starts_with(*prefix));
     let is_crate_source = path.starts_with("crates/") && path.contains("/src/");
     if !is_crate_source
         || is_test_file(path)
-        || is_in(NON_NODE_CRATES)
-        || is_in(REAL_IMPLEMENTATIONS)
+        || is_under(path, NON_NODE_CRATES)
+        || is_under(path, REAL_IMPLEMENTATIONS)
     {
         return;
     }
@@ -58,7 +56,7 @@ pub fn check(file: &TextFile, code: &RustCode, findings: &mut Vec<Finding>) {
     let in_product = found
         .into_iter()
         .filter(|(line, _)| !code.in_test_module(*line));
-    findings.extend(in_product.map(|(line, text)| Finding::at(path, line, "seam", text)));
+    findings.extend(in_product.map(|(line, text)| Finding::at(path, line, "isolation", text)));
 }
 
 type Found = Vec<(usize, String)>;
@@ -150,7 +148,7 @@ fn is_mutable(token: &Token) -> bool {
 mod tests {
     use crate::tidy::fixture::found_in_code;
 
-    const NODE: &str = "crates/node/src/a.rs";
+    const NODE: &str = "crates/apps/server/src/a.rs";
 
     #[test]
     fn direct_os_access_is_reported_for_every_import_style() {
@@ -161,12 +159,12 @@ mod tests {
             "fn a() { tokio::net::lookup_host(B); }\n",
             "fn a() { std::process::exit(1) }\n",
         ] {
-            assert_eq!(found_in_code(NODE, code), [(2, "seam")], "{code}");
+            assert_eq!(found_in_code(NODE, code), [(2, "isolation")], "{code}");
             for prefix in [
-                "crates/runtime/src/real/a.rs",
-                "crates/cli/src/a.rs",
-                "crates/node/src/a_test.rs",
-                "crates/node/benches/a.rs",
+                "crates/base/platform/src/real/a.rs",
+                "crates/apps/cli/src/a.rs",
+                "crates/apps/server/src/a_test.rs",
+                "crates/apps/server/benches/a.rs",
             ] {
                 assert_eq!(found_in_code(prefix, code), [], "{prefix}: {code}");
             }
@@ -186,7 +184,7 @@ mod tests {
             "static mut LAST: u8 = 0;\n",
             "thread_local! { static A: Cell<u8> = const { Cell::new(0) }; }\n",
         ] {
-            assert_eq!(found_in_code(NODE, code), [(2, "seam")], "{code}");
+            assert_eq!(found_in_code(NODE, code), [(2, "isolation")], "{code}");
         }
         let allowed = "static TABLE: LazyLock<Vec<u8>> = B;\nfn a(b: &'static Mutex<u8>) {}\n";
         assert_eq!(found_in_code(NODE, allowed), []);

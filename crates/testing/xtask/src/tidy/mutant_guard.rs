@@ -10,12 +10,12 @@ use crate::finding::Finding;
 use crate::tree::{TextFile, Tree, file_name};
 
 /// The manifest and name of the only feature that may enable mutants.
-const ENABLING_FEATURE: (&str, &str) = ("crates/sim/Cargo.toml", "mutants");
+const ENABLING_FEATURE: (&str, &str) = ("crates/testing/sim/Cargo.toml", "mutants");
 /// The manifest of the `mutants` crate. If it exists, the binary must contain the compile-time
 /// guard.
-const MUTANTS_MANIFEST: &str = "crates/mutants/Cargo.toml";
+pub const MUTANTS_MANIFEST: &str = "crates/base/mutants/Cargo.toml";
 /// The entry point of the production binary.
-const BINARY_MAIN: &str = "crates/cli/src/main.rs";
+const BINARY_MAIN: &str = "crates/apps/cli/src/main.rs";
 /// The compile-time assertion that fails the build when mutants are enabled.
 const GUARD_ASSERTION: &str = "const _: () = assert!(\n    !mutants::MUTANTS_AVAILABLE,";
 
@@ -29,7 +29,7 @@ pub fn check(tree: &Tree, findings: &mut Vec<Finding>) {
     let has_guard = |file: &TextFile| file.text.contains(GUARD_ASSERTION);
     if tree.contains(MUTANTS_MANIFEST) && !tree.file(BINARY_MAIN).is_some_and(has_guard) {
         let text = "add a `const _` assertion at the top of this file that `mutants::MUTANTS_AVAILABLE` is false";
-        findings.push(Finding::for_file(BINARY_MAIN, "planted", text));
+        findings.push(Finding::for_file(BINARY_MAIN, "mutant-guard", text));
     }
 }
 
@@ -44,7 +44,7 @@ fn check_manifest(file: &TextFile, findings: &mut Vec<Finding>) {
                 "`[{section}]` enables mutants: only the `{}` feature in {} may do that",
                 ENABLING_FEATURE.1, ENABLING_FEATURE.0
             );
-            findings.push(Finding::for_file(&file.path, "planted", text));
+            findings.push(Finding::for_file(&file.path, "mutant-guard", text));
         }
     }
 }
@@ -92,7 +92,7 @@ mod tests {
             found(&[(MUTANTS_MANIFEST, list), (BINARY_MAIN, &guarded)]),
             [""; 0]
         );
-        let workspace = "[workspace.dependencies]\nmutants = { path = \"crates/mutants\" }\n";
+        let workspace = "[workspace.dependencies]\nmutants = { path = \"crates/base/mutants\" }\n";
         assert_eq!(found(&[("Cargo.toml", workspace)]), [""; 0]);
     }
 

@@ -9,8 +9,10 @@ use crate::tree::{TextFile, Tree, extension_of, file_name};
 
 /// Maximum function length. A function that fits on one screen is easier to review.
 const FUNCTION_LINES_MAX: usize = 70;
-/// Maximum file length, twice the target length. A longer file usually covers two subjects.
-const FILE_LINES_MAX: usize = 600;
+/// The file length above which tidy warns. A longer file often covers two subjects.
+const FILE_LINES_WARN: usize = 600;
+/// Maximum file length.
+const FILE_LINES_MAX: usize = 1_000;
 /// Maximum length of an inline test module. Longer ones obscure the code and belong in `x_test.rs`.
 const TEST_MODULE_LINES_MAX: usize = 200;
 
@@ -53,6 +55,14 @@ pub fn check_text(file: &TextFile, findings: &mut Vec<Finding>) {
     }
 }
 
+/// Returns a warning for a file that is long but within the limit.
+pub fn length_warning(file: &TextFile) -> Option<Finding> {
+    let lines = file.text.lines().count();
+    let text = format!("the file has {lines} lines: split it if it covers more than one subject");
+    (lines > FILE_LINES_WARN && lines <= FILE_LINES_MAX)
+        .then(|| Finding::for_file(&file.path, "file-length", text))
+}
+
 /// Checks function lengths, test module lengths and declared names in a Rust file.
 pub fn check_code(file: &TextFile, code: &RustCode, findings: &mut Vec<Finding>) {
     let path = &file.path;
@@ -87,7 +97,7 @@ pub fn check_code(file: &TextFile, code: &RustCode, findings: &mut Vec<Finding>)
             findings.push(Finding::at(
                 path,
                 named.line,
-                "name",
+                "vague-name",
                 vague_name_message(&named.name, word),
             ));
         }
@@ -109,7 +119,7 @@ pub fn file_names(tree: &Tree) -> Vec<Finding> {
         if let Some(word) = word {
             findings.push(Finding::for_file(
                 &file.path,
-                "name",
+                "vague-name",
                 vague_name_message(&file.path, word),
             ));
         }
@@ -197,6 +207,14 @@ mod tests {
     }
 
     #[test]
+    fn long_file_within_the_limit_gets_a_warning() {
+        let warnings = |lines: usize| {
+            crate::tidy::warnings(&Tree::from_pairs(&[("a.rs", &"//\n".repeat(lines))])).len()
+        };
+        assert_eq!([600, 601, 1_000, 1_001].map(warnings), [0, 1, 1, 0]);
+    }
+
+    #[test]
     fn long_inline_test_module_is_reported() {
         let module = |lines: usize| {
             format!(
@@ -215,12 +233,18 @@ mod tests {
     fn vague_names_are_reported_in_types_modules_and_files() {
         assert_eq!(
             found_in_code("a.rs", "struct OfferManager;\n"),
-            [(2, "name")]
+            [(2, "vague-name")]
         );
-        assert_eq!(found_in_code("a.rs", "enum HelperKind {}\n"), [(2, "name")]);
-        assert_eq!(found_in_code("a.rs", "mod string_utils;\n"), [(2, "name")]);
-        assert_eq!(found_in_code("a/util.rs", ""), [(0, "name")]);
-        assert_eq!(found_in_code("a/helpers/b.rs", ""), [(0, "name")]);
+        assert_eq!(
+            found_in_code("a.rs", "enum HelperKind {}\n"),
+            [(2, "vague-name")]
+        );
+        assert_eq!(
+            found_in_code("a.rs", "mod string_utils;\n"),
+            [(2, "vague-name")]
+        );
+        assert_eq!(found_in_code("a/util.rs", ""), [(0, "vague-name")]);
+        assert_eq!(found_in_code("a/helpers/b.rs", ""), [(0, "vague-name")]);
         assert_eq!(
             found_in_code("a.rs", "struct Utilisation;\nstruct Managed;\n"),
             []

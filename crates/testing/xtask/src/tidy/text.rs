@@ -61,7 +61,7 @@ pub fn check(file: &TextFile, findings: &mut Vec<Finding>) {
     if !file.text.is_empty() && !file.text.ends_with('\n') {
         findings.push(Finding::for_file(
             &file.path,
-            "last-line",
+            "final-newline",
             "add a newline at the end of the file",
         ));
     }
@@ -94,7 +94,7 @@ fn violations(line: &str, rust: bool) -> Vec<(&'static str, String)> {
         .find(|mark| contains_word(content, mark))
     {
         add(
-            "later",
+            "deferred-work",
             format!("`{mark}`: do the work now, or record it in the issue tracker"),
         );
     }
@@ -103,7 +103,7 @@ fn violations(line: &str, rust: bool) -> Vec<(&'static str, String)> {
         .find(|word| contains_word(content, word))
     {
         add(
-            "word",
+            "authoring-note",
             format!("`{word}`: describe the product, not how the text was produced"),
         );
     }
@@ -169,12 +169,12 @@ mod tests {
         for mark in DEFERRED_WORK_MARKERS {
             assert_eq!(
                 found_in_prose(&format!("{mark}: fix this")),
-                [(2, "later")],
+                [(2, "deferred-work")],
                 "{mark}"
             );
             assert_eq!(
                 found("a.proto", &format!("// {mark}\n")),
-                [(1, "later")],
+                [(1, "deferred-work")],
                 "{mark}"
             );
             assert_eq!(
@@ -193,7 +193,7 @@ mod tests {
                     &format!("as {word}1 said")
                         .replace("1", if word.ends_with('#') { "1" } else { "" })
                 ),
-                [(2, "word")],
+                [(2, "authoring-note")],
                 "{word}"
             );
         }
@@ -253,7 +253,7 @@ mod tests {
             Some(&(2, "tab"))
         );
         assert_eq!(found("Makefile", "a:\n\tb\n"), []);
-        assert_eq!(found("a.toml", "a = 1"), [(0, "last-line")]);
+        assert_eq!(found("a.toml", "a = 1"), [(0, "final-newline")]);
     }
 
     #[test]

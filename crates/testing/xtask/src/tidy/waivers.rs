@@ -94,11 +94,14 @@ mod tests {
     fn waiver_covers_its_own_line_and_the_next() {
         let above = format!("{MARK}(test-purity) the oracle is in floats\ntype A = f64;\n");
         let same_line = format!("type A = f64; {MARK}(test-purity) the oracle is in floats\n");
-        assert_eq!(found_in_code("crates/domain/src/a_test.rs", &above), []);
-        assert_eq!(found_in_code("crates/domain/src/a_test.rs", &same_line), []);
+        assert_eq!(found_in_code("crates/model/acd/src/a_test.rs", &above), []);
+        assert_eq!(
+            found_in_code("crates/model/acd/src/a_test.rs", &same_line),
+            []
+        );
         let far = format!("{MARK}(test-purity) the oracle is in floats\n\ntype A = f64;\n");
         assert_eq!(
-            found_in_code("crates/domain/src/a_test.rs", &far),
+            found_in_code("crates/model/acd/src/a_test.rs", &far),
             [(2, "waiver"), (4, "test-purity")]
         );
     }
@@ -107,7 +110,7 @@ mod tests {
     fn unused_waiver_or_missing_reason_is_reported() {
         let bare = format!("type A = f64; {MARK}(test-purity)\n");
         assert_eq!(
-            found_in_code("crates/domain/src/a_test.rs", &bare),
+            found_in_code("crates/model/acd/src/a_test.rs", &bare),
             [(2, "test-purity"), (2, "waiver")]
         );
         assert_eq!(
@@ -120,7 +123,7 @@ mod tests {
     fn most_rules_cannot_be_waived() {
         let product = format!("type A = f64; {MARK}(purity) it is quick\n");
         assert_eq!(
-            found_in_code("crates/domain/src/a.rs", &product),
+            found_in_code("crates/model/acd/src/a.rs", &product),
             [(2, "purity"), (2, "waiver")]
         );
         let code = format!("#[ignore] {MARK}(ignored-test) it is slow\nfn a() {{}}\n");
