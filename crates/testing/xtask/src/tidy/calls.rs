@@ -40,6 +40,7 @@ pub const CODEC: &str = "crates/model/codec/src/";
 pub const PLATFORM: &str = "crates/base/platform/src/";
 /// Crates that may refer to a simulation: test tools, and `whatif`, which simulates a workload.
 pub const SIMULATION_AWARE: &[&str] = &[
+    "crates/apps/cli/src/whatif.rs",
     "crates/base/mutants/",
     "crates/routing/whatif/",
     "crates/testing/",
