@@ -13,9 +13,9 @@ mod settings;
 
 use std::path::{Path, PathBuf};
 
+use config::{Config, LayeredConfig};
 use platform::real::Threads;
-use server::config::LayeredConfig;
-use server::{Config, InitOptions, NodeError, TimingProfile};
+use server::{InitOptions, NodeError, TimingProfile};
 
 pub use dev::dev;
 pub use preflight::check;

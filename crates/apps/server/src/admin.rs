@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::errors::RefusalExt;
+use config::{ConfigError, ConfigLoader, LiveConfig, ReloadResult};
 use platform::{CancellationToken, Env};
 use ports::CallResult;
 use proto_api::v1::{
@@ -28,7 +29,6 @@ use proto_internal::raft::v1::{IsolateNodeRequest, IsolateNodeResponse};
 use storage::NodeIdentity;
 use tokio::time::Instant;
 
-use crate::config::{ConfigError, ConfigLoader, LiveConfig, ReloadResult};
 use crate::control::ControlStateWatch;
 use crate::drill::{DrillRegistry, DrillWatchdog};
 use crate::errors::{self, field_invalid};

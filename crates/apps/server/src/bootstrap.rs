@@ -6,12 +6,12 @@
 
 use std::path::Path;
 
+use config::Config;
 use platform::Env;
 use serde::{Deserialize, Serialize};
 use storage::{DataDir, NodeIdentity};
 use topology::command::{FIRST_NODE, TimingProfile};
 
-use crate::config::Config;
 use crate::control;
 use crate::error::NodeError;
 use crate::files;

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use api::metrics::RpcMetrics;
 use api::{Edge, EdgeDeps, Health, RoutesError, StreamRegistry};
+use config::{Config, LiveConfig};
 use platform::{CancellationSource, Env, Listener};
 use ports::Group;
 use raft::{Directory, GroupHandle, GroupSpec, Host, Member, Profile};
@@ -24,7 +25,6 @@ use crate::bootstrap::BootstrapSpec;
 use crate::calendar::CalendarClock;
 use crate::cells::{CellManager, CellManagerDeps};
 use crate::cluster::{ClusterView, NodeRealtimeStats};
-use crate::config::{Config, LiveConfig};
 use crate::control::handler::ControlHandler;
 use crate::control::reconcile::{Reconciler, ReconcilerState};
 use crate::control::sites::SiteMonitor;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acd::version::NEWEST_VERSION;
+use config::Config;
 use platform::{CancellationToken, Env};
 use ports::LeaderClient;
 use proto_internal::raft::v1::{AnnounceRequest, ForwardCall, forward_call};
@@ -17,7 +18,6 @@ use tokio::time::Instant;
 use types::ids::NodeId;
 
 use crate::cells::CellManager;
-use crate::config::Config;
 use crate::control::{CONTROL_GROUP, CONTROL_NAME, ControlStateWatch};
 use crate::forward::{Forwarder, millis};
 use crate::join::AdvertisedAddresses;

@@ -62,6 +62,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use config::{API_PORT, Config, IntakeConfig, LayeredConfig, TelemetryConfig};
 use futures::future::{join_all, select_all, try_join_all};
 use platform::Env;
 use platform::memory::{MemoryDisk, MemoryIndexes};
@@ -72,7 +73,6 @@ use tracing::Instrument;
 use crate::TimingProfile;
 use crate::admin::ProcessHandles;
 use crate::bootstrap::{InitOptions, init};
-use crate::config::{API_PORT, Config, IntakeConfig, LayeredConfig, TelemetryConfig};
 use crate::error::NodeError;
 use crate::log::LogContext;
 use crate::start::{Node, archive_options, run_with_archive_options};

@@ -6,7 +6,7 @@
 use std::io;
 use std::net::SocketAddr;
 
-use crate::config::ConfigProblem;
+use config::ConfigProblem;
 
 /// An error from bootstrapping a cluster, joining one or starting a node.
 #[derive(Debug, thiserror::Error)]

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use config::IntakeConfig;
 use grpc::hook::v1::intake_service_client::IntakeServiceClient;
 use parking_lot::Mutex;
 use platform::metrics::{Counter, MetricDesc, MetricKind};
@@ -18,7 +19,6 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Code, Request};
 
-use crate::config::IntakeConfig;
 use crate::error::NodeError;
 use crate::outbound::{ExternalService, ServiceConnector, root_cause_of};
 

@@ -9,6 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use acd::version::NEWEST_VERSION;
+use config::Config;
 use grpc::raft::v1::forward_service_client::ForwardServiceClient;
 use platform::Env;
 use proto_api::v1::{NodeView, Refusal};
@@ -19,7 +20,6 @@ use tonic::{Code, Status};
 use tonic_types::StatusExt;
 
 use crate::bootstrap::BootstrapSpec;
-use crate::config::Config;
 use crate::error::NodeError;
 use crate::files;
 use crate::forward::link;

@@ -20,7 +20,6 @@ mod builder;
 mod calendar;
 mod cells;
 mod cluster;
-pub mod config;
 mod control;
 mod control_watcher;
 mod drain;
@@ -61,7 +60,6 @@ mod start_test;
 
 pub use admin::ProcessHandles;
 pub use bootstrap::{InitOptions, init};
-pub use config::Config;
 pub use control::CONTROL_NAME;
 pub use error::NodeError;
 pub use introspect::{NodeInspector, ReplicaObservation};

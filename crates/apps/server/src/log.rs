@@ -7,6 +7,7 @@ mod json;
 pub(crate) mod level;
 mod ring;
 
+use config::{Config, LogFormat};
 use platform::trace::LOG_CONTEXT_TARGET;
 use tracing::{Span, Subscriber};
 use tracing_subscriber::fmt::MakeWriter;
@@ -15,8 +16,6 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::{Layer, Registry};
 
 use self::json::JsonLines;
-
-use crate::config::{Config, LogFormat};
 
 pub use level::{LogFilter, LogFilterStatus};
 pub use ring::LogRing;

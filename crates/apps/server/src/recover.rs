@@ -9,6 +9,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use config::Config;
 use platform::Env;
 use raft::{Member, force_new_cluster};
 use storage::{DataDir, DataDirError, GroupId, Wal, WalOpenError};
@@ -17,7 +18,6 @@ use topology::state::CellRecord;
 use topology::{ControlCommand, ControlEntry, ControlState};
 use types::ids::{CellId, NodeId};
 
-use crate::config::Config;
 use crate::control::{CONTROL_GROUP, CONTROL_NAME};
 use crate::members::member;
 use crate::start::wal_options;

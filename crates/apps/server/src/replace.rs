@@ -12,6 +12,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use config::Config;
 use platform::Env;
 use ports::LeaderClient;
 use proto_api::v1::{NodeView, Refusal, RemoveNodeRequest};
@@ -22,7 +23,6 @@ use topology::ControlState;
 use topology::state::NodeRecord;
 use types::ids::{NodeId, RequestId};
 
-use crate::config::Config;
 use crate::control::reconcile::SYSTEM_AUTHOR;
 use crate::control::{CONTROL_GROUP, ControlStateWatch};
 use crate::error::NodeError;

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{Health, StreamRegistry};
+use config::{Config, ConfigError, LayeredConfig, LiveConfig, RaftConfig, ReloadResult};
 use platform::real::{Production, Threads};
 use platform::{CancellationSource, Env, Listener};
 use ports::Group;
@@ -26,7 +27,6 @@ use crate::bootstrap::check_identity;
 use crate::builder::{NodeDeps, build_node};
 use crate::cells::CellManager;
 use crate::cluster::ClusterView;
-use crate::config::{Config, ConfigError, LayeredConfig, LiveConfig, RaftConfig, ReloadResult};
 use crate::control::{ControlMachine, ControlStateWatch};
 use crate::error::NodeError;
 use crate::forward::Forwarder;

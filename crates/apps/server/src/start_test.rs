@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use config::Config;
 use grpc::api::v1::cluster_service_client::ClusterServiceClient;
 use platform::{Env, memory};
 use proto_api::v1::GetStatusRequest;
@@ -11,7 +12,6 @@ use storage::{GroupId, Wal, WalOptions};
 use tokio::time::timeout;
 
 use crate::bootstrap::{BootstrapSpec, InitOptions, init};
-use crate::config::Config;
 use crate::dev::{DevOptions, dev};
 use crate::error::NodeError;
 use crate::files;

@@ -14,6 +14,7 @@ mod tls_test;
 use std::sync::Arc;
 use std::time::Duration;
 
+use config::Config;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_client::TraceServiceClient;
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use platform::mailbox::Receiver;
@@ -23,7 +24,6 @@ use platform::{CancellationToken, Env};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::transport::Channel;
 
-use crate::config::Config;
 use crate::error::NodeError;
 use crate::outbound::{ExternalService, root_cause_of};
 

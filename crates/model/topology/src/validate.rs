@@ -15,8 +15,8 @@ mod timers;
 
 use std::fmt;
 
+use suggest::nearest;
 use types::routing_config::{Residency, RoutingConfig};
-use types::suggest::nearest;
 
 /// Maximum number of work classes in a cell. A work class is a combination of a requirement set, a
 /// strategy and a channel. Each has its own waiting list and its own ordered set of available

@@ -12,5 +12,4 @@ pub mod expression;
 pub mod fingerprint;
 pub mod ids;
 pub mod routing_config;
-pub mod suggest;
 pub mod version;

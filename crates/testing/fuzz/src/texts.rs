@@ -8,11 +8,11 @@ use std::path::Path;
 use std::str::FromStr;
 
 use api::edge::merge_pages;
+use config::{Config, ConfigSources, LayeredConfig};
 use platform::memory::MemoryDisk;
 use platform::trace::{TraceContext, TraceParent};
 use platform::{BoxConn, ConnPurpose, PREAMBLE_BYTES};
 use proto_api::v1::SearchArchiveRequest;
-use server::config::{Config, ConfigSources, LayeredConfig};
 use storage::archive::PageToken;
 use storage::{DataDir, NodeIdentity};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

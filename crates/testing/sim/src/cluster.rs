@@ -10,10 +10,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use config::Config;
 use parking_lot::Mutex;
 use platform::Env;
 use platform::memory::{Faults, MemoryDisk, Unsynced};
-use server::config::Config;
 use server::{InitOptions, NodeError, NodeInspector, init};
 use tokio::time::sleep;
 use topology::placement::{cells_of_node, control_voters};

@@ -6,11 +6,12 @@
 
 use std::time::Duration;
 
+use config::Config;
 use platform::real::Threads;
 use platform::{Env, Executor};
+use server::ProcessHandles;
 use server::dev::{DevCluster, DevOptions, SITES};
 use server::log::{LogContext, LogHandles};
-use server::{Config, ProcessHandles};
 
 use crate::args::DevArgs;
 use crate::error::{CliError, Exit};

@@ -7,9 +7,9 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use config::Config;
 use platform::Env;
 use platform::real::Threads;
-use server::Config;
 use tokio::time::{Instant, timeout};
 
 use crate::args::{OutputFormat, PreflightArgs};

@@ -7,11 +7,11 @@ use std::io::IsTerminal as _;
 use std::sync::Arc;
 use std::time::Duration;
 
+use config::{Config, LayeredConfig};
 use platform::real::{Production, Threads};
 use platform::{Env, Executor};
-use server::config::LayeredConfig;
 use server::log::{LogContext, LogHandles, subscriber};
-use server::{Config, Node, ProcessHandles};
+use server::{Node, ProcessHandles};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::error::{CliError, Exit};

@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use server::config::{ConfigError, ConfigLoader, ConfigOrigin, ConfigSources, LayeredConfig};
+use config::{ConfigError, ConfigLoader, ConfigOrigin, ConfigSources, LayeredConfig};
 
 use crate::args::NodeConfigArgs;
 use crate::error::{CliError, Exit};

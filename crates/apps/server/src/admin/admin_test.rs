@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use client::Client;
 use client::api::{ErrorReason, GetSupportBundleRequest, SetLogLevelRequest};
+use config::Config;
 use platform::{Env, memory};
 use tokio::time::{sleep, timeout};
 
 use super::ProcessHandles;
-use crate::config::Config;
 use crate::dev::talk_test::{WAIT, client_of, formed_with};
 use crate::dev::{DevCluster, DevOptions};
 use crate::log::{LogContext, LogHandles, subscriber};

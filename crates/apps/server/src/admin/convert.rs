@@ -2,9 +2,9 @@
 //!
 //! The conversions cannot fail. Configuration values are formatted as TOML.
 
+use config::{ConfigError, KeyChange};
 use proto_api::v1 as api;
 
-use crate::config::{ConfigError, KeyChange};
 use crate::forward::millis;
 use crate::log::LogHandles;
 

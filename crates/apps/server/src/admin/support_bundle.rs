@@ -9,12 +9,12 @@ use std::future::Future;
 use std::path::Path;
 use std::time::Duration;
 
+use config::Config;
 use proto_api::v1::{BundleFile, GetSupportBundleResponse, MissingBundleFile};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::{NodeAdminDeps, metrics_scrape};
-use crate::config::Config;
 use crate::forward::millis;
 
 /// Timeout for the free space query, so that a hung disk does not block the rest of the bundle.
@@ -97,7 +97,7 @@ fn node(deps: &NodeAdminDeps) -> Value {
 
 /// Returns every configuration key with its value, its source and whether it can be reloaded.
 fn config(deps: &NodeAdminDeps) -> Value {
-    let key = |(key, value, origin): (String, String, crate::config::ConfigOrigin)| {
+    let key = |(key, value, origin): (String, String, config::ConfigOrigin)| {
         let live = Config::is_live(&key);
         let entry = json!({"value": value, "origin": origin.to_string(), "live": live});
         (key, entry)

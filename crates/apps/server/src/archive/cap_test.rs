@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use config::Config;
 use platform::{Env, memory};
 use storage::archive::ArchiveOptions;
 use tokio::time::sleep;
@@ -11,7 +12,6 @@ use types::ids::ConversationId;
 
 use super::CellArchive;
 use super::peer_repair::RepairOutcome;
-use crate::config::Config;
 use crate::dev::archive_test::{
     SEAL_WAIT, archives, evicted, message, send_and_close, until_complete,
 };

@@ -13,6 +13,7 @@ use client::api::{
     ResumeQueueRequest, SendRequest,
 };
 use client::{Client, TransferDestination};
+use config::{Config, LogFormat};
 use grpc::api::v1::conversation_service_client::ConversationServiceClient;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -30,7 +31,6 @@ use super::talk_test::{
     open_conversation_as, read_until,
 };
 use crate::admin::ProcessHandles;
-use crate::config::{Config, LogFormat};
 use crate::log::{LogContext, subscriber};
 
 /// The most verbose log filter. It also names the dependencies that are filtered out by default.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use config::Config;
 use platform::{Env, memory};
 use proto_api::v1::{ErrorReason, GetStatusResponse, Health};
 use tokio::time::{Duration, timeout};
@@ -15,7 +16,6 @@ use super::talk_test::{
     WAIT, accept_by_any, client_of, formed_with, open_conversation, open_conversation_as, texts,
 };
 use super::{DevOptions, SITES, config};
-use crate::config::Config;
 use crate::start::{Node, run};
 use crate::{NodeError, RecoverError, plan_recovery, recover};
 

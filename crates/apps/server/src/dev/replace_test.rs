@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use config::Config;
 use platform::memory::MemoryDisk;
 use platform::{Env, memory};
 use proto_api::v1::{GetStatusResponse, Health};
@@ -15,7 +16,6 @@ use super::members_test::voters;
 use super::recover_test::start_and_wait_ready;
 use super::talk_test::{client_of, formed_with, open_conversation, texts};
 use super::{DevCluster, DevOptions, config};
-use crate::config::Config;
 use crate::error::NodeError;
 use crate::join::{self, AdvertisedAddresses};
 use crate::replace::is_corruption;

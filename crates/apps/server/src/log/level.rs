@@ -7,22 +7,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use config::log_filter::{self, FILTER_BYTES_MAX};
 use parking_lot::Mutex;
 use platform::AbortOnDrop;
 use platform::trace::LOG_CONTEXT_TARGET;
 use tokio::time::Instant;
 use tracing_subscriber::filter::Directive;
 use tracing_subscriber::{EnvFilter, Registry, reload};
-use types::suggest::nearest;
 
 use super::LogError;
 
-/// Maximum filter length in bytes, enough for about twenty module directives.
-const FILTER_BYTES_MAX: usize = 512;
-/// Maximum number of directives in a filter. Each is matched once against every call site.
-const DIRECTIVES_MAX: usize = 32;
-/// The valid level names.
-const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 /// Suppresses openraft's warnings, because the `raft` crate reports the same conditions once and in
 /// Antiphon's terms.
 const QUIET_OPENRAFT: &str = "openraft=error";
@@ -179,22 +173,7 @@ pub(crate) fn parse_filter(text: &str) -> Result<EnvFilter, LogError> {
         level: text.chars().take(FILTER_BYTES_MAX).collect(),
         reason,
     };
-    if text.len() > FILTER_BYTES_MAX {
-        let bytes = text.len();
-        return Err(invalid(format!(
-            "the filter is {bytes} bytes long; the limit is {FILTER_BYTES_MAX}"
-        )));
-    }
-    let parts: Vec<&str> = text.split(',').map(str::trim).collect();
-    if parts.len() > DIRECTIVES_MAX {
-        let count = parts.len();
-        return Err(invalid(format!(
-            "the filter has {count} directives; the limit is {DIRECTIVES_MAX}"
-        )));
-    }
-    for part in &parts {
-        check_directive(part).map_err(invalid)?;
-    }
+    let parts = log_filter::directives(text).map_err(invalid)?;
     let filter = EnvFilter::try_new(parts.join(",")).map_err(|error| invalid(error.to_string()))?;
     let quiet = QUIET_OPENRAFT
         .parse()
@@ -226,44 +205,6 @@ fn transport_directives(parts: &[&str]) -> impl Iterator<Item = Directive> {
         .into_iter()
         .filter(move |name| shown && !is_named(name));
     quiet.filter_map(|name| format!("{name}=info").parse().ok())
-}
-
-/// Validates one directive. A bare word must be a level. Otherwise `EnvFilter` would treat it as a
-/// module name, enable all of that module's events and silence everything else.
-fn check_directive(part: &str) -> Result<(), String> {
-    match part.split_once('=') {
-        None if part.is_empty() => Err("the filter has an empty directive".to_owned()),
-        None if is_level(part) => Ok(()),
-        None => Err(format!(
-            "`{part}` is neither a level nor MODULE=LEVEL{}",
-            level_hint(part)
-        )),
-        Some((module, _)) if !is_module(module) => Err(format!(
-            "in `{part}`, `{module}` is not a valid module name"
-        )),
-        Some((_, level)) if !is_level(level) => Err(format!(
-            "in `{part}`, `{level}` is not a valid level{}",
-            level_hint(level)
-        )),
-        Some(_) => Ok(()),
-    }
-}
-
-fn is_level(word: &str) -> bool {
-    LEVELS.iter().any(|level| level.eq_ignore_ascii_case(word))
-}
-
-fn is_module(word: &str) -> bool {
-    let is_name_char =
-        |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b':' | b'-');
-    !word.is_empty() && word.bytes().all(is_name_char)
-}
-
-fn level_hint(word: &str) -> String {
-    match nearest(word, LEVELS) {
-        Some(level) => format!("; did you mean {level}?"),
-        None => format!("; valid levels are {}", LEVELS.join(", ")),
-    }
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use config::Config;
 use grpc::api::v1::cluster_service_client::ClusterServiceClient;
 use platform::Env;
 use platform::memory::{self, ManualClock, MemoryDisk};
@@ -13,7 +14,6 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use crate::bootstrap::{InitOptions, init};
-use crate::config::Config;
 use crate::forward::link;
 use crate::start::{Node, run};
 

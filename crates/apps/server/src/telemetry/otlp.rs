@@ -3,6 +3,7 @@
 //! IDs use the W3C (big-endian) byte order. An exported span contains only what the original span
 //! recorded. The parent module sends the messages.
 
+use config::Config;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, InstrumentationScope, KeyValue, any_value};
 use opentelemetry_proto::tonic::resource::v1::Resource;
@@ -10,8 +11,6 @@ use opentelemetry_proto::tonic::trace::v1::{
     ResourceSpans, ScopeSpans, Span as Exported, Status, span, status,
 };
 use platform::trace::{AttributeValue, Span, SpanKind, TraceContext};
-
-use crate::config::Config;
 
 /// The W3C `sampled` trace flag.
 const SAMPLED: u32 = 1;

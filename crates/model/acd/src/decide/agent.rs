@@ -17,9 +17,9 @@ use crate::idempotency::{IdempotencyRecord, Principal, find_reply};
 use crate::refusal::Refusal;
 use crate::reply::{CommandResult, LoggedIn};
 use crate::state::State;
+use suggest::nearest;
 use types::ids::{AgentId, CellTime, RequestId, Session, SkillId};
 use types::routing_config::Pool;
-use types::suggest::nearest;
 
 /// Maximum length in bytes of a not-ready reason or a team name.
 const REASON_BYTES_MAX: usize = 128;

@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
+use suggest::nearest;
 use toml_edit::{Item, TableLike, Value};
 use topology::{PathSegment, RoutingKeyPath};
 use types::ids::IdError;
-use types::suggest::nearest;
 
 use super::RoutingTomlError;
 use super::values;

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use config::RaftConfig;
 use platform::memory::MemoryDisk;
 use server::NodeInspector;
-use server::config::RaftConfig;
 use storage::EntryStorage;
 use types::ids::CellId;
 

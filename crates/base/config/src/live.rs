@@ -32,7 +32,7 @@ pub struct ReloadResult {
 
 /// A handle to the effective configuration. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct LiveConfig {
+pub struct LiveConfig {
     effective: Arc<Mutex<LayeredConfig>>,
     config: Arc<watch::Sender<Config>>,
     loader: Option<Arc<dyn ConfigLoader>>,
@@ -42,7 +42,8 @@ pub(crate) struct LiveConfig {
 }
 
 impl LiveConfig {
-    pub(crate) fn new(layered: LayeredConfig, loader: Option<Arc<dyn ConfigLoader>>) -> Self {
+    /// Starts with `layered` in effect. Without a `loader`, a reload changes nothing.
+    pub fn new(layered: LayeredConfig, loader: Option<Arc<dyn ConfigLoader>>) -> Self {
         let config = watch::Sender::new(layered.config.clone());
         Self {
             effective: Arc::new(Mutex::new(layered)),
@@ -53,22 +54,25 @@ impl LiveConfig {
     }
 
     /// Returns the effective configuration with the origin of each value.
-    pub(crate) fn layered(&self) -> LayeredConfig {
+    pub fn layered(&self) -> LayeredConfig {
         self.effective.lock().clone()
     }
 
     /// Subscribes to changes of the effective configuration.
-    pub(crate) fn subscribe(&self) -> watch::Receiver<Config> {
+    pub fn subscribe(&self) -> watch::Receiver<Config> {
         self.config.subscribe()
     }
 
     /// Returns true if the configuration has sources that can be re-read.
-    pub(crate) fn can_reload(&self) -> bool {
+    pub fn can_reload(&self) -> bool {
         self.loader.is_some()
     }
 
     /// Re-reads the sources and applies the keys that can change at runtime.
-    pub(crate) fn reload(&self) -> Result<ReloadResult, Vec<ConfigError>> {
+    ///
+    /// # Errors
+    /// Returns every error in the new configuration. The old one remains in effect.
+    pub fn reload(&self) -> Result<ReloadResult, Vec<ConfigError>> {
         let Some(loader) = &self.loader else {
             return Ok(ReloadResult::default());
         };

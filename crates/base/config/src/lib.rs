@@ -9,6 +9,7 @@ mod check;
 mod keys;
 mod layers;
 mod live;
+pub mod log_filter;
 mod schema;
 mod text;
 
@@ -21,8 +22,7 @@ use serde::{Deserialize, Serialize};
 
 pub use check::ConfigProblem;
 pub use layers::{ConfigError, ConfigOrigin, ConfigSources, KeyChange, LayeredConfig};
-pub(crate) use live::LiveConfig;
-pub use live::{ConfigLoader, ReloadResult};
+pub use live::{ConfigLoader, LiveConfig, ReloadResult};
 
 /// The default port of the API listener.
 pub const API_PORT: u16 = 7400;

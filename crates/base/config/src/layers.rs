@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 
+use suggest::nearest;
 use toml::de::DeTable;
 use toml::{Table, Value};
-use types::suggest::nearest;
 
 use super::keys::{self, KEYS, ValueType};
 use super::{Config, ConfigProblem};

@@ -7,10 +7,10 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 
-use topology::command::TimingProfile;
-use types::ids::{NodeName, SiteId};
+use crate::{Config, log_filter};
 
-use super::Config;
+/// Maximum length of a site or node name in bytes, the same as for every other ID.
+const NAME_BYTES_MAX: usize = 128;
 
 /// A configuration problem that prevents the node from starting.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,8 +33,8 @@ pub(super) fn problems(config: &Config) -> Vec<ConfigProblem> {
     check_addresses(config, &mut found);
     check_services(config, &mut found);
     check_ranges(config, &mut found);
-    if let Err(error) = crate::log::level::parse_filter(&config.log.level) {
-        push(&mut found, "log.level", error.reason);
+    if let Err(reason) = log_filter::directives(&config.log.level) {
+        push(&mut found, "log.level", reason);
     }
     found
 }
@@ -53,10 +53,10 @@ fn check_names(config: &Config, found: &mut Vec<ConfigProblem>) {
             "site.name",
             "is required; set it in the configuration file, with --site, or with ANTIPHON_SITE_NAME",
         );
-    } else if let Err(error) = SiteId::new(&config.site.name) {
-        push(found, "site.name", error.to_string());
-    } else if let Err(error) = NodeName::new(&config.node_name()) {
-        push(found, "node.name", error.to_string());
+    } else if let Some(problem) = name_problem(&config.site.name) {
+        push(found, "site.name", problem);
+    } else if let Some(problem) = name_problem(&config.node_name()) {
+        push(found, "node.name", problem);
     }
     if config.cluster.name.is_empty() {
         push(found, "cluster.name", "must not be empty");
@@ -65,7 +65,7 @@ fn check_names(config: &Config, found: &mut Vec<ConfigProblem>) {
         push(found, "node.data_dir", "must not be empty");
     }
     let profile = &config.cluster.profile;
-    if !profile.is_empty() && TimingProfile::from_name(profile).is_none() {
+    if !["", "lan", "regional", "global"].contains(&profile.as_str()) {
         push(
             found,
             "cluster.profile",
@@ -81,6 +81,15 @@ fn check_names(config: &Config, found: &mut Vec<ConfigProblem>) {
             );
         }
     }
+}
+
+/// Returns the reason why a non-empty site or node name is not a valid ID, if there is one.
+fn name_problem(name: &str) -> Option<String> {
+    if name.len() > NAME_BYTES_MAX {
+        return Some(format!("is longer than {NAME_BYTES_MAX} bytes"));
+    }
+    let message = "contains a control character or another character that is not allowed";
+    name.contains(char::is_control).then(|| message.to_owned())
 }
 
 fn check_addresses(config: &Config, found: &mut Vec<ConfigProblem>) {
