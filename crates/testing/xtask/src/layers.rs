@@ -49,17 +49,17 @@ pub const ALLOWED_IMPORTS: &[AllowedImports] = &[
     },
     AllowedImports {
         name: "types",
-        imports: &["mutants"],
+        imports: &["mutants", "suggest"],
         reason: "domain logic must not depend on encoding or I/O",
     },
     AllowedImports {
         name: "acd",
-        imports: &["mutants", "types"],
+        imports: &["mutants", "suggest", "types"],
         reason: "a state machine must not depend on encoding, I/O or the other state machine",
     },
     AllowedImports {
         name: "topology",
-        imports: &["mutants", "types"],
+        imports: &["mutants", "suggest", "types"],
         reason: "a state machine must not depend on encoding, I/O or the other state machine",
     },
     AllowedImports {
@@ -199,6 +199,7 @@ pub const PURE: &[PureCrates] = &[
         crates: &["types", "acd", "topology"],
         allowed: &[
             "mutants",
+            "suggest",
             "thiserror",
             "thiserror-impl",
             "types",
@@ -229,6 +230,7 @@ pub const PURE: &[PureCrates] = &[
             "serde_core",
             "serde_derive",
             "serde_spanned",
+            "suggest",
             "thiserror",
             "thiserror-impl",
             "toml",

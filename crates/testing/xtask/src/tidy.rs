@@ -5,6 +5,8 @@
 //! enforce are not repeated here.
 
 mod calls;
+mod crate_size;
+mod dialect;
 mod isolation;
 mod links;
 mod manifests;
@@ -14,6 +16,7 @@ mod shape;
 mod text;
 mod waivers;
 
+use self::crate_size::CrateSizes;
 use crate::finding::Finding;
 use crate::rust_code::RustCode;
 use crate::tree::{TextFile, Tree};
@@ -21,12 +24,15 @@ use crate::tree::{TextFile, Tree};
 /// Runs every lint on `tree` and returns the sorted findings.
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = shape::file_names(tree);
+    let mut sizes = CrateSizes::default();
     for file in tree.files() {
         text::check(file, &mut findings);
+        dialect::check(file, &mut findings);
     }
     for file in tree.with_extension("rs") {
-        check_rust(file, &mut findings);
+        check_rust(file, &mut sizes, &mut findings);
     }
+    sizes.check(&mut findings);
     for file in tree.with_extension("proto") {
         proto::check(file, &mut findings);
     }
@@ -53,6 +59,7 @@ pub fn configured_paths() -> Vec<&'static str> {
         calls::STATE_MACHINES,
         &[calls::CODEC, calls::PLATFORM],
         calls::SIMULATION_AWARE,
+        &[crate_size::ACD, crate_size::SERVER, dialect::THIS_FILE],
         isolation::NON_NODE_CRATES,
         isolation::REAL_IMPLEMENTATIONS,
         &[isolation::TEST_ONLY_GLOBALS, mutant_guard::MUTANTS_MANIFEST],
@@ -60,11 +67,12 @@ pub fn configured_paths() -> Vec<&'static str> {
     .concat()
 }
 
-fn check_rust(file: &TextFile, findings: &mut Vec<Finding>) {
+fn check_rust(file: &TextFile, sizes: &mut CrateSizes, findings: &mut Vec<Finding>) {
     let mut found = Vec::new();
     shape::check_text(file, &mut found);
     match RustCode::parse(&file.text) {
         Ok(code) => {
+            sizes.add(file, &code);
             shape::check_code(file, &code, &mut found);
             calls::check(file, &code, &mut found);
             isolation::check(file, &code, &mut found);

@@ -28,8 +28,9 @@ const IMPURE: &[&str] = &[
 /// but not clocks or async code.
 const IMPURE_IN_CODEC: &[&str] = &["Instant", "SystemTime", "async", "await"];
 
-/// The source of the replicated state machines, in which all of [`IMPURE`] is forbidden.
+/// The source of the replicated state machines and their libraries, in which all of [`IMPURE`] is forbidden.
 pub const STATE_MACHINES: &[&str] = &[
+    "crates/base/suggest/src/",
     "crates/model/acd/src/",
     "crates/model/topology/src/",
     "crates/model/types/src/",

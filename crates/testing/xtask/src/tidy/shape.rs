@@ -1,4 +1,4 @@
-//! Lints for module headers, file and function length, and vague names.
+//! Lints for module headers, module style, file and function length, and vague names.
 //!
 //! Reports one finding for each file, function, test module or name that breaks a rule. Forbidden
 //! identifiers and macros are checked by `calls`.
@@ -63,9 +63,17 @@ pub fn length_warning(file: &TextFile) -> Option<Finding> {
         .then(|| Finding::for_file(&file.path, "file-length", text))
 }
 
-/// Checks function lengths, test module lengths and declared names in a Rust file.
+/// Checks the module style, function lengths, test module lengths and declared names in a Rust file.
 pub fn check_code(file: &TextFile, code: &RustCode, findings: &mut Vec<Finding>) {
     let path = &file.path;
+    if file_name(path) == "mod.rs" {
+        let text = "name the file after its module: `foo.rs` next to the directory `foo/`";
+        findings.push(Finding::for_file(path, "module-style", text));
+    }
+    for line in code.find_sequence(&["#", "[", "path", "="]) {
+        let text = "do not use `#[path]`: move shared code to a crate, such as `testkit`";
+        findings.push(Finding::at(path, line, "module-style", text));
+    }
     for function in &code.functions {
         let lines = function.lines.count();
         if lines > FUNCTION_LINES_MAX {
@@ -171,6 +179,13 @@ mod tests {
         assert_eq!(found("a.rs", "\n//! Late.\n"), [(1, "header")]);
         assert_eq!(found("a.rs", "//! Placeholder.\n"), [(1, "header")]);
         assert_eq!(found("a.rs", "//! Owns a.\nfn a() {}\n"), []);
+    }
+
+    #[test]
+    fn mod_rs_and_path_attribute_are_reported() {
+        assert_eq!(found_in_code("a/mod.rs", ""), [(0, "module-style")]);
+        let code = "#[path = \"../b.rs\"]\nmod b;\n";
+        assert_eq!(found_in_code("a.rs", code), [(2, "module-style")]);
     }
 
     #[test]
