@@ -133,7 +133,7 @@ async fn rejoin_under_new_name(cluster: &TestCluster, failed: usize) -> anyhow::
         .spawn()?;
     cluster.wait_until_responding(failed, TIMEOUT).await?;
     let client = cluster.client(&[failed])?;
-    let id = people::open(&client, "beside", "Guten Tag").await?;
+    let id = people::open(&client, "neighbor", "Guten Tag").await?;
     let read = client.customer().transcript(&id).await?;
     assert!(!read.items.is_empty());
     // The new node is not a voter in any group. All groups still list the failed node.

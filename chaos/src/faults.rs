@@ -142,7 +142,7 @@ impl<'g> FaultInjector<'g> {
             FaultAction::Isolate { .. }
             | FaultAction::Cut { .. }
             | FaultAction::Spoil { .. }
-            | FaultAction::Mend => {
+            | FaultAction::Heal => {
                 self.apply_link_fault(action, roles);
                 Ok(())
             }
@@ -284,7 +284,7 @@ impl<'g> FaultInjector<'g> {
                     });
                 }
             }
-            FaultAction::Mend => self.network.restore_links(),
+            FaultAction::Heal => self.network.restore_links(),
             _ => {}
         }
     }
@@ -319,7 +319,7 @@ impl<'g> FaultInjector<'g> {
             FaultAction::Spoil { from, to, .. } => {
                 format!("link degraded: {}, {}", names(from), names(to))
             }
-            FaultAction::Mend => "links restored".to_owned(),
+            FaultAction::Heal => "links restored".to_owned(),
             FaultAction::Clock { node, shift_s } => {
                 format!("clock shifted by {shift_s} s: {}", names(node))
             }

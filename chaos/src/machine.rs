@@ -147,6 +147,6 @@ mod tests {
         assert!(is_stale("antiphon-chaos-99999999-x"));
         assert!(is_stale("antiphon-chaos-99999999"));
         assert!(!is_stale("antiphon-chaos-x"));
-        assert!(!is_stale("somebody-99999999"));
+        assert!(!is_stale("other-99999999"));
     }
 }

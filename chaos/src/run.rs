@@ -282,7 +282,7 @@ impl<'r> ScenarioRun<'r> {
             FaultAction::Isolate { node } => {
                 round.isolated = self.injector.nodes(node, roles).first().map(site);
             }
-            FaultAction::Mend => round.links_restored_us = Some(at_us),
+            FaultAction::Heal => round.links_restored_us = Some(at_us),
             // Clients that are served through the far end of a degraded link are affected by it.
             FaultAction::Spoil { to, .. } | FaultAction::SlowSync { node: to, .. } => {
                 let touched = self.injector.nodes(to, roles);
@@ -338,12 +338,14 @@ impl<'r> ScenarioRun<'r> {
         self.injector.heal()?;
         self.resume_all().await;
         self.record_event("all faults reverted".to_owned());
-        let mended = Instant::now();
-        let healed = self.wait_converged(mended + CONVERGE_TIMEOUT).await;
+        let restored_at = Instant::now();
+        let healed = self.wait_converged(restored_at + CONVERGE_TIMEOUT).await;
         // If the last round ended before the cluster recovered, measure from that round's last
         // recovery action.
-        let (since, last) = self.healing.unwrap_or((mended, Convergence::default()));
-        let late_ms = (mended - since).as_secs_f64() * 1e3;
+        let (since, last) = self
+            .healing
+            .unwrap_or((restored_at, Convergence::default()));
+        let late_ms = (restored_at - since).as_secs_f64() * 1e3;
         let whole = |seen: Option<f64>, last: Option<f64>, healed: Option<f64>| match last {
             Some(_) => seen,
             None => longer(seen, healed.map(|ms| ms + late_ms)),

@@ -101,7 +101,7 @@ fn everything_scenarios_never_lose_quorum() {
                 | FaultAction::Wake { node }
                 | FaultAction::Replace { node }
                 | FaultAction::Free { node } => unavailable.retain(|other| *other != node),
-                FaultAction::Mend => unavailable.clear(),
+                FaultAction::Heal => unavailable.clear(),
                 _ => {}
             }
             unavailable.dedup();

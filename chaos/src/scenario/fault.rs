@@ -143,7 +143,7 @@ pub enum FaultAction {
         rate_kbit: u64,
     },
     /// Restores all links.
-    Mend,
+    Heal,
     /// Shifts the wall clock forward or backward.
     Clock {
         /// The nodes whose clock is shifted.
@@ -213,7 +213,7 @@ impl FaultAction {
                 | Self::ReplaceSite { .. }
                 | Self::Remove { .. }
                 | Self::Wake { .. }
-                | Self::Mend
+                | Self::Heal
                 | Self::Free { .. }
         )
     }
@@ -249,7 +249,7 @@ impl FaultAction {
             | Self::Flip { node, .. }
             | Self::Shorten { node, .. } => vec![node],
             Self::Cut { from, to } | Self::Spoil { from, to, .. } => vec![from, to],
-            Self::Mend => Vec::new(),
+            Self::Heal => Vec::new(),
         }
     }
 }

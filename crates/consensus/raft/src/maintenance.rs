@@ -135,8 +135,8 @@ pub(crate) fn can_lead(
     node: u64,
     lease: Duration,
 ) -> bool {
-    let heirs = transfer_targets(metrics, shared);
-    let known = heirs.iter().find(|target| target.node == node);
+    let targets = transfer_targets(metrics, shared);
+    let known = targets.iter().find(|target| target.node == node);
     known.is_some_and(|target| target.unavailable_for <= lease)
 }
 
@@ -167,8 +167,8 @@ fn others_could_commit(
     shared: &ReplicaShared,
     (lease, has_space): (Duration, bool),
 ) -> bool {
-    let heirs = transfer_targets(metrics, shared);
-    let fresh = heirs
+    let targets = transfer_targets(metrics, shared);
+    let fresh = targets
         .iter()
         .filter(|target| target.unavailable_for <= lease);
     let fresh: Vec<u64> = fresh

@@ -30,9 +30,9 @@ pub use values::format_duration;
 #[cfg(test)]
 mod diff_test;
 #[cfg(test)]
-mod floor_test;
-#[cfg(test)]
 mod intake_test;
+#[cfg(test)]
+mod parse_test;
 
 /// The sample configuration that `antiphon dev` starts with: three sites, six queues and forty
 /// agents.

@@ -70,13 +70,13 @@ impl ControlState {
     ///
     /// This is evaluated once, when the successor is assigned (see `lineage`).
     pub(super) fn choose_successor_cell(&self, region: &SiteId) -> Option<CellId> {
-        let (heir, residency) = (self.fallback_cell(), self.residency_at(region));
+        let (fallback, residency) = (self.fallback_cell(), self.residency_at(region));
         let others = self.cells.keys().copied();
-        let mut eligible = heir.into_iter().chain(others).filter(|id| {
+        let mut eligible = fallback.into_iter().chain(others).filter(|id| {
             let cell = self.cells.get(id);
             cell.is_some_and(|cell| cell.running && cell.is_within(&residency))
         });
-        eligible.next().or(heir)
+        eligible.next().or(fallback)
     }
 
     /// Returns true if the cell was abandoned.

@@ -418,12 +418,12 @@ mod tests {
     #[tokio::test]
     async fn hedge_prefers_another_site() {
         let pool = pool();
-        let beside = EndpointPreference {
+        let same_site = EndpointPreference {
             avoid: vec!["a:1".to_owned()],
             leader: None,
             avoid_site_of: Some("a:1".to_owned()),
         };
-        assert_eq!(pool.pick(&beside).address, "b:1", "no site is known");
+        assert_eq!(pool.pick(&same_site).address, "b:1", "no site is known");
         let named = |site: &str, address: &str| Endpoint {
             site: site.to_owned(),
             node: format!("{site}-{address}"),
@@ -434,10 +434,10 @@ mod tests {
             named("fra", "b:1"),
             named("sha", "c:1"),
         ]);
-        assert_eq!(pool.pick(&beside).address, "c:1");
-        pool.mark_failed(&pool.pick(&beside));
+        assert_eq!(pool.pick(&same_site).address, "c:1");
+        pool.mark_failed(&pool.pick(&same_site));
         assert_eq!(
-            pool.pick(&beside).address,
+            pool.pick(&same_site).address,
             "b:1",
             "falls back to the same site"
         );

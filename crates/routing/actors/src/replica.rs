@@ -70,8 +70,8 @@ const SKIPPED_COMMANDS_MAX: usize = 16;
 impl ReplicaShared {
     /// Returns the log index at which an identical command was skipped, if any.
     pub(crate) fn skipped_commands(&self, command: &Command) -> Option<LogIndex> {
-        let passed_over = self.skipped_commands.lock();
-        let mut same = passed_over.iter().filter(|(_, known)| known == command);
+        let skipped = self.skipped_commands.lock();
+        let mut same = skipped.iter().filter(|(_, known)| known == command);
         same.next().map(|(index, _)| *index)
     }
 
@@ -342,13 +342,13 @@ impl StateMachine for CellReplica {
         let Ok(entry) = codec::cell::decode_entry(payload) else {
             return;
         };
-        let mut passed_over = self.shared.skipped_commands.lock();
+        let mut skipped = self.shared.skipped_commands.lock();
         let index = LogIndex(at.index);
-        if passed_over.iter().all(|(known, _)| *known != index) {
-            if passed_over.len() == SKIPPED_COMMANDS_MAX {
-                passed_over.pop_front();
+        if skipped.iter().all(|(known, _)| *known != index) {
+            if skipped.len() == SKIPPED_COMMANDS_MAX {
+                skipped.pop_front();
             }
-            passed_over.push_back((index, entry.command));
+            skipped.push_back((index, entry.command));
         }
     }
 

@@ -35,7 +35,7 @@ pub use spooled::kept_message;
 pub use state_machines::{
     archived_conversation, cell_entry, cell_snapshot, control_entry, control_snapshot,
 };
-pub use texts::{config, connection_head, floor_plan, identity, tokens};
+pub use texts::{config, connection_head, identity, routing_config, tokens};
 pub use wals::{wal_journal, wal_open, wal_scan};
 
 /// Maximum size of a generated input. Longer inputs are not needed to reach any code path.
@@ -81,7 +81,7 @@ targets! {
     archive_index from archived::index_seeds,
     archive_search from archived::search_seeds,
     first_message from classification::seeds,
-    floor_plan from texts::routing_config_seeds,
+    routing_config from texts::routing_config_seeds,
     config from texts::config_seeds,
     identity from texts::identity_seeds,
     tokens from texts::token_seeds,

@@ -76,7 +76,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let sent = SendRequest {
         conversation_id: "c1-1234".to_owned(),
         request_id: "8".to_owned(),
-        text: "is anybody there?".to_owned(),
+        text: "is anyone there?".to_owned(),
         ..SendRequest::default()
     };
     let messages = [None, Some(sent)].map(|message| SpoolRecord {

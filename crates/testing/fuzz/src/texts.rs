@@ -22,7 +22,7 @@ use crate::checksums;
 use crate::sandbox::{block_on, env, write_file};
 
 /// Fuzzes a routing configuration in TOML.
-pub fn floor_plan(data: &[u8]) {
+pub fn routing_config(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else {
         return;
     };

@@ -361,7 +361,7 @@ mod tests {
             let classes = &mut state.indexes.classes;
             let found = classes.iter().find(|(_, class)| !class.waiting.is_empty());
             let class = found.unwrap().0;
-            classes.add_agent(class, &agent("nobody"), None);
+            classes.add_agent(class, &agent("unknown"), None);
         });
         assert_eq!(found, Some(InvariantKind::IndexesConsistent));
         let found = violation_after(|state| state.indexes.classes.contract_filled(site("fra")));

@@ -349,7 +349,7 @@ fn unquarantine(acd: &mut TestAcd, id: ConversationId) -> Reply {
         conversation: id,
         request_id,
         supervisor: supervisor_id(),
-        reason: "mended".into(),
+        reason: "repaired".into(),
     }))
 }
 

@@ -179,8 +179,8 @@ pub fn parse_range(expected: &str) -> Option<RangeInclusive<i64>> {
         text => parse_number(text),
     };
     let span = end(from, i64::MIN)?..=end(to, i64::MAX)?;
-    let is_customer_message = !(from.is_empty() && to.is_empty());
-    (is_customer_message && !span.is_empty()).then_some(span)
+    let has_bound = !(from.is_empty() && to.is_empty());
+    (has_bound && !span.is_empty()).then_some(span)
 }
 
 #[cfg(test)]
