@@ -1,7 +1,7 @@
 //! Tests administration of running nodes: log levels, configuration reloads and support bundles.
 //!
 //! A change applies only to the named node, and no output contains customer text or secrets.
-//! `operate` covers the routing configuration and exit codes. The `server` crate tests the
+//! `operator` covers the routing configuration and exit codes. The `server` crate tests the
 //! individual configuration keys.
 
 use std::collections::BTreeMap;

@@ -13,10 +13,10 @@ use client::api::{
     transcript_item::Content,
 };
 use client::{Client, Conversation};
+use testkit::cluster::ClusterSetup;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::cluster::ClusterSetup;
 use crate::support::raw::{self, RawConversationStream, begin};
 use crate::support::{TIMEOUT, TestCluster, data, people, wait_until, with_timeout};
 

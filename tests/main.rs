@@ -5,17 +5,11 @@
 //! tested in their own crates.
 
 mod admin;
-#[allow(
-    dead_code,
-    reason = "shared with the benchmarks, which use other parts of it"
-)]
-#[path = "../crates/apps/cli/src/bench/cluster.rs"]
-mod cluster;
 mod drain;
 mod frozen;
 mod metrics;
 mod offers;
-mod operate;
+mod operator;
 mod refusals;
 mod replay;
 mod sites;

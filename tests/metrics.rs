@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, ensure};
 use client::api::{OpenRequest, RateRequest};
+use testkit::canaries::{CANARIES, find_canaries};
+use testkit::cluster::ClusterSetup;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::cluster::ClusterSetup;
-use crate::support::canaries::{CANARIES, find_canaries};
 use crate::support::{TestCluster, data, people, wait_until, with_timeout};
 
 /// Fetches `path` from the admin port with a plain HTTP GET and returns the response body.

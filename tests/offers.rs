@@ -5,8 +5,8 @@
 
 use client::api::{self, ErrorReason};
 use client::{AgentSession, AgentSessionEvent, Client};
+use testkit::cluster::ClusterSetup;
 
-use crate::cluster::ClusterSetup;
 use crate::support::people::{self, opening, reason, refusal};
 use crate::support::{TestCluster, data};
 

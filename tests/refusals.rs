@@ -5,8 +5,8 @@
 
 use client::api::{self, ErrorReason};
 use client::{Client, ConversationEvent};
+use testkit::cluster::ClusterSetup;
 
-use crate::cluster::ClusterSetup;
 use crate::support::people::{self, message, opening, reason, refusal};
 use crate::support::{TestCluster, data, with_timeout};
 

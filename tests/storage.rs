@@ -9,10 +9,10 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use testkit::cluster::{SITES, free_port};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::cluster::{SITES, free_port};
 use crate::support::{TIMEOUT, TestCluster, binary, people, temp_dir};
 
 /// Timeout for a node that is expected to refuse to start.

@@ -7,9 +7,9 @@ use anyhow::Context as _;
 use client::api::{self, ErrorReason, stream_conversation_request, stream_conversation_response};
 use client::{AgentSession, Client};
 use futures::{StreamExt as _, TryStreamExt as _};
+use testkit::cluster::ClusterSetup;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::cluster::ClusterSetup;
 use crate::support::raw::{self, RawAgentSession, RawConversationStream, begin};
 use crate::support::{TIMEOUT, TestCluster, data, people, with_timeout};
 

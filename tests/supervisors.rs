@@ -12,9 +12,9 @@ use client::api::supervisor_service_transfer_conversation_request::Target;
 use client::api::{self, ErrorReason};
 use client::{AgentSession, AgentSessionEvent, Client};
 use serde_json::Value;
+use testkit::cluster::ClusterSetup;
 use tokio::process::Command;
 
-use crate::cluster::ClusterSetup;
 use crate::support::people::{self, opening, reason, refusal};
 use crate::support::{TestCluster, binary, data, wait_until, with_timeout};
 

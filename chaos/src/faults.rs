@@ -9,8 +9,8 @@ use std::path::Path;
 
 use anyhow::{Context as _, bail};
 use rustix::process::{Pid, Signal, kill_process};
+use testkit::cluster::LocalCluster;
 
-use crate::cluster::LocalCluster;
 use crate::damage;
 use crate::machine::Machine;
 use crate::network::TestNetwork;

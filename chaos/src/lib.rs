@@ -1,7 +1,7 @@
 //! Chaos test harness: runs real server processes under real faults and checks what their clients
 //! observed.
 //!
-//! A run (`run`) starts its own cluster (`cluster`) in private network namespaces (`network`,
+//! A run (`run`) starts its own cluster (`testkit`) in private network namespaces (`network`,
 //! `wan`) and generates customer and agent traffic (`load`). It injects the faults of a `scenario`
 //! on schedule (`faults`, `machine`, `damage`), reverts them, and reads every conversation back
 //! from every node. The checker in `sim` then validates the call history, `metrics` measures it,
@@ -12,8 +12,6 @@
 //! `sim::invariants` and by `antiphon verify`.
 
 pub mod client_runtime;
-#[path = "../../crates/apps/cli/src/bench/cluster.rs"]
-pub mod cluster;
 pub mod damage;
 pub mod disk;
 pub mod faults;

@@ -7,8 +7,9 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
+use testkit::cluster::NodeLocation;
+
 use crate::client_runtime::ClientRuntime;
-use crate::cluster::NodeLocation;
 use crate::scenario::Scenario;
 use crate::wan::{EndpointId, Link, Namespace, PacketCounts, Switch};
 

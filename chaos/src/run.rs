@@ -17,9 +17,9 @@ use futures::future::join_all;
 use sim::checker::Checker;
 use sim::checker::history::Call;
 use tempfile::TempDir;
+use testkit::cluster::{ClusterSetup, LocalCluster, START_TIMEOUT};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 
-use crate::cluster::{ClusterSetup, LocalCluster, START_TIMEOUT};
 use crate::damage;
 use crate::faults::{FaultInjector, Roles};
 use crate::load::{Dialogues, LoadGenerator, routing_config};

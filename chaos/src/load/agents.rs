@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use cli_kit::dialogue::Speaker;
 use client::api::{TranscriptItem, author, transcript_item::Content};
 use client::{AgentLogin, AgentSession, AgentSessionEvent, AgentSessionHandle};
 use futures::StreamExt as _;
@@ -16,7 +17,6 @@ use sim::load::{ClientCtx, readers};
 
 use super::LoadSignals;
 use super::customers::next_message;
-use super::script::dialogue::Speaker;
 
 /// One in this many replies is followed by a reply with the previous owner epoch.
 const LATE_ONE_IN: u64 = 20;

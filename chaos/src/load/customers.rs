@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use cli_kit::dialogue::Speaker;
 use client::api::transcript_item::Content;
 use client::api::{ConversationState, OpenResponse, conversation_change};
 use client::{Conversation, ConversationEvent};
@@ -18,7 +19,7 @@ use sim::load::{ClientCtx, readers};
 use tokio::time::sleep;
 
 use super::LoadSignals;
-use super::script::{self, dialogue::Speaker};
+use super::script;
 
 /// Number of messages that a short-lived customer sends.
 const MESSAGES_PER_VISIT: usize = 3;

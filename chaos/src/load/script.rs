@@ -3,16 +3,12 @@
 //! Both sides of a conversation follow the same dialogue, turn by turn, and start over at its end.
 //! The `customers` and `agents` modules decide when to send.
 
-#[path = "../../../crates/apps/cli/src/replay/dialogue.rs"]
-pub mod dialogue;
-
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use cli_kit::dialogue::{self, Dialogue, Speaker};
 use parking_lot::Mutex;
-
-use dialogue::{Dialogue, Speaker};
 
 /// Separates a client's name from its visit number in a customer ID.
 pub const VISIT_SEPARATOR: char = '.';
@@ -87,7 +83,8 @@ impl Scripts {
 
 #[cfg(test)]
 mod tests {
-    use super::dialogue::Turn;
+    use cli_kit::dialogue::Turn;
+
     use super::*;
 
     fn turn(from: Speaker, text: &str) -> Turn {

@@ -6,10 +6,10 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use sim::load::read_everything;
+use testkit::cluster::NodeLocation;
 use tokio::time::timeout;
 
 use super::ScenarioRun;
-use crate::cluster::NodeLocation;
 
 /// Timeout for reading all conversations from all nodes.
 const READ_TIMEOUT: Duration = Duration::from_secs(120);

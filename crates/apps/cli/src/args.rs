@@ -6,7 +6,7 @@
 
 mod agent;
 mod cluster;
-mod load;
+mod replay;
 mod routing;
 mod supervisor;
 mod tools;
@@ -16,11 +16,13 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
 pub use agent::{AgentArgs, AgentCommand, AgentMoveArgs};
+pub use cli_kit::OutputFormat;
 pub use cluster::{
     CellArgs, CellCommand, DrainArgs, DrillArgs, DrillCommand, DrillEndArgs, DrillSiteArgs,
     LayoutApplyArgs, LayoutArgs, LayoutCommand, NodeCommand, NodeRemoveArgs, NodesArgs, ResumeArgs,
     SiteCommand, SiteReplaceArgs, SitesArgs, SpoolArgs, SpoolCommand, SpoolDropArgs,
 };
+pub use replay::{ReplayArgs, ReplaySpeed};
 pub use routing::{
     EvaluateArgs, IntentsArgs, IntentsCommand, RoutingCommand, RoutingConfigArgs, ShiftArgs,
     ShiftCommand,
@@ -32,11 +34,6 @@ pub use supervisor::{
 pub use tools::{
     CompletionArgs, ConfigArgs, ConfigCommand, HistoricalReportArgs, LogArgs, LogCommand, ManArgs,
     ReportByArg, ReportOutput, SupportBundleArgs, WhatifArgs,
-};
-
-pub use load::{
-    BenchArchiveArgs, BenchArgs, BenchCommand, BenchIdleArgs, BenchMessagesArgs, BenchRoutingArgs,
-    BenchStreamsArgs, ReplayArgs, ReplaySpeed,
 };
 
 /// The default API address: the first node on this machine.
@@ -116,8 +113,6 @@ pub enum Command {
     Cell(CellArgs),
     /// Replay recorded conversations through a cluster and verify the stored transcripts.
     Replay(ReplayArgs),
-    /// Run benchmarks on this machine.
-    Bench(BenchArgs),
     /// Show, validate and reload node configuration.
     Config(ConfigArgs),
     /// Show or change the log level of a running node.
@@ -143,15 +138,6 @@ pub enum Command {
     Man(ManArgs),
     /// Print the program and API versions.
     Version(VersionArgs),
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub enum OutputFormat {
-    /// Human-readable text.
-    #[default]
-    Table,
-    /// JSON for scripts, with the field names of the API.
-    Json,
 }
 
 /// The addresses used to connect to a cluster.
@@ -518,7 +504,7 @@ mod tests {
             .map(clap::Command::get_name)
             .collect();
         let expected = "dev init serve join recover status verify preflight routing intents queue agent shift \
-         conversation site node spool layout drill cell replay bench config log whatif report \
+         conversation site node spool layout drill cell replay config log whatif report \
          support-bundle completion man version";
         assert_eq!(names.join(" "), expected);
     }
@@ -591,8 +577,6 @@ mod tests {
             "antiphon replay a --speed 0",
             "antiphon replay a --speed fast",
             "antiphon replay a --concurrency 0",
-            "antiphon bench messages",
-            "antiphon bench messages --in-flight 0",
             "antiphon status --output yaml",
             "antiphon routing apply",
             "antiphon conversation list --limit 0",
@@ -604,16 +588,6 @@ mod tests {
 
     #[test]
     fn defaults_match_documentation() {
-        let Command::Bench(bench) = parse("antiphon bench messages --in-flight 64")
-            .unwrap()
-            .command
-        else {
-            panic!("expected the bench command")
-        };
-        let BenchCommand::Messages(messages) = bench.command else {
-            panic!("expected the messages subcommand")
-        };
-        assert_eq!((messages.seconds, messages.conversations), (10, 10_000));
         let Command::Init(init) = parse("antiphon init").unwrap().command else {
             panic!("expected the init command")
         };

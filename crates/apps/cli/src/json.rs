@@ -1,7 +1,7 @@
 //! Prints API responses in the ProtoJSON format, using the API's descriptors.
 //!
 //! Field names are the schema's names in lowerCamelCase, and unset fields appear with their default
-//! values. `replay` and `bench` define their own JSON output.
+//! values. `replay` defines its own JSON output.
 
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, SerializeOptions};

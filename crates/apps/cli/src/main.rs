@@ -10,7 +10,6 @@ mod terminal;
 mod agent;
 mod archive;
 mod args;
-mod bench;
 mod cell;
 mod connection;
 mod conversation;
@@ -26,7 +25,6 @@ mod log;
 mod man;
 mod node;
 mod prefix;
-mod progress;
 mod queue;
 mod replay;
 mod report;
@@ -145,7 +143,6 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
         Command::Drill(args) => drill::run(args, terminal).await,
         Command::Cell(args) => cell::run(args, terminal).await,
         Command::Replay(args) => replay::run(args, terminal).await,
-        Command::Bench(args) => bench::run(args, terminal).await,
         Command::Log(args) => log::run(args).await,
         Command::Report(args) => report::run(args).await,
         Command::SupportBundle(args) => support_bundle::run(args).await,

@@ -13,15 +13,15 @@ mod agent_selection;
 mod agents;
 mod calls;
 mod context;
-pub mod dialogue;
 mod event_router;
 mod player;
-pub mod stats;
+mod stats;
 mod verify;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
 
+use cli_kit::dialogue::{self, Dialogue, ReadDialoguesError};
 use client::{CallError, api};
 use futures::StreamExt as _;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -32,7 +32,6 @@ use accounts::ChannelAccounts;
 use agent_selection::QueueRequirements;
 use agents::ReplayAgents;
 use context::{ReplayClients, ReplayContext};
-use dialogue::{Dialogue, ReadDialoguesError};
 use event_router::AgentEventRouter;
 use player::DialogueOutcome;
 use stats::{ReplayStats, ReplaySummary};

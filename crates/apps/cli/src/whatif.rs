@@ -8,6 +8,7 @@
 use std::ops::Range;
 use std::path::PathBuf;
 
+use cli_kit::progress::ProgressLine;
 use client::api;
 use platform::WallClock;
 use platform::real::{SystemClock, Threads};
@@ -22,7 +23,6 @@ use crate::args::{OutputFormat, WhatifArgs};
 use crate::date;
 use crate::error::{CliError, Exit};
 use crate::local;
-use crate::progress::ProgressLine;
 use crate::queue::format_service_level;
 use crate::table::{
     format_clock, format_number, format_percent, new_table, pluralize, render_table,
@@ -44,7 +44,7 @@ pub fn run(args: &WhatifArgs, terminal: Terminal) -> Result<Exit, CliError> {
         return Err(CliError::usage("--to must be later than --from"));
     }
     let dirs = directories(args)?;
-    let progress = ProgressLine::new(terminal);
+    let progress = ProgressLine::new(terminal.stderr_is_tty);
     let recorder = read_history(&dirs, args.from..to_ms, &progress)?;
     let round_trip_ms = args.round_trip_ms.into();
     let links = CellLatency {

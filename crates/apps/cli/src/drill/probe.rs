@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use cli_kit::latency::LatencyHistogram;
 use client::api::conversation_change::Kind as ChangeKind;
 use client::api::transcript_item::Content;
 use client::api::{self, TranscriptItem};
@@ -15,8 +16,6 @@ use futures::future::join_all;
 use platform::{Executor, Task};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
-
-use crate::replay::stats::LatencyHistogram;
 
 /// Maximum number of conversations to probe.
 const PROBED_MAX: usize = 50;

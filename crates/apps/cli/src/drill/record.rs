@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::path::PathBuf;
 
+use cli_kit::latency::Percentiles;
 use client::Client;
 use client::api::{self, ConversationState, DrillView, GetStatusResponse};
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,6 @@ use serde::{Deserialize, Serialize};
 use super::probe::ProbeResults;
 use crate::date;
 use crate::error::{self, CliError};
-use crate::replay::stats::Percentiles;
 use crate::table::{format_clock, new_table, or_dash, render_table};
 
 /// The cells and agents that depend on a site.

@@ -9,6 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cli_kit::dialogue::{Dialogue, Speaker, Turn};
 use client::api::{self, ErrorReason};
 use client::{CallError, Conversation, ConversationEvent};
 use platform::mailbox;
@@ -16,7 +17,6 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::calls::AckedTurn;
 use super::context::{ReplayContext, pause_before};
-use super::dialogue::{Dialogue, Speaker, Turn};
 use super::event_router::{ReplayAgentEvent, ReplayAgentEventKind};
 use super::verify::SentMessage;
 

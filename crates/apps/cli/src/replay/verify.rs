@@ -4,9 +4,8 @@
 //! its acknowledgment. Each mismatch is reported as one line. The parent module reads the
 //! transcripts.
 
+use cli_kit::dialogue::Speaker;
 use client::api::{self, author, transcript_item};
-
-use super::dialogue::Speaker;
 
 /// A message that was sent and acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,9 +1,6 @@
 //! Tests that logs, status and support bundles never contain customer or agent text, or access
 //! tokens.
 
-#[path = "../../../../../tests/support/canaries.rs"]
-mod canaries;
-
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,12 +15,11 @@ use grpc::api::v1::conversation_service_client::ConversationServiceClient;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use platform::{Env, memory};
+use testkit::canaries::{CANARIES, encodings, find_canaries};
 use tokio::time::timeout;
 use tonic::transport::{Endpoint, Uri};
 use tonic::{Code, Request};
 
-pub(crate) use self::canaries::find_canaries;
-use self::canaries::{CANARIES, encodings};
 use super::DevOptions;
 use super::divergence_test::{halted, wait_for_hash_chain};
 use super::talk_test::{

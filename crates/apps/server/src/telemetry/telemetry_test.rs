@@ -13,12 +13,13 @@ use opentelemetry_proto::tonic::collector::trace::v1::{
 use opentelemetry_proto::tonic::trace::v1::Span;
 use parking_lot::Mutex;
 use platform::{Env, memory};
+use testkit::canaries::find_canaries;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
 use super::*;
-use crate::dev::canary_test::{dialogue, find_canaries};
+use crate::dev::canary_test::dialogue;
 use crate::dev::talk_test::{
     addresses_leader_last, client_of, formed_with, open_conversation, texts,
 };

@@ -3,16 +3,13 @@
 //! A panic in one actor is counted, affects no other conversation, and does not prevent its own
 //! conversation from continuing. Defects in the state machine are tested in `acd`.
 
-#[allow(dead_code, reason = "this test uses only part of the module")]
-#[path = "../../tests/group/mod.rs"]
-mod group;
-
 use std::sync::Arc;
 use std::time::Duration;
 
 use acd::command::{Actor, Command, Open, Send};
 use acd::reply::CommandResult;
 use platform::CancellationSource;
+use testkit::group::LocalGroup;
 use tokio::sync::watch;
 use types::ids::{
     AccountId, Body, CellId, ConversationId, CustomerKey, NodeId, RequestId, RoutingConfigVersion,
@@ -66,7 +63,7 @@ fn message(conversation: ConversationId, id: &str) -> Command {
 #[tokio::test(start_paused = true)]
 async fn actor_panic_is_isolated_and_counted() {
     let (replica, view) = crate::replica::replica(CellId(1));
-    let group = Arc::new(group::LocalGroup::new(replica));
+    let group = Arc::new(LocalGroup::new(replica));
     let plan = codec::routing_toml::parse(codec::routing_toml::SAMPLE)
         .expect("the sample configuration is valid");
     let plan = VersionedRoutingConfig {

@@ -1,0 +1,201 @@
+//! Tests for agent sessions: login, heartbeats, resumption and drafts.
+//!
+//! They run against in-memory nodes with a paused clock. Customer streams are tested in
+//! `streams.rs`.
+
+use std::time::Duration;
+
+use client::api::{self, ErrorReason};
+use client::{AgentLogin, AgentSession, AgentSessionEvent};
+
+use crate::fake::{FakeCluster, NodeMode, refusal};
+
+const ALL: &[&str] = &["a:1", "b:1", "c:1"];
+const CUSTOMER: api::author::Kind = api::author::Kind::Customer;
+
+fn agent_session(fake: &FakeCluster) -> AgentSession {
+    fake.client(ALL).agent().start_session(AgentLogin {
+        agent: "ana".into(),
+        ready: true,
+        ..Default::default()
+    })
+}
+
+fn offer(id: &str) -> api::Offer {
+    api::Offer {
+        offer_id: id.into(),
+        owner_epoch: 1,
+        ..Default::default()
+    }
+}
+
+/// Collects events up to and including the first one that matches `is_last`.
+async fn events_until(
+    agent_session: &mut AgentSession,
+    is_last: impl Fn(&AgentSessionEvent) -> bool,
+) -> Vec<AgentSessionEvent> {
+    let mut events = Vec::new();
+    loop {
+        let event = agent_session
+            .next()
+            .await
+            .expect("the session is still open");
+        let last = is_last(&event);
+        events.push(event);
+        if last {
+            return events;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn failover_keeps_session_and_device_and_emits_only_changes() {
+    let fake = FakeCluster::new(ALL);
+    fake.store(CUSTOMER, "1", "hello");
+    {
+        let mut shared = fake.shared.lock().unwrap();
+        shared.has_assignment = true;
+        shared.offers = vec![offer("o1"), offer("o2")];
+    }
+    let mut desk = agent_session(&fake);
+    let before = events_until(&mut desk, |event| *event == AgentSessionEvent::Ready).await;
+    assert!(
+        before.iter().any(
+            |event| matches!(event, AgentSessionEvent::Assigned(held) if held.items.len() == 1)
+        )
+    );
+    assert_eq!(
+        before
+            .iter()
+            .filter(|event| matches!(event, AgentSessionEvent::Offer(_)))
+            .count(),
+        2
+    );
+
+    fake.shared.lock().unwrap().offers = vec![offer("o2"), offer("o3")];
+    fake.set_mode("a:1", NodeMode::Refusing);
+    fake.store(CUSTOMER, "2", "are you there?");
+    let after = events_until(&mut desk, |event| {
+        matches!(event, AgentSessionEvent::OfferEnded(_))
+    })
+    .await;
+
+    let offers: Vec<&str> = after
+        .iter()
+        .filter_map(|event| match event {
+            AgentSessionEvent::Offer(offer) => Some(offer.offer_id.as_str()),
+            _ => None,
+        })
+        .collect();
+    assert_eq!(offers, ["o3"]);
+    assert!(
+        matches!(after.last(), Some(AgentSessionEvent::OfferEnded(ended)) if ended.offer_id == "o1")
+    );
+    let items: Vec<u64> = after
+        .iter()
+        .filter_map(|event| match event {
+            AgentSessionEvent::Item { item, .. } => Some(item.sequence),
+            _ => None,
+        })
+        .collect();
+    assert_eq!(items, [2]);
+    assert!(
+        !after
+            .iter()
+            .any(|event| matches!(event, AgentSessionEvent::Assigned(_)))
+    );
+    let hellos = fake.shared.lock().unwrap().hellos.clone();
+    assert_eq!(hellos.len(), 2);
+    assert_eq!((hellos[0].session, hellos[1].session), (0, 77));
+    assert_eq!(hellos[0].device_id, hellos[1].device_id);
+    assert_ne!(hellos[0].request_id, hellos[1].request_id);
+}
+
+#[tokio::test(start_paused = true)]
+async fn conversation_missing_from_snapshot_is_unassigned() {
+    let fake = FakeCluster::new(ALL);
+    fake.shared.lock().unwrap().has_assignment = true;
+    let mut desk = agent_session(&fake);
+    events_until(&mut desk, |event| *event == AgentSessionEvent::Ready).await;
+    fake.shared.lock().unwrap().has_assignment = false;
+    fake.set_mode("a:1", NodeMode::Refusing);
+    let after = events_until(&mut desk, |event| {
+        matches!(event, AgentSessionEvent::Removed(_))
+    })
+    .await;
+    assert!(
+        matches!(after.last(), Some(AgentSessionEvent::Removed(gone)) if gone.conversation_id == "c1-1")
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn conversation_in_unreported_cell_stays_assigned() {
+    let fake = FakeCluster::new(ALL);
+    fake.shared.lock().unwrap().has_assignment = true;
+    let mut desk = agent_session(&fake);
+    events_until(&mut desk, |event| *event == AgentSessionEvent::Ready).await;
+    {
+        let mut shared = fake.shared.lock().unwrap();
+        (shared.has_assignment, shared.silent_cells) = (false, vec![1]);
+    }
+    fake.set_mode("a:1", NodeMode::Refusing);
+    let gone = events_until(&mut desk, |event| {
+        matches!(event, AgentSessionEvent::Removed(_))
+    });
+    let gone = tokio::time::timeout(Duration::from_secs(8), gone).await;
+    assert!(gone.is_err(), "{gone:?}");
+    assert_eq!(fake.shared.lock().unwrap().hellos.len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn heartbeats_use_server_interval() {
+    let fake = FakeCluster::new(ALL);
+    let mut desk = agent_session(&fake);
+    events_until(&mut desk, |event| *event == AgentSessionEvent::Ready).await;
+    tokio::time::sleep(Duration::from_millis(10_500)).await;
+    let heartbeats = fake.shared.lock().unwrap().heartbeats;
+    assert_eq!(heartbeats, 10);
+}
+
+#[tokio::test(start_paused = true)]
+async fn refused_reply_is_returned_as_draft() {
+    let fake = FakeCluster::new(ALL);
+    let stale = refusal(ErrorReason::StaleOwnerEpoch, 0);
+    fake.shared.lock().unwrap().refusals.push_back(stale);
+    let desk = agent_session(&fake);
+    let failed = desk.reply("c1-1", 1, "my answer").await.unwrap_err();
+    assert_eq!(failed.error.reason, ErrorReason::StaleOwnerEpoch);
+    assert_eq!(failed.draft.as_deref(), Some("my answer"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn unanswered_action_is_retried_with_same_id_at_another_node() {
+    let fake = FakeCluster::new(ALL);
+    fake.shared.lock().unwrap().swallow_acks = 1;
+    let desk = agent_session(&fake);
+    let (first, second) = tokio::join!(desk.reply("c1-1", 1, "r1"), desk.reply("c1-1", 1, "r2"),);
+    assert_eq!((first.unwrap().sequence, second.unwrap().sequence), (1, 2));
+    let ids = fake.request_ids();
+    assert_eq!(ids.len(), 3);
+    assert_eq!(ids[0], ids[1], "r1 is retried before r2 is sent");
+    assert_eq!(fake.called_nodes(), ["a:1", "b:1", "b:1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn actions_with_different_ordering_keys_run_concurrently() {
+    let fake = FakeCluster::new(ALL);
+    let limited = refusal(ErrorReason::RateLimited, 5_000);
+    fake.shared.lock().unwrap().refusals.push_back(limited);
+    let desk = agent_session(&fake);
+    let started = tokio::time::Instant::now();
+    let accepting = offer("o1");
+    let slow = desk.reply("c1-1", 1, "r1");
+    let quick = async {
+        desk.accept(&accepting).await.unwrap();
+        started.elapsed()
+    };
+    let (slow, quick) = tokio::join!(slow, quick);
+    slow.unwrap();
+    assert!(quick < Duration::from_secs(1), "{quick:?}");
+    assert!(started.elapsed() >= Duration::from_secs(5));
+}

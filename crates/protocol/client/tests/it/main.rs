@@ -1,0 +1,6 @@
+//! Integration tests of the SDK, against the in-memory cluster in `fake`.
+
+mod agent_sessions;
+mod calls;
+mod fake;
+mod streams;

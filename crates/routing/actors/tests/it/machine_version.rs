@@ -1,0 +1,271 @@
+//! Tests how a cell's state machine version is raised and how replicas handle unsupported versions.
+//!
+//! The leader never appends a command newer than the active version. A replica that encounters one
+//! halts with instructions for the operator. The halt mechanism, which catches a panic, is tested
+//! in `raft`, and the encoding in `codec`.
+
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+
+use acd::Cell;
+use acd::command::{Command, Entry};
+use acd::version::{CommandTooNew, FIRST_VERSION, NEWEST_VERSION};
+use actors::{
+    CellActionError, CellDeps, CellHandle, CellRegistry, CellReplica, FaultAttribution,
+    ReplicaHashes, ReplicaView, VoterClient, start_cell,
+};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use platform::CancellationSource;
+use ports::{HaltRequest, LogPosition, StateMachine};
+use testkit::group::LocalGroup;
+use tokio::sync::watch;
+use types::buckets::OwnedBuckets;
+use types::ids::{CellId, CellTime, LogIndex, MachineVersion, SiteId};
+
+const CELL: CellId = CellId(1);
+
+struct NoFault;
+
+impl FaultAttribution for NoFault {
+    fn is_edge_unreachable(&self, _edge: &actors::ClientEdge) -> bool {
+        false
+    }
+
+    fn is_degraded(&self, _site: &SiteId) -> bool {
+        false
+    }
+}
+
+/// A voter client for which no other replica responds.
+struct UnreachableVoters;
+
+#[async_trait::async_trait]
+impl VoterClient for UnreachableVoters {
+    async fn hashes_at(&self, _node: u64, _index: LogIndex) -> ReplicaHashes {
+        ReplicaHashes::Unknown
+    }
+}
+
+/// A registry whose contents the test sets.
+#[derive(Default)]
+struct FakeRegistry {
+    versions: Mutex<BTreeMap<u64, MachineVersion>>,
+    buckets: Mutex<Option<OwnedBuckets>>,
+}
+
+impl CellRegistry for FakeRegistry {
+    fn machine_version(&self, node: u64) -> Option<MachineVersion> {
+        self.versions.lock().get(&node).copied()
+    }
+
+    fn buckets(&self, _cell: CellId) -> Option<OwnedBuckets> {
+        self.buckets.lock().clone()
+    }
+}
+
+struct TestLeader {
+    cell: CellHandle,
+    group: Arc<LocalGroup>,
+    registry: Arc<FakeRegistry>,
+    _plan: watch::Sender<Option<types::routing_config::VersionedRoutingConfig>>,
+    _stop: CancellationSource,
+}
+
+impl TestLeader {
+    /// Starts the leader of three voters, of which nodes 1 and 2 support the newest version.
+    async fn new() -> Self {
+        let (replica, view) = actors::replica(CELL);
+        let group = Arc::new(LocalGroup::new(replica));
+        let registry = Arc::new(FakeRegistry::default());
+        registry.set(1, NEWEST_VERSION);
+        registry.set(2, NEWEST_VERSION);
+        let (plan, newest) = watch::channel(None);
+        let stop = CancellationSource::new();
+        let parts = CellDeps {
+            cell: CELL,
+            env: platform::memory::env(1),
+            group: group.clone(),
+            view,
+            routing_config: newest,
+            faults: Arc::new(NoFault),
+            interrupted_after_ms: 300,
+            archives: actors::Archives::none(),
+            stop: stop.token(),
+        };
+        let (cell, task) = start_cell(parts, registry.clone(), Arc::new(UnreachableVoters));
+        task.detach();
+        group.lead(1);
+        let leader = Self {
+            cell,
+            group,
+            registry,
+            _plan: plan,
+            _stop: stop,
+        };
+        leader.wait_until(|leader| leader.cell.is_serving()).await;
+        leader
+    }
+
+    fn version(&self) -> MachineVersion {
+        self.cell.view().with(|cell, _| cell.version())
+    }
+
+    fn buckets(&self) -> Option<OwnedBuckets> {
+        let view = self.cell.view();
+        view.with(|cell, _| cell.state().meta().buckets.as_deref().cloned())
+    }
+
+    /// Waits until the condition is true. The paused clock advances automatically.
+    async fn wait_until(&self, condition: impl Fn(&Self) -> bool) {
+        for _ in 0..10_000 {
+            if condition(self) {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        panic!("timed out waiting for the condition");
+    }
+}
+
+impl FakeRegistry {
+    fn set(&self, node: u64, version: MachineVersion) {
+        self.versions.lock().insert(node, version);
+    }
+}
+
+fn newer_command() -> Command {
+    Command::AssignBuckets(Arc::default())
+}
+
+#[tokio::test(start_paused = true)]
+async fn command_newer_than_active_version_is_refused_and_not_appended() {
+    let leader = TestLeader::new().await;
+    let before = leader.group.committed_count();
+    let refused = leader.cell.execute(newer_command()).await;
+    assert_eq!(
+        refused,
+        Err(CellActionError::TooNew(CommandTooNew {
+            required: MachineVersion(2),
+            active: FIRST_VERSION
+        }))
+    );
+    assert_eq!(leader.group.committed_count(), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn version_is_raised_when_all_voters_support_it_then_buckets_are_recorded() {
+    let leader = TestLeader::new().await;
+    let held = OwnedBuckets {
+        owns_unlisted_regions: true,
+        ..OwnedBuckets::default()
+    };
+    *leader.registry.buckets.lock() = Some(held.clone());
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    assert_eq!(leader.version(), FIRST_VERSION, "voter 3 is older");
+    assert_eq!(leader.buckets(), None);
+    leader.registry.set(3, NEWEST_VERSION);
+    leader
+        .wait_until(|leader| leader.buckets() == Some(held.clone()))
+        .await;
+    assert_eq!(leader.version(), NEWEST_VERSION);
+    let proposed_before = leader.group.committed_count();
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    assert_eq!(
+        leader.group.committed_count(),
+        proposed_before,
+        "each change is proposed only once"
+    );
+    assert!(leader.cell.execute(newer_command()).await.is_ok());
+}
+
+fn entry(command: Command) -> Vec<u8> {
+    codec::cell::encode_entry(&Entry {
+        at: CellTime(1),
+        wall_ms: 1,
+        command,
+    })
+}
+
+fn at(index: u64) -> LogPosition {
+    LogPosition { index, term: 1 }
+}
+
+fn unsupported_version() -> MachineVersion {
+    MachineVersion(NEWEST_VERSION.0 + 1)
+}
+
+/// Runs `call`, which must halt the replica, and returns the halt reason.
+fn halt_reason<T>(call: impl FnOnce() -> T) -> String {
+    let panic = catch_unwind(AssertUnwindSafe(call)).err();
+    let panic = panic.expect("the replica should have halted");
+    let stop = panic
+        .downcast::<HaltRequest>()
+        .expect("the panic payload is a halt reason");
+    stop.reason
+}
+
+fn has_upgrade_advice(reason: &str) -> bool {
+    let beyond = format!("machine version {}", unsupported_version());
+    reason.contains(&beyond) && reason.contains("install the program")
+}
+
+#[test]
+fn replica_halts_on_entry_with_unsupported_version() {
+    let (mut replica, view) = actors::replica(CELL);
+    let raised = replica.apply(at(1), &entry(Command::RaiseVersion(NEWEST_VERSION)));
+    assert!(raised.is_ok());
+    let raise = entry(Command::RaiseVersion(unsupported_version()));
+    let reason = halt_reason(|| replica.apply(at(2), &raise));
+    assert!(has_upgrade_advice(&reason), "{reason}");
+    assert!(reason.contains("log entry 2"), "{reason}");
+    assert_eq!(view.with(|cell, _| cell.version()), NEWEST_VERSION);
+}
+
+#[test]
+fn replica_halts_on_command_newer_than_active_version() {
+    let (mut replica, _view) = actors::replica(CELL);
+    let newer = entry(newer_command());
+    let reason = halt_reason(|| replica.apply(at(1), &newer));
+    assert!(
+        reason.contains("requires machine version 2, but version 1 is active"),
+        "{reason}"
+    );
+}
+
+/// Returns the snapshot chunks of a cell in which `version` is active.
+fn snapshot(version: MachineVersion) -> Vec<Bytes> {
+    let mut cell = Cell::new(CELL);
+    let raise = Entry {
+        at: CellTime(1),
+        wall_ms: 1,
+        command: Command::RaiseVersion(version),
+    };
+    cell.apply(LogIndex(7), &raise);
+    codec::snapshot::CellChunks::new(cell.freeze())
+        .map(Bytes::from)
+        .collect()
+}
+
+fn restored(replica: &mut CellReplica, view: &ReplicaView) -> (u64, MachineVersion) {
+    replica.flush();
+    view.with(|cell, applied| (applied.0, cell.version()))
+}
+
+#[test]
+fn newer_snapshot_halts_replica_until_readable_one_is_restored() {
+    let (mut replica, view) = actors::replica(CELL);
+    let taken = replica.restore(snapshot(unsupported_version()));
+    assert!(taken.is_ok(), "log replication and voting continue");
+    let reason = halt_reason(|| replica.flush());
+    assert!(has_upgrade_advice(&reason), "{reason}");
+    assert_eq!(
+        *view.applied().borrow(),
+        0,
+        "nothing from the snapshot is served"
+    );
+    assert!(replica.restore(snapshot(NEWEST_VERSION)).is_ok());
+    assert_eq!(restored(&mut replica, &view), (7, NEWEST_VERSION));
+}

@@ -1,0 +1,160 @@
+//! Command-line argument definitions. The doc comments are the `--help` text.
+//!
+//! Numeric limits are validated during parsing, so the benchmarks can rely on them.
+
+use std::path::PathBuf;
+
+use clap::{Args, Parser, Subcommand};
+use cli_kit::OutputFormat;
+
+/// Run Antiphon's benchmarks on this machine.
+#[derive(Debug, Parser)]
+#[command(name = "antiphon-bench", version)]
+pub struct Cli {
+    /// The server binary to measure. Defaults to the `antiphon` in this program's directory.
+    #[arg(long, global = true, value_name = "FILE")]
+    pub antiphon: Option<PathBuf>,
+    #[command(subcommand)]
+    pub command: BenchCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum BenchCommand {
+    /// Measure throughput and latency of acknowledged messages, at the leader and at another node.
+    Messages(BenchMessagesArgs),
+    /// Measure how idle, stalled and flooding streams affect the servers and other clients.
+    Streams(BenchStreamsArgs),
+    /// Measure the memory use, disk use and lookup latency of the conversation archive.
+    Archive(BenchArchiveArgs),
+    /// Measure the resource use of an idle three-site cluster (`dev --headless --no-demo`).
+    Idle(BenchIdleArgs),
+    /// Compare routing across four sites with a single pooled site.
+    ///
+    /// Reports wait times, abandonment and fairness, using simulated time.
+    Routing(BenchRoutingArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct BenchMessagesArgs {
+    /// Number of concurrent in-flight messages, each in a different conversation.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=4_096))]
+    pub in_flight: u32,
+    /// Measurement time in seconds, after a 2 s warm-up.
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=3_600))]
+    pub seconds: u32,
+    /// Number of open conversations.
+    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    pub conversations: u32,
+    /// Keep node data in this directory instead of a temporary one.
+    #[arg(long, value_name = "DIR")]
+    pub data: Option<PathBuf>,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    pub output: OutputFormat,
+}
+
+#[derive(Debug, Args)]
+pub struct BenchStreamsArgs {
+    /// Number of idle streams, at 100 per connection.
+    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(100..=20_000))]
+    pub streams: u32,
+    /// Measurement time in seconds for each type of load, after a 2 s warm-up.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=3_600))]
+    pub seconds: u32,
+    /// Keep node data in this directory instead of a temporary one.
+    #[arg(long, value_name = "DIR")]
+    pub data: Option<PathBuf>,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    pub output: OutputFormat,
+}
+
+#[derive(Debug, Args)]
+pub struct BenchArchiveArgs {
+    /// Recorded conversations to take message texts from, in the same format as for
+    /// `antiphon replay`.
+    #[arg(required = true, value_name = "FILE")]
+    pub texts: Vec<PathBuf>,
+    /// Number of conversations to open, fill with messages and close.
+    #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(2_000..=10_000_000))]
+    pub conversations: u32,
+    /// Maximum number of conversations to open per second. Unlimited by default.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    pub per_second: Option<u32>,
+    /// Keep node data in this directory instead of a temporary one.
+    #[arg(long, value_name = "DIR")]
+    pub data: Option<PathBuf>,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    pub output: OutputFormat,
+}
+
+#[derive(Debug, Args)]
+pub struct BenchIdleArgs {
+    /// Measurement time in seconds, after a 10 s settling period.
+    #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..=3_600))]
+    pub seconds: u32,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    pub output: OutputFormat,
+}
+
+#[derive(Debug, Args)]
+pub struct BenchRoutingArgs {
+    /// Arrival counts by time of day. Defaults to a small built-in sample.
+    ///
+    /// Each line covers one day: the date, followed by the arrival count for each equal interval of
+    /// that day.
+    #[arg(long, value_name = "FILE")]
+    pub arrivals: Option<PathBuf>,
+    /// Number of days to simulate.
+    #[arg(long, default_value_t = 7, value_parser = clap::value_parser!(u32).range(1..=366))]
+    pub days: u32,
+    /// Total number of agents at the four sites. Arrivals are scaled to match.
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(32..=4_000))]
+    pub agents: u32,
+    /// Round-trip time between any two sites, in milliseconds.
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(0..=1_000))]
+    pub round_trip_ms: u32,
+    /// Cost of using an agent at another site, in milliseconds of waiting. Sets each queue's
+    /// `local_wait`.
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=600_000))]
+    pub elsewhere_ms: u32,
+    /// Random seed. The same seed produces the same report.
+    #[arg(long, default_value_t = 1)]
+    pub seed: u64,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    pub output: OutputFormat,
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory as _;
+
+    use super::*;
+
+    fn parse(line: &str) -> Result<Cli, clap::Error> {
+        Cli::try_parse_from(line.split_whitespace())
+    }
+
+    #[test]
+    fn command_tree_is_valid() {
+        Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn rejects_invalid_command_lines() {
+        assert!(parse("antiphon-bench messages").is_err());
+        assert!(parse("antiphon-bench messages --in-flight 0").is_err());
+    }
+
+    #[test]
+    fn defaults_match_documentation() {
+        let cli = parse("antiphon-bench messages --in-flight 64").unwrap();
+        let BenchCommand::Messages(messages) = cli.command else {
+            panic!("expected the messages subcommand")
+        };
+        assert_eq!((messages.seconds, messages.conversations), (10, 10_000));
+    }
+}

@@ -1,0 +1,224 @@
+//! The `antiphon-bench` binary: benchmarks of a whole cluster of local server processes, and a
+//! routing benchmark that needs no servers.
+//!
+//! Each result is measured directly, according to its definition, and the load generator's own CPU
+//! usage is reported too. Build the server together with this binary:
+//!
+//! ```text
+//! cargo build --release -p cli -p bench
+//! target/release/antiphon-bench messages --in-flight 64
+//! ```
+//!
+//! The benchmarks of individual crates are in the `benches` directory. They need the `micro`
+//! feature, which keeps their dependencies out of the test build:
+//!
+//! ```text
+//! cargo bench -p bench --features micro --bench acd
+//! ```
+
+mod archive;
+mod args;
+mod closed_loop;
+mod failover;
+mod idle;
+mod load;
+mod messages;
+mod routing;
+mod setup;
+mod streams;
+mod usage;
+
+use std::io::Write as _;
+use std::process::ExitCode;
+
+use clap::Parser as _;
+use cli_kit::latency::Percentiles;
+use cli_kit::{OutputFormat, dialogue};
+use platform::Executor;
+use serde::Serialize;
+
+use crate::args::{BenchCommand, Cli};
+
+/// The allocator that the server uses. It also reduces the load generator's CPU usage.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+fn main() -> ExitCode {
+    match run(Cli::parse()) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("error: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Runs the selected benchmark and prints its report.
+fn run(cli: Cli) -> anyhow::Result<()> {
+    let server = || setup::server_binary(cli.antiphon);
+    match cli.command {
+        BenchCommand::Messages(args) => {
+            let report =
+                on_one_thread(async |executor| messages::run(&server()?, &args, &executor).await)?;
+            print(&report, args.output, messages_lines)
+        }
+        BenchCommand::Streams(args) => {
+            let report =
+                on_one_thread(async |executor| streams::run(&server()?, &args, &executor).await)?;
+            print(&report, args.output, streams_lines)
+        }
+        BenchCommand::Archive(args) => {
+            let dialogues = dialogue::read(&args.texts)?;
+            let report =
+                on_one_thread(async |_| archive::run(&server()?, &args, &dialogues).await)?;
+            print(&report, args.output, archive_lines)
+        }
+        BenchCommand::Idle(args) => {
+            let report = on_one_thread(async |_| idle::run(&server()?, &args).await)?;
+            print(&report, args.output, |report| vec![report.summary()])
+        }
+        BenchCommand::Routing(args) => print(&routing::run(&args)?, args.output, routing::lines),
+    }
+}
+
+/// Runs the load generator on a single-threaded runtime. Handing work between generator threads
+/// would take more CPU from the servers than it gains.
+#[allow(
+    clippy::disallowed_methods,
+    reason = "the load generator has its own runtime, and this thread has nothing else to do"
+)]
+fn on_one_thread<T>(run: impl AsyncFnOnce(Executor) -> anyhow::Result<T>) -> anyhow::Result<T> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let executor = Executor::new("bench", runtime.handle().clone());
+    runtime.block_on(run(executor))
+}
+
+fn print<T: Serialize>(
+    report: &T,
+    output: OutputFormat,
+    lines: impl FnOnce(&T) -> Vec<String>,
+) -> anyhow::Result<()> {
+    let text = match output {
+        OutputFormat::Json => serde_json::to_string(report)?,
+        OutputFormat::Table => lines(report).join("\n"),
+    };
+    Ok(writeln!(std::io::stdout(), "{text}")?)
+}
+
+fn messages_lines(report: &messages::MessagesReport) -> Vec<String> {
+    let sides = [
+        ("leader's node", &report.leader_node),
+        ("follower node", &report.other_node),
+    ];
+    let lines = sides.map(|(name, stats)| {
+        [
+            format!("{name}: {:.0} acknowledged messages/s", stats.acked_per_s),
+            format!("  acknowledged  {}", format_latency(&stats.ack_ms)),
+            format!("  delivered     {}", format_latency(&stats.delivery_ms)),
+            format!(
+                "  servers       {:.4} CPU s per 1,000 messages, at most {:.0} MiB; generator {:.2} CPUs",
+                stats.server_cpu_s_per_1000, stats.peak_rss_mib, stats.generator_cpus
+            ),
+        ]
+    });
+    lines.into_iter().flatten().collect()
+}
+
+fn streams_lines(report: &streams::StreamsReport) -> Vec<String> {
+    let scenario_lines = |name: &str, writers: &streams::WriterStats, more: String| {
+        [
+            format!(
+                "{name}: server memory grew by {:.1} MiB{more}",
+                writers.grown_mib
+            ),
+            format!(
+                "  writers  {:.0}/s   {}",
+                writers.acked_per_s,
+                format_latency(&writers.ack_ms)
+            ),
+        ]
+    };
+    let idle =
+        |idle: &streams::IdleStreamStats| format!(", {:.0} bytes per stream", idle.bytes_each);
+    let unread = &report.unread;
+    let flood = &report.flood;
+    let lines = [
+        scenario_lines("writers only", &report.alone, String::new()),
+        scenario_lines(
+            &format!("{} idle streams on the leader's node", report.streams),
+            &report.idle_at_leader.writers,
+            idle(&report.idle_at_leader),
+        ),
+        scenario_lines(
+            &format!("{} idle streams on a follower node", report.streams),
+            &report.idle_elsewhere.writers,
+            idle(&report.idle_elsewhere),
+        ),
+        scenario_lines(
+            &format!(
+                "{} unread streams, {} bytes of text each",
+                unread.streams, unread.text_bytes_each
+            ),
+            &unread.writers,
+            format!(", {} disconnected as slow consumers", unread.ended_slow),
+        ),
+        scenario_lines(
+            "writers only, with the default customer rate limit",
+            &report.alone_limited,
+            String::new(),
+        ),
+        scenario_lines(
+            &format!("{} flooding streams", flood.streams),
+            &flood.writers,
+            format!(
+                ", {} messages accepted, {} refused",
+                flood.acked, flood.refused
+            ),
+        ),
+    ];
+    let moved = &report.moved;
+    let failover = format!(
+        "failover of {} streams after their node is killed  {}",
+        moved.streams,
+        format_latency(&moved.again_ms)
+    );
+    lines.into_iter().flatten().chain([failover]).collect()
+}
+
+fn archive_lines(report: &archive::ArchiveReport) -> Vec<String> {
+    let mut lines = vec![format!(
+        "{} conversations, {} messages and {} bytes of text each: {:.0} closed/s, {} retries",
+        report.conversations,
+        report.messages_each,
+        report.text_bytes_each,
+        report.ended_per_s,
+        report.made_again
+    )];
+    let samples = report.memory.iter();
+    lines.extend(samples.map(|sample| format!("  {}", sample.summary())));
+    lines.push(format!(
+        "all archived {:.0} s after the last close; {:.0} bytes on disk per conversation",
+        report.left_after_s, report.disk_bytes_each
+    ));
+    for (name, lookups) in [
+        ("leader's node", &report.leader_node),
+        ("follower node", &report.other_node),
+    ] {
+        lines.push(format!(
+            "{name}: by ID        {}",
+            format_latency(&lookups.by_id_ms)
+        ));
+        lines.push(format!(
+            "  by customer  {}",
+            format_latency(&lookups.by_customer_ms)
+        ));
+    }
+    lines
+}
+
+fn format_latency(spread: &Percentiles) -> String {
+    let Percentiles { p50, p99, max } = spread;
+    format!("p50 {p50:.2} ms   p99 {p99:.2} ms   max {max:.2} ms")
+}

@@ -1,0 +1,4 @@
+//! Integration tests of the `sim` binary and its scripts.
+
+mod scripts;
+mod seeds;

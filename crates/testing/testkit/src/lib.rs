@@ -1,0 +1,17 @@
+//! Fixtures that the tests and benchmarks of several crates share.
+//!
+//! | Module | Provides |
+//! | --- | --- |
+//! | [`cluster`] | a cluster of real `antiphon` processes |
+//! | [`cell`], [`group`] | one cell with its actors, on a fake Raft group |
+//! | [`canaries`] | a search for user data in logs and other output |
+//! | [`allocator`] | an allocator that counts live bytes |
+//!
+//! This crate must not depend on `server`, so that the tests of lower layers can be built without
+//! it. A fixture that only one crate uses belongs in that crate.
+
+pub mod allocator;
+pub mod canaries;
+pub mod cell;
+pub mod cluster;
+pub mod group;
