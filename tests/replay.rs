@@ -86,7 +86,7 @@ async fn verify_cluster(cluster: &mut TestCluster) -> anyhow::Result<()> {
     let report = run_verify(&["--data", &folder]).await?;
     let groups = report["groups"].as_array().context("groups")?;
     ensure!(
-        groups.iter().all(|group| group["breach"].is_null()),
+        groups.iter().all(|group| group["violation"].is_null()),
         "{report}"
     );
     let conversations = groups

@@ -108,7 +108,7 @@ impl<'g> FaultInjector<'g> {
             NodeSelector::Leader => vec![roles.leader],
             NodeSelector::Follower => vec![roles.follower],
             NodeSelector::Other => vec![roles.other],
-            NodeSelector::Present => vec![roles.current_leader],
+            NodeSelector::CurrentLeader => vec![roles.current_leader],
             NodeSelector::LeaderSite => self.at_site(self.scenario.site_of(roles.leader)),
             NodeSelector::All => (0..self.scenario.node_count()).collect(),
             NodeSelector::Site(site) => self.at_site(site),
@@ -138,10 +138,10 @@ impl<'g> FaultInjector<'g> {
             | FaultAction::Add { .. }
             | FaultAction::Remove { .. }
             | FaultAction::Freeze { .. }
-            | FaultAction::Wake { .. } => self.apply_process_fault(action, roles).await,
+            | FaultAction::Thaw { .. } => self.apply_process_fault(action, roles).await,
             FaultAction::Isolate { .. }
             | FaultAction::Cut { .. }
-            | FaultAction::Spoil { .. }
+            | FaultAction::Degrade { .. }
             | FaultAction::Heal => {
                 self.apply_link_fault(action, roles);
                 Ok(())
@@ -215,9 +215,9 @@ impl<'g> FaultInjector<'g> {
                     }
                 }
             }
-            FaultAction::Wake { node } => {
+            FaultAction::Thaw { node } => {
                 for at in self.nodes(node, roles) {
-                    self.wake(at)?;
+                    self.thaw(at)?;
                 }
             }
             _ => {}
@@ -234,7 +234,7 @@ impl<'g> FaultInjector<'g> {
         {
             let (machines, data) = (&self.machines[at], &self.cluster.nodes[at].data);
             match action {
-                FaultAction::Clock { shift_s, .. } => {
+                FaultAction::ShiftClock { shift_s, .. } => {
                     machines.shim_control()?.shift_wall_s(*shift_s)?
                 }
                 FaultAction::SlowSync { by_ms, .. } => {
@@ -243,10 +243,10 @@ impl<'g> FaultInjector<'g> {
                 FaultAction::FailSync { times, .. } => {
                     machines.shim_control()?.fail_syncs(*times)?
                 }
-                FaultAction::Fill { .. } => machines.disk()?.fill()?,
-                FaultAction::Free { .. } => machines.disk()?.free()?,
-                FaultAction::Flip { file, .. } => damage::flip_bit(data, *file)?,
-                FaultAction::Shorten { file, .. } => damage::truncate(data, *file)?,
+                FaultAction::FillDisk { .. } => machines.disk()?.fill()?,
+                FaultAction::FreeDisk { .. } => machines.disk()?.free()?,
+                FaultAction::FlipBit { file, .. } => damage::flip_bit(data, *file)?,
+                FaultAction::Truncate { file, .. } => damage::truncate(data, *file)?,
                 _ => {}
             }
         }
@@ -266,7 +266,7 @@ impl<'g> FaultInjector<'g> {
                         .change_link(from, to, |link| link.is_cut = true);
                 }
             }
-            FaultAction::Spoil {
+            FaultAction::Degrade {
                 from,
                 to,
                 loss_percent,
@@ -310,27 +310,29 @@ impl<'g> FaultInjector<'g> {
             FaultAction::Drain { node } => format!("draining: {}", names(node)),
             FaultAction::Resume { node } => format!("resuming: {}", names(node)),
             FaultAction::Freeze { node } => format!("frozen: {}", names(node)),
-            FaultAction::Wake {
+            FaultAction::Thaw {
                 node: NodeSelector::All,
             } => "unfrozen: all frozen nodes".to_owned(),
-            FaultAction::Wake { node } => format!("unfrozen: {}", names(node)),
+            FaultAction::Thaw { node } => format!("unfrozen: {}", names(node)),
             FaultAction::Isolate { node } => format!("isolated: {}", names(node)),
             FaultAction::Cut { from, to } => format!("link cut: {} to {}", names(from), names(to)),
-            FaultAction::Spoil { from, to, .. } => {
+            FaultAction::Degrade { from, to, .. } => {
                 format!("link degraded: {}, {}", names(from), names(to))
             }
             FaultAction::Heal => "links restored".to_owned(),
-            FaultAction::Clock { node, shift_s } => {
+            FaultAction::ShiftClock { node, shift_s } => {
                 format!("clock shifted by {shift_s} s: {}", names(node))
             }
             FaultAction::SlowSync { node, by_ms } => {
                 format!("syncs delayed by {by_ms} ms: {}", names(node))
             }
             FaultAction::FailSync { node, times } => format!("{times} syncs fail: {}", names(node)),
-            FaultAction::Fill { node } => format!("disk full: {}", names(node)),
-            FaultAction::Free { node } => format!("disk space freed: {}", names(node)),
-            FaultAction::Flip { node, file } => format!("bit flipped in {file:?}: {}", names(node)),
-            FaultAction::Shorten { node, file } => format!("{file:?} truncated: {}", names(node)),
+            FaultAction::FillDisk { node } => format!("disk full: {}", names(node)),
+            FaultAction::FreeDisk { node } => format!("disk space freed: {}", names(node)),
+            FaultAction::FlipBit { node, file } => {
+                format!("bit flipped in {file:?}: {}", names(node))
+            }
+            FaultAction::Truncate { node, file } => format!("{file:?} truncated: {}", names(node)),
         }
     }
 
@@ -345,7 +347,7 @@ impl<'g> FaultInjector<'g> {
             machines.heal()?;
         }
         for at in self.frozen.clone() {
-            self.wake(at)?;
+            self.thaw(at)?;
         }
         for at in self.down.clone() {
             self.start(at)?;
@@ -442,7 +444,7 @@ impl<'g> FaultInjector<'g> {
         }
     }
 
-    fn wake(&mut self, at: usize) -> anyhow::Result<()> {
+    fn thaw(&mut self, at: usize) -> anyhow::Result<()> {
         if self.frozen.remove(&at) {
             self.signal(at, Signal::CONT)?;
         }

@@ -62,14 +62,14 @@ pub struct LoadGenerator {
 pub fn routing_config(scenario: &Scenario) -> String {
     let sites: Vec<&str> = scenario.sites.iter().map(String::as_str).collect();
     let capacity = scenario.load.per_agent * 25;
-    let queued = scenario.load.waiting + scenario.load.leaving;
+    let queued = scenario.load.waiting + scenario.load.abandoning;
     render_routing_config(&RoutingParams {
         sites: &sites,
         offer_s: OFFER_S,
         agents: scenario.agents(),
         capacity: [capacity, capacity],
         waiting_max: queued.max(100),
-        abandon_timeout: &format!("{}s", scenario.load.gone_s),
+        abandon_timeout: &format!("{}s", scenario.load.abandon_timeout_s),
     })
 }
 
@@ -101,7 +101,7 @@ impl LoadGenerator {
     /// then the remaining customers queue.
     ///
     /// `addresses` lists the nodes for each site, nearest first. `leader` is the only address that
-    /// the `loyal` customers know.
+    /// the `sticky` customers know.
     ///
     /// # Errors
     /// Fails if the clients are not all connected in time.
@@ -130,18 +130,24 @@ impl LoadGenerator {
         let only_leader = vec![vec![leader.to_owned()]; sites.len()];
         self.add(("talk", load.active, ClientProfile::NoRetry), everywhere);
         self.add(
-            ("loyal", load.loyal, ClientProfile::Sticky),
+            ("sticky", load.sticky, ClientProfile::Sticky),
             (sites, runtimes, &only_leader),
         );
-        self.add(("pass", load.passing, ClientProfile::NoRetry), everywhere);
-        let talking = load.active + load.loyal + load.passing;
+        self.add(
+            ("pass", load.short_lived, ClientProfile::NoRetry),
+            everywhere,
+        );
+        let talking = load.active + load.sticky + load.short_lived;
         self.wait_for_calls("accept", talking).await?;
         self.add(("wait", load.waiting, ClientProfile::NoRetry), everywhere);
         self.wait_for_calls("open", talking + load.waiting).await?;
         // These queue behind the waiting customers, so no queue position changes when they
         // disconnect.
-        self.add(("leave", load.leaving, ClientProfile::NoRetry), everywhere);
-        self.wait_for_calls("open", talking + load.waiting + load.leaving)
+        self.add(
+            ("leave", load.abandoning, ClientProfile::NoRetry),
+            everywhere,
+        );
+        self.wait_for_calls("open", talking + load.waiting + load.abandoning)
             .await
     }
 

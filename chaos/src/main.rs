@@ -115,7 +115,7 @@ fn list() -> anyhow::Result<ExitCode> {
     for scenario in scenario::all()? {
         println!(
             "{:>3}  {:<20} {}",
-            scenario.row, scenario.name, scenario.about
+            scenario.row, scenario.name, scenario.description
         );
     }
     Ok(ExitCode::SUCCESS)
@@ -214,7 +214,7 @@ async fn run_one(
 ) -> anyhow::Result<ScenarioReport> {
     println!(
         "== row {} {}: {}",
-        scenario.row, scenario.name, scenario.about
+        scenario.row, scenario.name, scenario.description
     );
     if let Some(why) = missing_prerequisite(scenario, no_wan_reason) {
         return Ok(ScenarioReport::skipped(scenario, why));
@@ -224,21 +224,21 @@ async fn run_one(
         Err(error) => {
             // A cluster that fails to start or to accept the load counts as a failed scenario.
             let mut row = ScenarioReport::new(scenario);
-            row.violations_seen
+            row.violation_details
                 .push(format!("the scenario failed to run: {error:#}"));
             row.violations = 1;
-            row.floor_missed
+            row.required_missed
                 .push("the scenario failed to run".to_owned());
             return Ok(row);
         }
     };
     if no_wan_reason.is_some() {
         let short = "ran on loopback, without WAN delays".to_owned();
-        ran.report.short_of.push(short);
+        ran.report.deviations.push(short);
     }
     if args.smoke {
         ran.report
-            .short_of
+            .deviations
             .push("smoke run, with less load and a shorter duration".to_owned());
     }
     let folder = match single {
@@ -274,7 +274,7 @@ fn write(ran: &RunOutput, folder: &Path) -> anyhow::Result<()> {
     }
     let title = format!(
         "row {} {}: {}",
-        ran.report.row, ran.report.name, ran.report.about
+        ran.report.row, ran.report.name, ran.report.description
     );
     let svg = plot::svg(&title, &ran.calls, &ran.events, ran.lasted_us);
     std::fs::write(folder.join("plot.svg"), svg).context("cannot write the plot")
@@ -294,7 +294,7 @@ fn summary(rows: &[ScenarioReport]) {
             row.goal_missed.is_empty(),
         ) {
             (false, _, _) => format!("skipped: {}", row.skipped),
-            (true, false, _) => format!("REQUIREMENTS NOT MET: {}", row.floor_missed.join("; ")),
+            (true, false, _) => format!("REQUIREMENTS NOT MET: {}", row.required_missed.join("; ")),
             (true, true, false) => format!(
                 "requirements met, goal missed: {}",
                 row.goal_missed.join("; ")

@@ -29,26 +29,26 @@ pub const METRIC_NAMES: &[&str] = &[
     "served_again_p50_ms",
     "served_again_p99_ms",
     "served_again_max_ms",
-    "back_again_max_ms",
+    "isolated_served_again_max_ms",
     "recovered_max_ms",
     "reads_failed",
     "leader_changes",
     "converged_ms",
-    "well_ms",
+    "healthy_ms",
     "minority_accepted",
-    "late_accepted",
-    "freezes_lacking",
-    "left_in_doubt",
+    "stale_epoch_accepted",
+    "freezes_missing",
+    "sends_in_doubt",
     "opens_in_doubt",
     "drains_failed",
-    "drains_unclear",
-    "went_on",
+    "drains_in_doubt",
+    "ignored_sync_failures",
     "undetected",
     "crashed",
-    "crashed_unharmed",
+    "crashed_without_disk_fault",
     "calls_failed_percent",
-    "elsewhere_p99_ratio",
-    "patience_off_percent",
+    "unaffected_p99_ratio",
+    "abandon_timeout_error_percent",
 ];
 
 /// Client name under which the final reads of all conversations are recorded.
@@ -128,7 +128,7 @@ impl RunTimeline {
             .max();
         Self {
             grace_us: 4 * farthest.unwrap_or(0) + GRACE_MIN_US,
-            abandon_timeout_us: scenario.load.gone_s * 1_000_000,
+            abandon_timeout_us: scenario.load.abandon_timeout_s * 1_000_000,
             ..Self::default()
         }
     }
@@ -350,7 +350,7 @@ fn count_reordered(positions: Vec<(u64, u64)>) -> usize {
 fn customer(client: &str) -> Option<(&str, &str)> {
     let mut parts = client.split('-');
     let (kind, site) = (parts.next()?, parts.next()?);
-    matches!(kind, "talk" | "wait" | "loyal" | "pass" | "leave").then_some((kind, site))
+    matches!(kind, "talk" | "wait" | "sticky" | "pass" | "leave").then_some((kind, site))
 }
 
 /// Returns the site of a customer whose conversation is tracked through the faults. Short-lived
@@ -433,7 +433,7 @@ pub fn double_owners(calls: &[Call]) -> usize {
 }
 
 /// Counts actions with a stale owner epoch that succeeded.
-pub fn late_accepted(calls: &[Call]) -> usize {
+pub fn stale_epoch_accepted(calls: &[Call]) -> usize {
     let is_late = |call: &&Call| call.op == "late" && call.outcome == Outcome::Ok;
     calls.iter().filter(is_late).count()
 }
@@ -443,11 +443,11 @@ pub fn late_accepted(calls: &[Call]) -> usize {
 ///
 /// The first message may have been in flight when the fault occurred. Later messages must get a
 /// definite answer.
-pub fn left_in_doubt(calls: &[Call], timeline: &RunTimeline) -> usize {
+pub fn sends_in_doubt(calls: &[Call], timeline: &RunTimeline) -> usize {
     in_doubt(calls, timeline, |_| true)
 }
 
-/// Like `left_in_doubt`, but only for calls that open a conversation. Returns `None` if no such
+/// Like `sends_in_doubt`, but only for calls that open a conversation. Returns `None` if no such
 /// call failed during a fault, because then nothing was tested.
 pub fn opens_in_doubt(calls: &[Call], timeline: &RunTimeline) -> Option<usize> {
     let is_open = |call: &Call| call.op == "open";
@@ -563,7 +563,7 @@ fn is_isolated(call: &Call, timeline: &RunTimeline) -> bool {
 
 /// Returns the ratio of p99 send latency during the faults to p99 before them, at sites that no
 /// fault affects directly.
-pub fn elsewhere_p99_ratio(calls: &[Call], timeline: &RunTimeline) -> Option<f64> {
+pub fn unaffected_p99_ratio(calls: &[Call], timeline: &RunTimeline) -> Option<f64> {
     let began_us = timeline.rounds.first()?.began_us;
     let ended_us = timeline.rounds.last()?.ended_us;
     let sent = |from_us: u64, to_us: u64| -> Vec<f64> {

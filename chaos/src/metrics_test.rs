@@ -6,8 +6,8 @@ use sim::checker::history::{Call, Outcome};
 use super::metrics::{
     CustomerHistories, DrainOutcome, Durability, READER, RecoveryScope, Round, RunTimeline,
     abandon_timeout_error_percent, calls_failed_percent, continued_after_sync_failure,
-    count_drains, double_owners, durability, elsewhere_p99_ratio, late_accepted, leaders_changed,
-    left_in_doubt, minority_accepted, opens_in_doubt, quantile, reads_failed,
+    count_drains, double_owners, durability, leaders_changed, minority_accepted, opens_in_doubt,
+    quantile, reads_failed, sends_in_doubt, stale_epoch_accepted, unaffected_p99_ratio,
 };
 use super::monitor::{CommitSample, LeaderObservation};
 
@@ -182,7 +182,7 @@ fn repeated_unknown_outcomes_count_as_in_doubt() {
         failed_with_reason("fra-1", 2_000, "UNREACHABLE"),
         failed_with_reason("fra-1", 3_000, "UNREACHABLE"),
     ];
-    assert_eq!(left_in_doubt(&calls, &timeline()), 1);
+    assert_eq!(sends_in_doubt(&calls, &timeline()), 1);
 }
 
 #[test]
@@ -361,7 +361,7 @@ fn counts_accepted_stale_epoch_and_minority_writes() {
         call("talk-sha-0", "send", (2_000, 2_100)),
         call("talk-fra-0", "send", (6_000, 6_100)),
     ];
-    assert_eq!(late_accepted(&calls), 1);
+    assert_eq!(stale_epoch_accepted(&calls), 1);
     assert_eq!(
         minority_accepted(&calls, &course),
         1,
@@ -391,11 +391,11 @@ fn latency_ratio_compares_unaffected_sites_with_their_baseline() {
         call("talk-fra-0", "send", (1_100, 1_200)),
         call("talk-sha-0", "send", (1_100, 8_000)),
     ];
-    assert_eq!(elsewhere_p99_ratio(&calls, &course), Some(2.0));
+    assert_eq!(unaffected_p99_ratio(&calls, &course), Some(2.0));
     let fails = [&calls[..], &[failed("talk-fra-0", "send", 2_000)]].concat();
-    assert_eq!(elsewhere_p99_ratio(&fails, &course), Some(300.0));
+    assert_eq!(unaffected_p99_ratio(&fails, &course), Some(300.0));
     assert_eq!(
-        elsewhere_p99_ratio(&calls[1..], &course),
+        unaffected_p99_ratio(&calls[1..], &course),
         None,
         "there is no baseline"
     );

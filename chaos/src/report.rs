@@ -24,13 +24,13 @@ pub struct ScenarioReport {
     /// The name of the scenario.
     pub name: String,
     /// The scenario's one-line description.
-    pub about: String,
+    pub description: String,
     /// The timing profile of the cluster.
     pub profile: String,
     /// Why the scenario was skipped. Empty if it ran.
     pub skipped: String,
     /// Ways in which this run deviates from the scorecard's definition.
-    pub short_of: Vec<String>,
+    pub deviations: Vec<String>,
     /// Number of fault rounds.
     pub rounds: usize,
     /// Number of conversations.
@@ -49,7 +49,7 @@ pub struct ScenarioReport {
     pub served_again_ms: RecoveryTimes,
     /// Time from the restoration of the links until each conversation at an isolated site was
     /// served again.
-    pub back_again_ms: RecoveryTimes,
+    pub isolated_served_again_ms: RecoveryTimes,
     /// Time from the last recovery action until each conversation was served again.
     pub recovered_ms: RecoveryTimes,
     /// The highest number of leader changes in any one group, including re-elections of the same
@@ -60,48 +60,48 @@ pub struct ScenarioReport {
     /// Time from the end of the faults until every replica had applied all committed entries.
     pub converged_ms: Option<f64>,
     /// Time from the end of the faults until every node reported that it was healthy.
-    pub well_ms: Option<f64>,
+    pub healthy_ms: Option<f64>,
     /// Number of writes that were acknowledged at an isolated site.
     pub minority_accepted: usize,
     /// Number of reads that failed while a fault was active.
     pub reads_failed: usize,
     /// Number of actions with a stale owner epoch that succeeded.
-    pub late_accepted: usize,
+    pub stale_epoch_accepted: usize,
     /// Number of times that the cell's leader was frozen.
     pub leaders_frozen: usize,
     /// Number of customer messages with an unknown outcome, excluding each customer's first one in
     /// a round.
-    pub left_in_doubt: usize,
-    /// Like `left_in_doubt`, but only for calls that open a conversation.
+    pub sends_in_doubt: usize,
+    /// Like `sends_in_doubt`, but only for calls that open a conversation.
     pub opens_in_doubt: Option<usize>,
     /// Number of node drains that failed or timed out.
     pub drains_failed: Option<usize>,
     /// Number of failed drains that had no definite result.
-    pub drains_unclear: Option<usize>,
+    pub drains_in_doubt: Option<usize>,
     /// Number of nodes that kept committing entries in the cell after a failed sync.
-    pub went_on: Option<usize>,
+    pub ignored_sync_failures: Option<usize>,
     /// Number of corrupted files that their node did not report.
     pub undetected: usize,
     /// The name and last log lines of each node that exited unexpectedly.
     pub crashed: Vec<String>,
     /// Number of unexpected exits of nodes that had no disk failure or corrupted file.
-    pub crashed_unharmed: usize,
+    pub crashed_without_disk_fault: usize,
     /// Percentage of customer and agent calls that failed, excluding calls from isolated sites.
     pub calls_failed_percent: Option<f64>,
     /// Ratio of p99 send latency during the faults to p99 before them, at unaffected sites.
-    pub elsewhere_p99_ratio: Option<f64>,
+    pub unaffected_p99_ratio: Option<f64>,
     /// The worst deviation from the configured abandon timeout, in percent.
-    pub patience_off_percent: Option<f64>,
+    pub abandon_timeout_error_percent: Option<f64>,
     /// Number of invariant violations.
     pub violations: usize,
     /// A description of each violation.
-    pub violations_seen: Vec<String>,
+    pub violation_details: Vec<String>,
     /// The checks that passed.
-    pub proofs: Vec<String>,
+    pub checks_passed: Vec<String>,
     /// Outcomes and latencies of client calls, by operation.
     pub clients: BTreeMap<String, CallStats>,
-    /// The required limits (`[floor]`) that were exceeded.
-    pub floor_missed: Vec<String>,
+    /// The required limits (`[required]`) that were exceeded.
+    pub required_missed: Vec<String>,
     /// Whether the scenario defines a goal. A scenario without one is never reported as meeting it.
     pub has_goal: bool,
     /// The goal limits (`[goal]`) that were exceeded.
@@ -138,13 +138,13 @@ impl ScenarioReport {
 
     /// Creates a report without any measurements.
     pub fn new(scenario: &Scenario) -> Self {
-        let short_of = Some(scenario.short_of.clone()).filter(|it| !it.is_empty());
+        let deviations = Some(scenario.deviations.clone()).filter(|it| !it.is_empty());
         Self {
             row: scenario.row,
             name: scenario.name.clone(),
-            about: scenario.about.clone(),
+            description: scenario.description.clone(),
             profile: scenario.profile.clone(),
-            short_of: short_of.into_iter().collect(),
+            deviations: deviations.into_iter().collect(),
             has_goal: !scenario.goal.is_empty(),
             ..Self::default()
         }
@@ -154,7 +154,7 @@ impl ScenarioReport {
     fn metric(&self, name: &str) -> Option<f64> {
         let count = |count: usize| Some(count as f64);
         let known = |served: &RecoveryTimes, ms: f64| (served.conversations > 0).then_some(ms);
-        let (served, back) = (&self.served_again_ms, &self.back_again_ms);
+        let (served, back) = (&self.served_again_ms, &self.isolated_served_again_ms);
         match name {
             "lost" => count(self.lost),
             "duplicates" => count(self.duplicates),
@@ -165,33 +165,33 @@ impl ScenarioReport {
             "served_again_p50_ms" => known(served, served.p50),
             "served_again_p99_ms" => known(served, served.p99),
             "served_again_max_ms" => known(served, served.max),
-            "back_again_max_ms" => known(back, back.max),
+            "isolated_served_again_max_ms" => known(back, back.max),
             "recovered_max_ms" => known(&self.recovered_ms, self.recovered_ms.max),
             "leader_changes" => count(self.leader_changes),
             "converged_ms" => self.converged_ms,
-            "well_ms" => self.well_ms,
+            "healthy_ms" => self.healthy_ms,
             "minority_accepted" => count(self.minority_accepted),
             "reads_failed" => count(self.reads_failed),
-            "late_accepted" => count(self.late_accepted),
-            "freezes_lacking" => count(FREEZES_REQUIRED.saturating_sub(self.leaders_frozen)),
-            "left_in_doubt" => count(self.left_in_doubt),
+            "stale_epoch_accepted" => count(self.stale_epoch_accepted),
+            "freezes_missing" => count(FREEZES_REQUIRED.saturating_sub(self.leaders_frozen)),
+            "sends_in_doubt" => count(self.sends_in_doubt),
             "opens_in_doubt" => self.opens_in_doubt.and_then(count),
             "drains_failed" => self.drains_failed.and_then(count),
-            "drains_unclear" => self.drains_unclear.and_then(count),
-            "went_on" => self.went_on.and_then(count),
+            "drains_in_doubt" => self.drains_in_doubt.and_then(count),
+            "ignored_sync_failures" => self.ignored_sync_failures.and_then(count),
             "undetected" => count(self.undetected),
             "crashed" => count(self.crashed.len()),
-            "crashed_unharmed" => count(self.crashed_unharmed),
+            "crashed_without_disk_fault" => count(self.crashed_without_disk_fault),
             "calls_failed_percent" => self.calls_failed_percent,
-            "elsewhere_p99_ratio" => self.elsewhere_p99_ratio,
-            "patience_off_percent" => self.patience_off_percent,
+            "unaffected_p99_ratio" => self.unaffected_p99_ratio,
+            "abandon_timeout_error_percent" => self.abandon_timeout_error_percent,
             _ => None,
         }
     }
 
     /// Compares the metrics with the scenario's limits and records those that were missed.
     pub fn check_limits(&mut self, scenario: &Scenario) {
-        self.floor_missed = self.missed(&scenario.floor);
+        self.required_missed = self.missed(&scenario.required);
         self.goal_missed = self.missed(&scenario.goal);
     }
 
@@ -206,7 +206,7 @@ impl ScenarioReport {
 
     /// Returns true if all required limits were met.
     pub fn is_met(&self) -> bool {
-        self.floor_missed.is_empty()
+        self.required_missed.is_empty()
     }
 
     /// Formats the counts of failures that the cluster should have reported or acted on.
@@ -214,8 +214,8 @@ impl ScenarioReport {
         format!(
             "  later messages with unknown outcome {}, nodes that continued after a failed sync \
              {}, undetected corruptions {}",
-            self.left_in_doubt,
-            self.went_on.unwrap_or(0),
+            self.sends_in_doubt,
+            self.ignored_sync_failures.unwrap_or(0),
             self.undetected
         )
     }
@@ -225,13 +225,13 @@ impl ScenarioReport {
         let failed = self.calls_failed_percent.map(|percent| {
             format!("  failed customer and agent calls outside isolated sites: {percent:.3} %")
         });
-        let abandon_timeout = self.patience_off_percent.map(|percent| {
+        let abandon_timeout = self.abandon_timeout_error_percent.map(|percent| {
             format!("  worst deviation from the configured abandon timeout: {percent:.2} %")
         });
         let frozen =
             (self.leaders_frozen > 0).then(|| format!("  leader freezes: {}", self.leaders_frozen));
         let drains = self.drains_failed.map(|failed| {
-            let unclear = self.drains_unclear.unwrap_or(0);
+            let unclear = self.drains_in_doubt.unwrap_or(0);
             format!("  failed drains: {failed}, {unclear} of them without a definite result")
         });
         let lines = [failed, abandon_timeout, frozen, drains];
@@ -246,13 +246,13 @@ impl ScenarioReport {
         };
         push_line(format!(
             "row {} {} (profile {}): {}",
-            self.row, self.name, self.profile, self.about
+            self.row, self.name, self.profile, self.description
         ));
         if !self.skipped.is_empty() {
             push_line(format!("  skipped: {}", self.skipped));
             return text;
         }
-        for short in &self.short_of {
+        for short in &self.deviations {
             push_line(format!("  deviation from the scorecard: {short}"));
         }
         push_line("  client calls:".to_owned());
@@ -274,7 +274,7 @@ impl ScenarioReport {
             ("served again after the fault", &self.served_again_ms),
             (
                 "isolated clients served again after links were restored",
-                &self.back_again_ms,
+                &self.isolated_served_again_ms,
             ),
             (
                 "served again after the last recovery action",
@@ -291,26 +291,29 @@ impl ScenarioReport {
              sites {}",
             self.leader_changes,
             self.leaders_changed,
-            self.late_accepted,
+            self.stale_epoch_accepted,
             self.minority_accepted,
             self.reads_failed,
             self.crashed,
             after(self.converged_ms),
-            after(self.well_ms),
-            self.elsewhere_p99_ratio
+            after(self.healthy_ms),
+            self.unaffected_p99_ratio
                 .map_or("not measured".to_owned(), |ratio| format!("{ratio:.2} x")),
         ));
         push_line(self.unreported_failures_text());
         self.optional_metrics_text()
             .into_iter()
             .for_each(&mut push_line);
-        for proof in &self.proofs {
+        for proof in &self.checks_passed {
             push_line(format!("  {proof}"));
         }
-        for seen in &self.violations_seen {
+        for seen in &self.violation_details {
             push_line(format!("  VIOLATION {seen}"));
         }
-        push_line(format!("  requirements: {}", verdict(&self.floor_missed)));
+        push_line(format!(
+            "  requirements: {}",
+            verdict(&self.required_missed)
+        ));
         push_line(match self.has_goal {
             true => format!("  goal: {}", verdict(&self.goal_missed)),
             false => "  goal: none".to_owned(),
@@ -393,7 +396,7 @@ mod tests {
         let mut row = ScenarioReport::new(&scenario);
         let mut goal = |scenario: &scenario::Scenario, off| {
             row.has_goal = !scenario.goal.is_empty();
-            row.patience_off_percent = off;
+            row.abandon_timeout_error_percent = off;
             row.check_limits(scenario);
             let text = row.text();
             text.lines()
@@ -402,7 +405,7 @@ mod tests {
                 .trim()
                 .to_owned()
         };
-        let lacks = "goal: NOT MET: patience_off_percent was not measured";
+        let lacks = "goal: NOT MET: abandon_timeout_error_percent was not measured";
         assert_eq!(goal(&scenario, None), lacks);
         assert_eq!(goal(&scenario, Some(0.4)), "goal: met");
         scenario.goal.clear();

@@ -284,7 +284,7 @@ impl<'r> ScenarioRun<'r> {
             }
             FaultAction::Heal => round.links_restored_us = Some(at_us),
             // Clients that are served through the far end of a degraded link are affected by it.
-            FaultAction::Spoil { to, .. } | FaultAction::SlowSync { node: to, .. } => {
+            FaultAction::Degrade { to, .. } | FaultAction::SlowSync { node: to, .. } => {
                 let touched = self.injector.nodes(to, roles);
                 self.timeline
                     .affected_sites
@@ -311,7 +311,7 @@ impl<'r> ScenarioRun<'r> {
                     self.timeline.record_sync_failure(name, at_us);
                 }
             }
-            FaultAction::Flip { node, file } | FaultAction::Shorten { node, file } => {
+            FaultAction::FlipBit { node, file } | FaultAction::Truncate { node, file } => {
                 for at in self.injector.nodes(node, roles) {
                     let name = self.injector.cluster.nodes[at].name.clone();
                     self.timeline
@@ -333,7 +333,7 @@ impl<'r> ScenarioRun<'r> {
     async fn revert_faults(&mut self, converged: Convergence) -> anyhow::Result<()> {
         let crashed = self.injector.crashed();
         let unharmed = crashed.iter().filter(|crash| !crash.had_disk_fault);
-        self.report.crashed_unharmed = unharmed.count();
+        self.report.crashed_without_disk_fault = unharmed.count();
         self.report.crashed = crashed.into_iter().map(|crash| crash.summary).collect();
         self.injector.heal()?;
         self.resume_all().await;
@@ -355,11 +355,11 @@ impl<'r> ScenarioRun<'r> {
             last.caught_up_ms,
             healed.caught_up_ms,
         );
-        self.report.well_ms = whole(converged.healthy_ms, last.healthy_ms, healed.healthy_ms);
+        self.report.healthy_ms = whole(converged.healthy_ms, last.healthy_ms, healed.healthy_ms);
         let left = self.load.shutdown().await;
         if left > 0 {
             self.report
-                .violations_seen
+                .violation_details
                 .push(format!("{left} clients did not stop"));
         }
         self.network.clear_impairments();
@@ -483,9 +483,9 @@ impl<'r> ScenarioRun<'r> {
         let judgement = self.checker.check_history();
         let violations = self.checker.violations();
         let seen = violations.iter().map(|violation| violation.to_string());
-        self.report.violations_seen.extend(seen);
+        self.report.violation_details.extend(seen);
         let undecided = judgement.undecided.len();
-        self.report.proofs.push(format!(
+        self.report.checks_passed.push(format!(
             "linearizability checked for {} calls to {} conversations, {undecided} undecided",
             judgement.calls, judgement.conversations
         ));
@@ -503,19 +503,20 @@ impl<'r> ScenarioRun<'r> {
         report.double_owners = metrics::double_owners(&calls);
         report.order_changed = histories.order_changed(&self.timeline);
         report.served_again_ms = histories.recovery_times(&self.timeline, RecoveryScope::Connected);
-        report.back_again_ms = histories.recovery_times(&self.timeline, RecoveryScope::Isolated);
+        report.isolated_served_again_ms =
+            histories.recovery_times(&self.timeline, RecoveryScope::Isolated);
         report.recovered_ms =
             histories.recovery_times(&self.timeline, RecoveryScope::AllOnceHealed);
         report.minority_accepted = metrics::minority_accepted(&calls, &self.timeline);
         report.reads_failed = metrics::reads_failed(&calls, &self.timeline);
-        report.late_accepted = metrics::late_accepted(&calls);
-        report.left_in_doubt = metrics::left_in_doubt(&calls, &self.timeline);
+        report.stale_epoch_accepted = metrics::stale_epoch_accepted(&calls);
+        report.sends_in_doubt = metrics::sends_in_doubt(&calls, &self.timeline);
         report.opens_in_doubt = metrics::opens_in_doubt(&calls, &self.timeline);
         report.drains_failed =
             metrics::count_drains(&self.timeline, |ended| ended != DrainOutcome::Done);
-        report.drains_unclear =
+        report.drains_in_doubt =
             metrics::count_drains(&self.timeline, |ended| ended == DrainOutcome::Unclear);
-        report.went_on =
+        report.ignored_sync_failures =
             metrics::continued_after_sync_failure(&self.monitor.samples(), &self.timeline);
         let logs = self.injector.logs();
         let is_reported = |(node, words): &&(String, &str)| {
@@ -525,10 +526,10 @@ impl<'r> ScenarioRun<'r> {
         let damaged = self.timeline.damaged.iter();
         report.undetected = damaged.filter(|damaged| !is_reported(damaged)).count();
         report.calls_failed_percent = metrics::calls_failed_percent(&calls, &self.timeline);
-        report.elsewhere_p99_ratio = metrics::elsewhere_p99_ratio(&calls, &self.timeline);
-        report.patience_off_percent =
+        report.unaffected_p99_ratio = metrics::unaffected_p99_ratio(&calls, &self.timeline);
+        report.abandon_timeout_error_percent =
             metrics::abandon_timeout_error_percent(&calls, &self.timeline);
-        report.violations = report.violations_seen.len();
+        report.violations = report.violation_details.len();
         report.clients = clients(&calls);
         let led = self.monitor.leader_history();
         report.leaders_changed = metrics::leaders_changed(&led, &self.timeline, lasted_us);
@@ -544,7 +545,9 @@ impl<'r> ScenarioRun<'r> {
         self.events.sort_by_key(|mark| mark.at_us);
         report.check_limits(self.scenario);
         if let Some(counts) = self.network.counts() {
-            report.proofs.push(format!("WAN packets: {counts:?}"));
+            report
+                .checks_passed
+                .push(format!("WAN packets: {counts:?}"));
         }
         RunOutput {
             logs,

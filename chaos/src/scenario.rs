@@ -20,41 +20,41 @@ pub use fault::{DataFile, Fault, FaultAction, NodeSelector};
 const NODES_MAX: u8 = 4;
 
 /// Embeds scenario files by name.
-macro_rules! ours {
+macro_rules! embed {
     ($($name:literal),* $(,)?) => {
         &[$(($name, include_str!(concat!("../scenarios/", $name, ".toml")))),*]
     };
 }
 
 /// The built-in scenarios, as pairs of name and TOML text.
-pub(crate) const BUILT_IN: &[(&str, &str)] = ours![
+pub(crate) const BUILT_IN: &[(&str, &str)] = embed![
     "leader-killed",
-    "one-of-two-killed",
+    "two-node-site-leader-killed",
     "site-killed",
     "site-killed-lan",
-    "site-dark",
-    "site-dark-lan",
-    "both-of-site-killed",
+    "site-power-loss",
+    "site-power-loss-lan",
+    "two-node-site-killed",
     "site-isolated",
     "one-way-cut",
-    "one-way-cut-back",
-    "bad-link",
+    "one-way-cut-reverse",
+    "lossy-link",
     "owner-frozen",
-    "owner-frozen-far",
+    "owner-frozen-wan",
     "clock-jumps",
     "power-loss",
     "sync-fails",
     "disk-full",
-    "flipped-log",
-    "flipped-snapshot",
-    "flipped-archive",
-    "shortened-log",
+    "corrupt-log",
+    "corrupt-snapshot",
+    "corrupt-archive",
+    "truncated-log",
     "node-replaced",
     "site-replaced",
     "node-added",
-    "thin-line",
-    "everything",
-    "everything-far",
+    "low-bandwidth",
+    "mixed-faults",
+    "mixed-faults-wan",
 ];
 
 /// A chaos scenario: the cluster, the load, the fault schedule and the limits to meet.
@@ -67,10 +67,10 @@ pub struct Scenario {
     /// The scorecard row, or 100 if the scenario is not on the scorecard.
     pub row: u32,
     /// A one-line description.
-    pub about: String,
+    pub description: String,
     /// How the scenario deviates from the scorecard's definition.
     #[serde(default)]
-    pub short_of: String,
+    pub deviations: String,
     /// The timing profile of the cluster.
     pub profile: String,
     /// The random seed for packet loss, jitter and clients.
@@ -107,14 +107,14 @@ pub struct Scenario {
     pub faults: Vec<Fault>,
     /// Alternative fault schedules. If there are any, each round uses one of them instead of
     /// `faults`.
-    #[serde(default, rename = "part")]
-    pub parts: Vec<FaultSchedule>,
-    /// The name of a built-in scenario whose `parts` are used.
+    #[serde(default, rename = "schedule")]
+    pub schedules: Vec<FaultSchedule>,
+    /// The name of a built-in scenario whose `schedules` are used.
     #[serde(default)]
-    pub parts_of: String,
+    pub schedules_from: String,
     /// The required limits: the maximum allowed value of each metric.
     #[serde(default)]
-    pub floor: BTreeMap<String, f64>,
+    pub required: BTreeMap<String, f64>,
     /// The goal limits. Missing one is reported but does not fail the run.
     #[serde(default)]
     pub goal: BTreeMap<String, f64>,
@@ -161,18 +161,18 @@ pub struct Load {
     pub waiting: usize,
     /// Number of clients that repeatedly open a short conversation and close it.
     #[serde(default)]
-    pub passing: usize,
+    pub short_lived: usize,
     /// Number of clients that repeatedly join the queue and disconnect, to measure the abandon
     /// timeout.
     #[serde(default)]
-    pub leaving: usize,
+    pub abandoning: usize,
     /// The abandon timeout: how long a disconnected customer keeps their queue position, in
     /// seconds.
     #[serde(default = "two_minutes")]
-    pub gone_s: u64,
+    pub abandon_timeout_s: u64,
     /// Number of customers who only know the address of the initial leader.
     #[serde(default)]
-    pub loyal: usize,
+    pub sticky: usize,
     /// Mean pause between a customer's messages, in milliseconds.
     pub pause_ms: u64,
     /// Number of concurrent conversations per agent.
@@ -189,7 +189,7 @@ pub struct Smoke {
     /// Number of customers who wait in the queue.
     pub waiting: Option<usize>,
     /// A factor that scales all durations and fault times.
-    pub times: Option<f64>,
+    pub time_scale: Option<f64>,
     /// Number of fault rounds.
     pub rounds: Option<u32>,
 }
@@ -235,7 +235,7 @@ pub fn all() -> anyhow::Result<Vec<Scenario>> {
 /// # Errors
 /// Fails if the scenario does not exist or is invalid.
 pub fn find(name: &str) -> anyhow::Result<Scenario> {
-    if let Some((name, text)) = BUILT_IN.iter().find(|(ours, _)| *ours == name) {
+    if let Some((name, text)) = BUILT_IN.iter().find(|(known, _)| *known == name) {
         return parse(name, text);
     }
     let path = Path::new(name);
@@ -249,11 +249,11 @@ pub fn find(name: &str) -> anyhow::Result<Scenario> {
     parse(&stem, &text)
 }
 
-/// Returns the `parts` of a built-in scenario, without expanding repeated faults.
-fn parts_of(name: &str) -> anyhow::Result<Vec<FaultSchedule>> {
-    let found = BUILT_IN.iter().find(|(ours, _)| *ours == name);
+/// Returns the `schedules` of a built-in scenario, without expanding repeated faults.
+fn schedules_from(name: &str) -> anyhow::Result<Vec<FaultSchedule>> {
+    let found = BUILT_IN.iter().find(|(known, _)| *known == name);
     let (_, text) = found.with_context(|| format!("unknown built-in scenario `{name}`"))?;
-    Ok(toml::from_str::<Scenario>(text)?.parts)
+    Ok(toml::from_str::<Scenario>(text)?.schedules)
 }
 
 pub(crate) fn parse(name: &str, text: &str) -> anyhow::Result<Scenario> {
@@ -262,14 +262,17 @@ pub(crate) fn parse(name: &str, text: &str) -> anyhow::Result<Scenario> {
         name: name.to_owned(),
         ..read
     };
-    if !scenario.parts_of.is_empty() {
-        scenario.parts = parts_of(&scenario.parts_of)?;
+    if !scenario.schedules_from.is_empty() {
+        scenario.schedules = schedules_from(&scenario.schedules_from)?;
     }
     scenario
         .validate()
         .with_context(|| format!("scenario {name}"))?;
-    let parts = scenario.parts.iter_mut().map(|part| &mut part.faults);
-    for faults in parts.chain([&mut scenario.faults]) {
+    let schedules = scenario
+        .schedules
+        .iter_mut()
+        .map(|schedule| &mut schedule.faults);
+    for faults in schedules.chain([&mut scenario.faults]) {
         *faults = fault::expand_repeats(faults);
     }
     Ok(scenario)
@@ -311,8 +314,8 @@ impl Scenario {
             "`nodes` must be between 1 and {NODES_MAX}"
         );
         let seats = self.agents() * self.sites.len() * self.load.per_agent;
-        let talking = self.load.active + self.load.loyal + self.load.passing;
-        let queued = self.load.waiting + self.load.leaving;
+        let talking = self.load.active + self.load.sticky + self.load.short_lived;
+        let queued = self.load.waiting + self.load.abandoning;
         ensure!(
             queued == 0 || seats == talking,
             "{talking} active customers must equal the agent capacity of {seats}, or waiting \
@@ -326,14 +329,14 @@ impl Scenario {
             });
             ensure!(known, "`{pair}` is not a pair of sites in this scenario");
         }
-        for limit in self.floor.keys().chain(self.goal.keys()) {
+        for limit in self.required.keys().chain(self.goal.keys()) {
             ensure!(
                 metrics::METRIC_NAMES.contains(&limit.as_str()),
                 "`{limit}` is not a known metric"
             );
         }
-        let parts = self.parts.iter().map(|part| &part.faults);
-        for faults in parts.chain([&self.faults]) {
+        let schedules = self.schedules.iter().map(|schedule| &schedule.faults);
+        for faults in schedules.chain([&self.faults]) {
             for selector in faults.iter().flat_map(|fault| fault.what.targets()) {
                 let NodeSelector::Site(site) = selector else {
                     continue;
@@ -364,18 +367,18 @@ impl Scenario {
         Ok(())
     }
 
-    /// Returns the faults of a round, counted from 0. With `parts`, each part runs once, in an
+    /// Returns the faults of a round, counted from 0. With `schedules`, each schedule runs once, in an
     /// order determined by the seed, before any is repeated.
     pub fn faults_of(&self, round: u32) -> &[Fault] {
-        let count = u32::try_from(self.parts.len()).unwrap_or(u32::MAX);
+        let count = u32::try_from(self.schedules.len()).unwrap_or(u32::MAX);
         let Some(turn) = round.checked_div(count) else {
             return &self.faults;
         };
         let random = Random::from_seed(self.seed ^ u64::from(turn));
         let mut order: Vec<(u64, &FaultSchedule)> = self
-            .parts
+            .schedules
             .iter()
-            .map(|part| (random.next_u64(), part))
+            .map(|schedule| (random.next_u64(), schedule))
             .collect();
         order.sort_by_key(|(draw, _)| *draw);
         &order[(round % count) as usize].1.faults
@@ -386,7 +389,7 @@ impl Scenario {
     #[must_use]
     pub fn into_smoke(mut self) -> Self {
         let times: BTreeMap<String, f64> = self
-            .floor
+            .required
             .extract_if(.., |limit, _| limit.ends_with("_ms"))
             .collect();
         for (limit, most) in times {
@@ -396,11 +399,14 @@ impl Scenario {
         self.load.active = smoke.active.unwrap_or(self.load.active);
         self.load.waiting = smoke.waiting.unwrap_or(self.load.waiting);
         self.rounds = smoke.rounds.unwrap_or(self.rounds);
-        let times = smoke.times.unwrap_or(1.0);
+        let times = smoke.time_scale.unwrap_or(1.0);
         self.before_s *= times;
         self.after_s *= times;
-        let parts = self.parts.iter_mut().map(|part| &mut part.faults);
-        for fault in parts.chain([&mut self.faults]).flatten() {
+        let schedules = self
+            .schedules
+            .iter_mut()
+            .map(|schedule| &mut schedule.faults);
+        for fault in schedules.chain([&mut self.faults]).flatten() {
             fault.at_s *= times;
         }
         self
@@ -436,6 +442,6 @@ impl Scenario {
     /// capacity.
     pub fn agents(&self) -> usize {
         let together = self.sites.len() * self.load.per_agent.max(1);
-        (self.load.active + self.load.loyal + self.load.passing).div_ceil(together)
+        (self.load.active + self.load.sticky + self.load.short_lived).div_ceil(together)
     }
 }

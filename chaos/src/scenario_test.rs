@@ -49,15 +49,15 @@ fn repeated_faults_are_interleaved_in_time_order() {
     assert!(
         wakes
             .clone()
-            .all(|fault| matches!(fault.what, FaultAction::Wake { .. }))
+            .all(|fault| matches!(fault.what, FaultAction::Thaw { .. }))
     );
     assert_eq!(wakes.count(), 10);
 }
 
 #[test]
 fn every_part_runs_once_before_any_repeats() {
-    let mut scenario = find("everything").unwrap();
-    let count = scenario.parts.len() as u32;
+    let mut scenario = find("mixed-faults").unwrap();
+    let count = scenario.schedules.len() as u32;
     let rounds = |scenario: &Scenario, from: u32| -> Vec<String> {
         let rounds = from..from + count;
         rounds
@@ -71,7 +71,7 @@ fn every_part_runs_once_before_any_repeats() {
         rounds.dedup();
         rounds
     };
-    assert_eq!(sorted(first.clone()).len(), scenario.parts.len());
+    assert_eq!(sorted(first.clone()).len(), scenario.schedules.len());
     assert_eq!(sorted(first.clone()), sorted(second));
     scenario.seed += 1;
     assert_ne!(rounds(&scenario, 0), first);
@@ -86,31 +86,34 @@ fn routing_config_uses_scenario_abandon_timeout() {
 
 #[test]
 fn everything_scenarios_never_lose_quorum() {
-    let scenarios = ["everything", "everything-far"].map(|name| find(name).unwrap());
-    for part in scenarios.iter().flat_map(|scenario| &scenario.parts) {
+    let scenarios = ["mixed-faults", "mixed-faults-wan"].map(|name| find(name).unwrap());
+    for schedule in scenarios.iter().flat_map(|scenario| &scenario.schedules) {
         let mut unavailable = Vec::new();
-        for fault in &part.faults {
+        for fault in &schedule.faults {
             match &fault.what {
                 FaultAction::Kill { node }
                 | FaultAction::PowerOff { node }
                 | FaultAction::Freeze { node }
                 | FaultAction::Isolate { node }
                 | FaultAction::FailSync { node, .. }
-                | FaultAction::Fill { node } => unavailable.push(node),
+                | FaultAction::FillDisk { node } => unavailable.push(node),
                 FaultAction::Start { node }
-                | FaultAction::Wake { node }
+                | FaultAction::Thaw { node }
                 | FaultAction::Replace { node }
-                | FaultAction::Free { node } => unavailable.retain(|other| *other != node),
+                | FaultAction::FreeDisk { node } => unavailable.retain(|other| *other != node),
                 FaultAction::Heal => unavailable.clear(),
                 _ => {}
             }
             unavailable.dedup();
             assert!(
                 unavailable.len() <= 1 && !unavailable.contains(&&NodeSelector::All),
-                "{part:?}"
+                "{schedule:?}"
             );
         }
-        assert!(unavailable.is_empty(), "a node is never restored: {part:?}");
+        assert!(
+            unavailable.is_empty(),
+            "a node is never restored: {schedule:?}"
+        );
     }
 }
 
@@ -122,7 +125,7 @@ fn nodes_are_assigned_to_sites_round_robin() {
         nodes.map(|at| scenario.node_name(at)).collect()
     };
     assert_eq!(names(&single), ["fra-n1", "sha-n1", "iad-n1"]);
-    let double = find("both-of-site-killed").unwrap();
+    let double = find("two-node-site-killed").unwrap();
     let all = ["fra-n1", "sha-n1", "iad-n1", "fra-n2", "sha-n2", "iad-n2"];
     assert_eq!(names(&double), all);
     assert_eq!(double.site_of(4), "sha");
@@ -168,10 +171,10 @@ fn smoke_run_has_same_faults_on_shorter_schedule() {
 #[test]
 fn smoke_run_requires_correctness_but_not_timing() {
     let short = find("leader-killed").unwrap().into_smoke();
-    assert_eq!(short.floor.get("served_again_p99_ms"), None);
+    assert_eq!(short.required.get("served_again_p99_ms"), None);
     assert_eq!(short.goal["served_again_p99_ms"], 1_500.0);
     assert_eq!(
-        (short.floor["lost"], short.floor["not_served_again"]),
+        (short.required["lost"], short.required["not_served_again"]),
         (0.0, 0.0)
     );
 }

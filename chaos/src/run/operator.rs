@@ -58,7 +58,7 @@ impl ScenarioRun<'_> {
         if ended != Some(0) {
             let violation =
                 format!("a single command did not replace {site}, exit code: {ended:?}");
-            self.report.violations_seen.push(violation);
+            self.report.violation_details.push(violation);
         }
     }
 
@@ -67,7 +67,7 @@ impl ScenarioRun<'_> {
         for name in self.drained.clone() {
             if !self.resume(&name).await {
                 let violation = format!("{name} was drained and could not be resumed");
-                self.report.violations_seen.push(violation);
+                self.report.violation_details.push(violation);
             }
         }
     }

@@ -35,7 +35,7 @@ impl ScenarioRun<'_> {
             Ok(_) => self.record_event("all conversations read from every node".to_owned()),
             Err(_) => {
                 let violation = format!("the final reads did not finish within {READ_TIMEOUT:?}");
-                self.report.violations_seen.push(violation);
+                self.report.violation_details.push(violation);
             }
         }
     }
@@ -55,7 +55,7 @@ impl ScenarioRun<'_> {
         for at in alive {
             if let Err(error) = self.injector.cluster.kill(at).await {
                 self.report
-                    .violations_seen
+                    .violation_details
                     .push(format!("failed to stop a node: {error:#}"));
             }
             let data = self.injector.cluster.nodes[at].data.display().to_string();
@@ -74,22 +74,22 @@ impl ScenarioRun<'_> {
         command.args(args).stdin(Stdio::null()).kill_on_drop(true);
         match timeout(VERIFY_TIMEOUT, command.output()).await {
             Ok(Ok(out)) if out.status.success() => {
-                self.report.proofs.push(format!("verified: {what}"))
+                self.report.checks_passed.push(format!("verified: {what}"))
             }
             Ok(Ok(out)) => {
                 let output = [out.stdout, out.stderr].concat();
                 let output = String::from_utf8_lossy(&output).trim().to_owned();
                 self.report
-                    .violations_seen
+                    .violation_details
                     .push(format!("verification failed: {what}: {output}"));
             }
             Ok(Err(error)) => self
                 .report
-                .violations_seen
+                .violation_details
                 .push(format!("verification failed: {what}: {error}")),
             Err(_) => self
                 .report
-                .violations_seen
+                .violation_details
                 .push(format!("verification timed out: {what}")),
         }
     }

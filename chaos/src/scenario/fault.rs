@@ -10,7 +10,7 @@ pub struct Fault {
     pub at_s: f64,
     /// Number of additional repetitions.
     #[serde(default)]
-    pub again: u32,
+    pub repeats: u32,
     /// Interval between repetitions, in seconds.
     #[serde(default)]
     pub every_s: f64,
@@ -30,7 +30,7 @@ pub enum NodeSelector {
     /// The node after `Follower`, in index order.
     Other,
     /// The leader of the cell at the time that the fault is applied.
-    Present,
+    CurrentLeader,
     /// All nodes at the site of the cell's leader.
     LeaderSite,
     /// All nodes.
@@ -45,7 +45,7 @@ impl From<String> for NodeSelector {
             "leader" => Self::Leader,
             "follower" => Self::Follower,
             "other" => Self::Other,
-            "present" => Self::Present,
+            "current_leader" => Self::CurrentLeader,
             "leader_site" => Self::LeaderSite,
             "all" => Self::All,
             _ => Self::Site(name),
@@ -112,7 +112,7 @@ pub enum FaultAction {
         node: NodeSelector,
     },
     /// Resumes a frozen process with `SIGCONT`.
-    Wake {
+    Thaw {
         /// The nodes to unfreeze.
         node: NodeSelector,
     },
@@ -129,7 +129,7 @@ pub enum FaultAction {
         to: NodeSelector,
     },
     /// Degrades the link between two nodes in both directions.
-    Spoil {
+    Degrade {
         /// One end of the link.
         from: NodeSelector,
         /// The other end of the link.
@@ -145,7 +145,7 @@ pub enum FaultAction {
     /// Restores all links.
     Heal,
     /// Shifts the wall clock forward or backward.
-    Clock {
+    ShiftClock {
         /// The nodes whose clock is shifted.
         node: NodeSelector,
         /// The offset from the real time, in seconds.
@@ -166,24 +166,24 @@ pub enum FaultAction {
         times: u32,
     },
     /// Fills the disk.
-    Fill {
+    FillDisk {
         /// The nodes whose disk is filled.
         node: NodeSelector,
     },
-    /// Frees the space that `Fill` used.
-    Free {
+    /// Frees the space that `FillDisk` used.
+    FreeDisk {
         /// The nodes whose disk space is freed.
         node: NodeSelector,
     },
     /// Flips a bit in the middle of the newest file of a kind. The node should be stopped.
-    Flip {
+    FlipBit {
         /// The nodes whose file is corrupted.
         node: NodeSelector,
         /// The kind of file to corrupt.
         file: DataFile,
     },
     /// Truncates the newest file of a kind to half its length. The node should be stopped.
-    Shorten {
+    Truncate {
         /// The nodes whose file is truncated.
         node: NodeSelector,
         /// The kind of file to truncate.
@@ -212,9 +212,9 @@ impl FaultAction {
                 | Self::Replace { .. }
                 | Self::ReplaceSite { .. }
                 | Self::Remove { .. }
-                | Self::Wake { .. }
+                | Self::Thaw { .. }
                 | Self::Heal
-                | Self::Free { .. }
+                | Self::FreeDisk { .. }
         )
     }
 
@@ -222,7 +222,7 @@ impl FaultAction {
     pub fn is_disk_failure(&self) -> bool {
         matches!(
             self,
-            Self::FailSync { .. } | Self::Flip { .. } | Self::Shorten { .. }
+            Self::FailSync { .. } | Self::FlipBit { .. } | Self::Truncate { .. }
         )
     }
 
@@ -239,16 +239,16 @@ impl FaultAction {
             | Self::Drain { node }
             | Self::Resume { node }
             | Self::Freeze { node }
-            | Self::Wake { node }
+            | Self::Thaw { node }
             | Self::Isolate { node }
-            | Self::Clock { node, .. }
+            | Self::ShiftClock { node, .. }
             | Self::SlowSync { node, .. }
             | Self::FailSync { node, .. }
-            | Self::Fill { node }
-            | Self::Free { node }
-            | Self::Flip { node, .. }
-            | Self::Shorten { node, .. } => vec![node],
-            Self::Cut { from, to } | Self::Spoil { from, to, .. } => vec![from, to],
+            | Self::FillDisk { node }
+            | Self::FreeDisk { node }
+            | Self::FlipBit { node, .. }
+            | Self::Truncate { node, .. } => vec![node],
+            Self::Cut { from, to } | Self::Degrade { from, to, .. } => vec![from, to],
             Self::Heal => Vec::new(),
         }
     }
@@ -257,10 +257,10 @@ impl FaultAction {
 /// Expands repeated faults into individual entries, sorted by time.
 pub(super) fn expand_repeats(faults: &[Fault]) -> Vec<Fault> {
     let each = faults.iter().flat_map(|fault| {
-        let times = 0..=fault.again;
+        let times = 0..=fault.repeats;
         times.map(move |time| Fault {
             at_s: fault.at_s + f64::from(time) * fault.every_s,
-            again: 0,
+            repeats: 0,
             every_s: 0.0,
             what: fault.what.clone(),
         })

@@ -181,11 +181,11 @@ impl Diagnostics {
             "clusterId": self.status.cluster_id,
             "answeredBy": self.status.answered_by,
             "wallMs": self.status.wall_ms,
-            "madeBy": current_user(),
-            "planVersion": self.routing_config.as_ref().map(|plan| plan.version),
+            "createdBy": current_user(),
+            "routingConfigVersion": self.routing_config.as_ref().map(|plan| plan.version),
             "nodes": nodes,
             "missing": self.missing(),
-            "holds": CONTENTS_DESCRIPTION,
+            "contents": CONTENTS_DESCRIPTION,
         })
     }
 

@@ -109,10 +109,10 @@ fn as_json(report: &VerifyReport) -> serde_json::Value {
         serde_json::json!({
             "index": violation.index,
             "rule": violation.rule,
-            "seen": violation.detail,
-            "place": violation.location,
-            "about": violation.subject.as_ref().map(|about| &about.name),
-            "before": violation.recent_entries(),
+            "detail": violation.detail,
+            "location": violation.location,
+            "subject": violation.subject.as_ref().map(|subject| &subject.name),
+            "recentEntries": violation.recent_entries(),
         })
     });
     serde_json::json!({
@@ -132,9 +132,9 @@ fn as_json(report: &VerifyReport) -> serde_json::Value {
         "logChain": report.log_chain,
         "machineChain": report.machine_chain,
         "stateHash": report.state_hash,
-        "tookMs": report.duration_ms,
+        "durationMs": report.duration_ms,
         "entriesPerSecond": per_second(report.entries, report.duration_ms),
-        "breach": violation,
+        "violation": violation,
     })
 }
 

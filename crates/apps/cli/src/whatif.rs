@@ -104,9 +104,9 @@ fn notes(recorder: &Recorder, answer: &WhatIfReport, requested: Range<u64>) -> V
         let prefix = "the data of at least one cell ends at";
         notes.push(format!("{prefix} {to}; later arrivals are excluded"));
     }
-    if answer.plan_changes > 0 {
+    if answer.config_changes > 0 {
         let config_changes = pluralize(
-            answer.plan_changes as u64,
+            answer.config_changes as u64,
             "routing configuration change",
             "routing configuration changes",
         );
@@ -114,13 +114,13 @@ fn notes(recorder: &Recorder, answer: &WhatIfReport, requested: Range<u64>) -> V
             "{config_changes} occurred in this period; the baseline uses the last configuration throughout"
         ));
     }
-    if answer.by_bots > 0 {
-        let bot_only = pluralize(answer.by_bots, "conversation", "conversations");
+    if answer.handled_by_bots > 0 {
+        let bot_only = pluralize(answer.handled_by_bots, "conversation", "conversations");
         notes.push(format!(
             "excluded {bot_only} that a bot handled without queueing"
         ));
     }
-    if let Some((first, more)) = answer.never_there.split_first() {
+    if let Some((first, more)) = answer.agents_without_shift.split_first() {
         let more = match more.len() {
             0 => String::new(),
             more => format!(" and {more} more"),
@@ -129,7 +129,7 @@ fn notes(recorder: &Recorder, answer: &WhatIfReport, requested: Range<u64>) -> V
             "new agents without a shift, who never sign in during the simulation: {first}{more}"
         ));
     }
-    if answer.without_older {
+    if answer.history_truncated {
         let rows = "some intake rules depend on customer history older than one week";
         notes.push(format!("{rows}, which is not available to the simulation"));
     }
@@ -215,7 +215,7 @@ fn read_failure(error: &VerifyError) -> CliError {
 fn describe_cell_choices(decisions: &ReplayedDecisions) -> String {
     let made = pluralize(decisions.choices, "choice", "choices");
     let made = format!("{made} of remote cell recomputed from the logged inputs");
-    match decisions.choices_otherwise {
+    match decisions.choices_changed {
         0 => format!("{made}, and all matched"),
         some => format!(
             "{made}, and {} differed: this version ranks cells differently from the version that \
@@ -276,7 +276,7 @@ fn more_data_hint(dirs: &[PathBuf], nodes: &[String]) -> String {
 }
 
 fn tables(answer: &WhatIfReport) -> String {
-    let scenarios = [&answer.was, &answer.again, &answer.changed];
+    let scenarios = [&answer.actual, &answer.baseline, &answer.changed];
     let mut table = new_table(&["", "ACTUAL>", "BASELINE>", "NEW CONFIG>"]);
     type CellFormatter = fn(&RunSummary) -> String;
     let rows: [(&str, CellFormatter); 8] = [
@@ -287,7 +287,7 @@ fn tables(answer: &WhatIfReport) -> String {
         ("p80 wait", |stats| format_clock(stats.p80_wait_ms)),
         ("overtaken", |stats| format_number(stats.overtaken)),
         ("served by another site", |stats| {
-            format_number(stats.elsewhere)
+            format_number(stats.served_remotely)
         }),
         ("load fairness", |stats| format!("{:.3}", stats.fairness)),
     ];
@@ -312,19 +312,19 @@ fn tables(answer: &WhatIfReport) -> String {
     let names: std::collections::BTreeSet<&String> = names.collect();
     for name in names {
         let stats = scenarios.map(|stats| stats.queues.get(name).cloned().unwrap_or_default());
-        let left = stats.each_ref().map(|queue| queue.left.to_string());
+        let abandoned = stats.each_ref().map(|queue| queue.abandoned.to_string());
         let mut levels = stats
             .each_ref()
             .map(|queue| format_percent(queue.service_level));
         levels[0] = queue_service_level(&stats[0]);
         let waits = stats.each_ref().map(format_mean_wait);
-        let arrivals = match stats[0].came == stats[2].came {
-            true => stats[0].came.to_string(),
-            false => format!("{} -> {}", stats[0].came, stats[2].came),
+        let arrivals = match stats[0].arrived == stats[2].arrived {
+            true => stats[0].arrived.to_string(),
+            false => format!("{} -> {}", stats[0].arrived, stats[2].arrived),
         };
         let cells = [name.clone(), arrivals]
             .into_iter()
-            .chain(left)
+            .chain(abandoned)
             .chain(levels);
         queues.add_row(cells.chain(waits));
     }
@@ -333,16 +333,20 @@ fn tables(answer: &WhatIfReport) -> String {
 
 /// Formats the number of abandoned conversations and the abandonment rate.
 fn abandoned(stats: &RunSummary) -> String {
-    let share = (10_000 * stats.left).checked_div(stats.served + stats.left);
+    let share = (10_000 * stats.abandoned).checked_div(stats.served + stats.abandoned);
     let share = share.and_then(|share| u32::try_from(share).ok());
-    format!("{} ({})", format_number(stats.left), format_percent(share))
+    format!(
+        "{} ({})",
+        format_number(stats.abandoned),
+        format_percent(share)
+    )
 }
 
 /// Formats a queue's service level with its definition and threshold, which apply to all three
 /// scenarios.
 fn queue_service_level(queue: &QueueResults) -> String {
     format_service_level(&api::ServiceLevel {
-        threshold_ms: queue.within_ms,
+        threshold_ms: queue.threshold_ms,
         definition: queue.definition,
         basis_points: queue.service_level,
         ..api::ServiceLevel::default()
@@ -350,7 +354,7 @@ fn queue_service_level(queue: &QueueResults) -> String {
 }
 
 fn format_mean_wait(queue: &QueueResults) -> String {
-    match queue.came {
+    match queue.arrived {
         0 => "-".to_owned(),
         _ => format_clock(queue.mean_wait_ms),
     }
@@ -389,17 +393,17 @@ mod tests {
     fn tables_show_abandonment_and_service_level_per_queue() {
         let scenario = |abandoned, service_level| {
             let queue = QueueResults {
-                came: 100,
+                arrived: 100,
                 served: 100 - abandoned,
-                left: abandoned,
+                abandoned,
                 service_level: Some(service_level),
-                within_ms: 20_000,
+                threshold_ms: 20_000,
                 definition: 4,
                 ..QueueResults::default()
             };
             RunSummary {
                 served: queue.served,
-                left: abandoned,
+                abandoned,
                 queues: [("sales".to_owned(), queue)].into(),
                 ..RunSummary::default()
             }
@@ -407,13 +411,13 @@ mod tests {
         let shown = tables(&WhatIfReport {
             customers: 100,
             agents: 2,
-            was: scenario(12, 8_260),
-            again: scenario(12, 8_260),
+            actual: scenario(12, 8_260),
+            baseline: scenario(12, 8_260),
             changed: scenario(3, 9_500),
-            without_older: false,
-            by_bots: 0,
-            plan_changes: 0,
-            never_there: Vec::new(),
+            history_truncated: false,
+            handled_by_bots: 0,
+            config_changes: 0,
+            agents_without_shift: Vec::new(),
         });
         for part in ["12 (12.0%)", "3 (3.0%)", "82.6% in 20 s", "95.0%"] {
             assert!(shown.contains(part), "{part}:\n{shown}");

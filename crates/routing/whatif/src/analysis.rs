@@ -33,16 +33,16 @@ const NEVER_MS: u64 = 3_650 * DAY_MS;
 #[serde(rename_all = "camelCase")]
 pub struct QueueResults {
     /// The number of customers who entered the queue.
-    pub came: u64,
+    pub arrived: u64,
     /// The number of customers who were answered.
     pub served: u64,
     /// The number of customers who abandoned while waiting.
-    pub left: u64,
+    pub abandoned: u64,
     /// The service level in hundredths of a percent, or `None` if it is undefined. All three result
     /// sets use the queue's objective from the changed routing configuration.
     pub service_level: Option<u32>,
     /// The service level threshold, in milliseconds.
-    pub within_ms: u64,
+    pub threshold_ms: u64,
     /// Which of the six service level definitions applies, as numbered in the manual. 0 if neither
     /// routing configuration has the queue.
     pub definition: u32,
@@ -57,7 +57,7 @@ pub struct RunSummary {
     /// The number of customers who were answered.
     pub served: u64,
     /// The number of customers who abandoned while waiting.
-    pub left: u64,
+    pub abandoned: u64,
     /// The number of customers refused because their queue was full, paused or closed, or the
     /// channel account does not exist. A customer who retried counts once.
     pub refused: u64,
@@ -69,7 +69,7 @@ pub struct RunSummary {
     /// answered.
     pub overtaken: u64,
     /// The number of customers served by an agent in another site's cell.
-    pub elsewhere: u64,
+    pub served_remotely: u64,
     /// Jain's fairness index of agent load, where 1 means equal load.
     pub fairness: f64,
     /// The results for each queue, by name.
@@ -86,24 +86,24 @@ pub struct WhatIfReport {
     /// The number of agents who were on duty.
     pub agents: usize,
     /// The actual results.
-    pub was: RunSummary,
-    /// The results of a replay with the original routing configuration. Compare them with `was` to
+    pub actual: RunSummary,
+    /// The results of a replay with the original routing configuration. Compare them with `actual` to
     /// see how accurate the replay is.
-    pub again: RunSummary,
+    pub baseline: RunSummary,
     /// The results of a replay with the changed routing configuration.
     pub changed: RunSummary,
     /// True if queues were selected again by intake rules that look further back than the one week
     /// of customer history that is available.
-    pub without_older: bool,
+    pub history_truncated: bool,
     /// The number of conversations that a bot handled without an agent. They never entered a queue,
     /// so routing does not affect them and no other metric includes them.
-    pub by_bots: u64,
+    pub handled_by_bots: u64,
     /// How many times the routing configuration changed during the period. The baseline replay uses
     /// the last version throughout.
-    pub plan_changes: usize,
+    pub config_changes: usize,
     /// Agents who exist only in the changed routing configuration and have no shift. They handle no
     /// conversations in the replay.
-    pub never_there: Vec<String>,
+    pub agents_without_shift: Vec<String>,
 }
 
 /// An error from a what-if analysis.
@@ -178,31 +178,31 @@ pub fn analyze_with_progress(
         before: &before,
     };
     let baseline = &workloads.baseline;
-    let was = summary(baseline, &baseline.actual, objectives);
-    let customers = was.served + was.left + was.refused;
+    let actual = summary(baseline, &baseline.actual, objectives);
+    let customers = actual.served + actual.abandoned + actual.refused;
     if customers == 0 {
         return Err(WhatIfError::NoCustomers);
     }
     let last = baseline.workload.customers.last();
     let progress = ProgressTracker::new(last.map_or(0, |last| last.at_ms), on_progress);
     let original = (&*before, latency);
-    let (again, changed) = thread::scope(|threads| {
-        let again = threads.spawn(|| replay(baseline, original, (objectives, &progress, 0)));
+    let (replayed, changed) = thread::scope(|threads| {
+        let replayed = threads.spawn(|| replay(baseline, original, (objectives, &progress, 0)));
         let other = workloads.changed.as_ref().unwrap_or(baseline);
         let changed = replay(other, (&changed, latency), (objectives, &progress, 1));
-        (join_thread(again), changed)
+        (join_thread(replayed), changed)
     });
     let hours_ms = on_duty_ms(&baseline.workload);
     Ok(WhatIfReport {
         customers,
         agents: hours_ms.iter().filter(|ms| **ms > 0).count(),
-        was,
-        again,
+        actual,
+        baseline: replayed,
         changed,
-        without_older: workloads.history_truncated,
-        by_bots: recorder.bot_only_count(),
-        plan_changes: recorder.config_changes(),
-        never_there: workloads.unscheduled_agents,
+        history_truncated: workloads.history_truncated,
+        handled_by_bots: recorder.bot_only_count(),
+        config_changes: recorder.config_changes(),
+        agents_without_shift: workloads.unscheduled_agents,
     })
 }
 
@@ -356,16 +356,16 @@ impl QueueTotals {
     }
 
     fn results(&self, objective: Option<&ServiceLevel>) -> QueueResults {
-        let came = self.totals.answered + self.totals.abandoned;
+        let arrived = self.totals.answered + self.totals.abandoned;
         QueueResults {
-            came,
+            arrived,
             served: self.totals.answered,
-            left: self.totals.abandoned,
+            abandoned: self.totals.abandoned,
             service_level: objective
                 .and_then(|level| service_level_bp(&self.totals, level.definition)),
-            within_ms: objective.map_or(0, |level| level.threshold_ms),
+            threshold_ms: objective.map_or(0, |level| level.threshold_ms),
             definition: objective.map_or(0, |level| level.definition.number()),
-            mean_wait_ms: self.waited_ms.checked_div(came).unwrap_or(0),
+            mean_wait_ms: self.waited_ms.checked_div(arrived).unwrap_or(0),
         }
     }
 }
@@ -405,9 +405,9 @@ fn summary(
         match outcome.agent {
             Some(agent) => {
                 summary.served += 1;
-                summary.elsewhere += u64::from(workload.agents[agent].cell != contact.cell);
+                summary.served_remotely += u64::from(workload.agents[agent].cell != contact.cell);
             }
-            None => summary.left += 1,
+            None => summary.abandoned += 1,
         }
     }
     summary.overtaken = queues

@@ -52,7 +52,7 @@ pub struct ReplayedDecisions {
     /// agent request.
     pub choices: u64,
     /// The number of those selections that now choose a different cell.
-    pub choices_otherwise: u64,
+    pub choices_changed: u64,
 }
 
 /// Builds a recording from the log entries of all cells.
@@ -128,7 +128,7 @@ impl Recorder {
         all.fold(ReplayedDecisions::default(), |sum, one| ReplayedDecisions {
             offers: sum.offers + one.offers,
             choices: sum.choices + one.choices,
-            choices_otherwise: sum.choices_otherwise + one.choices_otherwise,
+            choices_changed: sum.choices_changed + one.choices_changed,
         })
     }
 

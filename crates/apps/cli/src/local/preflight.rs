@@ -270,7 +270,7 @@ fn print(findings: &[PreflightFinding], output: OutputFormat, terminal: Terminal
             .iter()
             .map(|finding| {
                 let (check, details) = (&finding.name, &finding.details);
-                serde_json::json!({"check": check, "verdict": word(finding.verdict), "said": details})
+                serde_json::json!({"check": check, "result": word(finding.verdict), "details": details})
             })
             .collect();
         outln!("{:#}", serde_json::Value::Array(list));

@@ -31,8 +31,8 @@ pub fn as_json(report: &JournalReport) -> serde_json::Value {
             "group": violation.entries.map(|(group, ..)| group),
             "first": violation.entries.map(|(_, first, _)| first),
             "last": violation.entries.map(|(.., last)| last),
-            "seen": violation.detail,
-            "place": violation.location,
+            "detail": violation.detail,
+            "location": violation.location,
         })
     });
     serde_json::json!({
@@ -41,8 +41,8 @@ pub fn as_json(report: &JournalReport) -> serde_json::Value {
         "oldestDay": report.oldest_day,
         "newestDay": report.newest_day,
         "groups": serde_json::Value::from_iter(groups),
-        "breaches": serde_json::Value::from_iter(violations),
-        "moreBreaches": report.more_violations,
+        "violations": serde_json::Value::from_iter(violations),
+        "moreViolations": report.more_violations,
         "unreadable": report.unreadable,
     })
 }

@@ -123,16 +123,16 @@ fn unchanged_config_reproduces_actual_outcomes() {
     let report = analyze(recorder, (*setup.routing_config).clone(), LATENCY).unwrap();
     assert!(report.customers > 500, "{}", report.customers);
     assert!(
-        report.was.left > 0 && report.was.elsewhere > 0,
+        report.actual.abandoned > 0 && report.actual.served_remotely > 0,
         "{:?}",
-        report.was
+        report.actual
     );
-    assert_eq!(report.again, report.was);
-    assert_eq!(report.changed, report.was);
+    assert_eq!(report.baseline, report.actual);
+    assert_eq!(report.changed, report.actual);
     let decisions = recorder.decisions();
     assert!(decisions.choices > 0);
     assert_eq!(
-        decisions.choices_otherwise, 0,
+        decisions.choices_changed, 0,
         "each request logs the inputs of its decision"
     );
 }
@@ -189,8 +189,8 @@ fn priority_from_intake_rule_or_hook_is_reproduced() {
             LATENCY,
         )
         .unwrap();
-        assert!(report.was.overtaken > 20, "{:?}", report.was);
-        assert_eq!(report.again, report.was);
+        assert!(report.actual.overtaken > 20, "{:?}", report.actual);
+        assert_eq!(report.baseline, report.actual);
     }
 }
 
@@ -223,7 +223,7 @@ fn new_priority_rule_uses_recorded_customer_attributes() {
     });
     let report = analyze(&record_workload(&line, 1), changed, LATENCY).unwrap();
     assert!(
-        report.changed.overtaken > report.was.overtaken + 20,
+        report.changed.overtaken > report.actual.overtaken + 20,
         "{report:?}"
     );
 }
@@ -258,15 +258,18 @@ fn new_agent_works_shift_or_is_reported_as_unscheduled() {
         analyze(&recorder, changed, LATENCY).unwrap()
     };
     let without = with(None);
-    assert_eq!(without.never_there, ["ana"]);
+    assert_eq!(without.agents_without_shift, ["ana"]);
     assert_eq!(
-        without.changed, without.again,
+        without.changed, without.baseline,
         "an agent without a shift handles nothing"
     );
     let hired = with(Some(name("always")));
-    assert!(hired.never_there.is_empty());
-    assert_eq!(hired.again, without.again);
-    assert!(hired.changed.left < hired.again.left, "{hired:?}");
+    assert!(hired.agents_without_shift.is_empty());
+    assert_eq!(hired.baseline, without.baseline);
+    assert!(
+        hired.changed.abandoned < hired.baseline.abandoned,
+        "{hired:?}"
+    );
 }
 
 #[test]
@@ -295,8 +298,8 @@ fn agent_logout_is_reproduced() {
         LATENCY,
     )
     .unwrap();
-    assert!(report.was.served > 80, "{:?}", report.was);
-    assert_eq!(report.again, report.was);
+    assert!(report.actual.served > 80, "{:?}", report.actual);
+    assert_eq!(report.baseline, report.actual);
 }
 
 #[test]
@@ -308,7 +311,7 @@ fn customer_served_after_period_is_not_abandoned() {
     });
     let recorder = record_period(HOUR_MS..3 * HOUR_MS, &setup, 1);
     let report = analyze(&recorder, (*setup.routing_config).clone(), LATENCY).unwrap();
-    assert_eq!(report.was.left, 0);
+    assert_eq!(report.actual.abandoned, 0);
 }
 
 #[test]
@@ -318,12 +321,12 @@ fn customers_waiting_at_period_end_compete_with_later_arrivals() {
     let report = analyze(&recorder, (*setup.routing_config).clone(), LATENCY).unwrap();
     assert!((50..200).contains(&report.customers), "{report:?}");
     // Fairness also includes agent load during the warm-up and cool-down.
-    let fairness = report.was.fairness;
-    let again = RunSummary {
+    let fairness = report.actual.fairness;
+    let baseline = RunSummary {
         fairness,
-        ..report.again
+        ..report.baseline
     };
-    assert_eq!(again, report.was);
+    assert_eq!(baseline, report.actual);
 }
 
 #[test]
@@ -337,10 +340,10 @@ fn refused_customers_are_counted_and_replayed() {
         queue.waiting_max = 1_000;
     }
     let report = analyze(&record_workload(&full, 1), roomy, LATENCY).unwrap();
-    assert!(report.was.refused > 20, "{:?}", report.was);
-    assert_eq!(report.again.refused, report.was.refused);
+    assert!(report.actual.refused > 20, "{:?}", report.actual);
+    assert_eq!(report.baseline.refused, report.actual.refused);
     assert_eq!(report.changed.refused, 0);
-    let all = report.changed.served + report.changed.left;
+    let all = report.changed.served + report.changed.abandoned;
     assert_eq!(all, report.customers);
 }
 
@@ -362,8 +365,8 @@ fn queue_pause_is_reproduced() {
         LATENCY,
     )
     .unwrap();
-    assert!(report.was.refused > 20, "{:?}", report.was);
-    assert_eq!(report.again, report.was);
+    assert!(report.actual.refused > 20, "{:?}", report.actual);
+    assert_eq!(report.baseline, report.actual);
 }
 
 #[test]
@@ -393,10 +396,10 @@ fn agent_reassignment_is_reproduced() {
     )
     .unwrap();
     assert!(
-        report.was.fairness > 0.55,
+        report.actual.fairness > 0.55,
         "one agent alone would give 0.5: {report:?}"
     );
-    assert_eq!(report.again, report.was);
+    assert_eq!(report.baseline, report.actual);
 }
 
 /// Builds the actions of one segment from delays in seconds since its start.
@@ -470,8 +473,12 @@ fn declines_missed_offers_holds_and_transfers_are_reproduced() {
             LATENCY,
         )
         .unwrap();
-        assert!(report.was.served > 100, "script {nth}: {:?}", report.was);
-        assert_eq!(report.again, report.was, "script {nth}");
+        assert!(
+            report.actual.served > 100,
+            "script {nth}: {:?}",
+            report.actual
+        );
+        assert_eq!(report.baseline, report.actual, "script {nth}");
     }
 }
 
@@ -500,8 +507,8 @@ fn immediate_not_ready_returns_offers_in_replay() {
         LATENCY,
     )
     .unwrap();
-    assert!(report.was.served > 100, "{:?}", report.was);
-    assert_eq!(report.again, report.was);
+    assert!(report.actual.served > 100, "{:?}", report.actual);
+    assert_eq!(report.baseline, report.actual);
 }
 
 #[test]
@@ -534,8 +541,8 @@ fn agent_return_after_missed_offers_is_reproduced() {
         LATENCY,
     )
     .unwrap();
-    assert!(report.was.served > 100, "{:?}", report.was);
-    assert_eq!(report.again, report.was);
+    assert!(report.actual.served > 100, "{:?}", report.actual);
+    assert_eq!(report.baseline, report.actual);
 }
 
 #[test]
@@ -565,8 +572,8 @@ fn default_timers_reclaim_same_conversations_in_replay() {
         LATENCY,
     )
     .unwrap();
-    assert!(report.was.left > 20, "{:?}", report.was);
-    assert_eq!(report.again, report.was);
+    assert!(report.actual.abandoned > 20, "{:?}", report.actual);
+    assert_eq!(report.baseline, report.actual);
 }
 
 #[test]
@@ -578,12 +585,15 @@ fn fewer_eligible_agents_gives_worse_results() {
         LATENCY,
     )
     .unwrap();
-    let (was, changed) = (&report.was, &report.changed);
+    let (actual, changed) = (&report.actual, &report.changed);
     assert!(
-        changed.left > was.left && changed.mean_wait_ms > was.mean_wait_ms,
+        changed.abandoned > actual.abandoned && changed.mean_wait_ms > actual.mean_wait_ms,
         "{report:?}"
     );
-    assert_eq!(changed.served + changed.left, was.served + was.left);
+    assert_eq!(
+        changed.served + changed.abandoned,
+        actual.served + actual.abandoned
+    );
 }
 
 #[test]
@@ -599,18 +609,18 @@ fn refused_customers_are_neither_served_nor_abandoned() {
     queues.next().unwrap().paused = true;
     queues.next().unwrap().hours = Some("day".parse().unwrap());
     let report = analyze(recorder, closed, LATENCY).unwrap();
-    let (was, changed) = (&report.was.queues, &report.changed);
-    let mut arrivals = was.keys().map(|queue| {
+    let (actual, changed) = (&report.actual.queues, &report.changed);
+    let mut arrivals = actual.keys().map(|queue| {
         changed
             .queues
             .get(queue)
-            .map_or(0, |reported| reported.came)
+            .map_or(0, |reported| reported.arrived)
     });
     assert_eq!(arrivals.next(), Some(0), "paused");
     let by_day = arrivals.next().unwrap();
-    let all_day = was.values().nth(1).unwrap().came;
+    let all_day = actual.values().nth(1).unwrap().arrived;
     assert!(0 < by_day && by_day < all_day, "{by_day} of {all_day}");
-    let all = changed.refused + changed.served + changed.left;
+    let all = changed.refused + changed.served + changed.abandoned;
     assert_eq!(all, report.customers);
 }
 
@@ -622,9 +632,9 @@ fn changed_objective_applies_to_all_runs() {
         queue.service_level.threshold_ms = 600_000;
     }
     let report = analyze(&record_workload(&setup, 1), changed, LATENCY).unwrap();
-    assert_eq!(report.changed, report.was);
-    let mut queues = report.was.queues.values();
-    assert_eq!(queues.next().unwrap().within_ms, 600_000);
+    assert_eq!(report.changed, report.actual);
+    let mut queues = report.actual.queues.values();
+    assert_eq!(queues.next().unwrap().threshold_ms, 600_000);
 }
 
 #[test]
@@ -646,14 +656,17 @@ fn period_without_customers_is_an_error() {
 #[test]
 fn counts_customers_overtaken_by_later_arrivals() {
     let served = |ms| (ms, Some(ms));
-    let left = |ms| (ms, None);
+    let abandoned = |ms| (ms, None);
     assert_eq!(count_overtaken(&[served(10), served(20), served(30)]), 0);
     assert_eq!(
-        count_overtaken(&[served(25), served(20), left(15), served(30)]),
+        count_overtaken(&[served(25), served(20), abandoned(15), served(30)]),
         1
     );
-    assert_eq!(count_overtaken(&[left(50), served(60)]), 0);
-    assert_eq!(count_overtaken(&[left(50), left(55), served(40)]), 2);
+    assert_eq!(count_overtaken(&[abandoned(50), served(60)]), 0);
+    assert_eq!(
+        count_overtaken(&[abandoned(50), abandoned(55), served(40)]),
+        2
+    );
 }
 
 #[test]

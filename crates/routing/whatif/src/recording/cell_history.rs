@@ -223,7 +223,7 @@ impl CellHistory {
         {
             self.decisions.choices += 1;
             let is_other = choice.chosen() != Some(claim.agent_cell);
-            self.decisions.choices_otherwise += u64::from(is_other);
+            self.decisions.choices_changed += u64::from(is_other);
         }
         if let (Command::Open(open), Err(refusal)) = (&entry.command, &applied.reply) {
             self.on_refused(state, open, (refusal, wall_ms));

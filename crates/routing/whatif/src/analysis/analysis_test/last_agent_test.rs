@@ -32,8 +32,11 @@ fn last_agent_routing_is_reproduced() {
         queue.sticky = None;
     }
     let report = analyze(&record_workload(&setup, 1), without_sticky, LATENCY).unwrap();
-    assert_eq!(report.again, report.was);
-    assert!(report.was.fairness < report.changed.fairness, "{report:?}");
+    assert_eq!(report.baseline, report.actual);
+    assert!(
+        report.actual.fairness < report.changed.fairness,
+        "{report:?}"
+    );
 }
 
 /// Records a workload after modifying each open command with `change`.
@@ -95,7 +98,7 @@ fn with_intake_rule(plan: &RoutingConfig, words: IntakeCriteria) -> RoutingConfi
 /// number of arrivals.
 fn german_arrivals(recorder: &Recorder, plan: RoutingConfig) -> (u64, u64) {
     let report = analyze(recorder, plan, LATENCY).unwrap();
-    let arrivals = report.changed.queues.get("de").map(|queue| queue.came);
+    let arrivals = report.changed.queues.get("de").map(|queue| queue.arrived);
     (arrivals.unwrap_or(0), report.customers)
 }
 
@@ -144,7 +147,7 @@ fn changed_intake_rules_see_contact_history() {
     let (arrivals, all) = german_arrivals(&recorder, with(3, 2 * HOUR_MS));
     assert!(arrivals + 3 >= all && arrivals < all, "{arrivals} of {all}");
     assert_eq!(german_arrivals(&recorder, with(3, HOUR_MS)).0, 0);
-    let is_history_truncated = |plan| analyze(&recorder, plan, LATENCY).unwrap().without_older;
+    let is_history_truncated = |plan| analyze(&recorder, plan, LATENCY).unwrap().history_truncated;
     assert!(is_history_truncated(with(3, 30 * 24 * HOUR_MS)));
     assert!(!is_history_truncated(with(3, HOUR_MS)));
 }
