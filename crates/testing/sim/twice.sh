@@ -4,7 +4,7 @@
 #   crates/testing/sim/twice.sh SEED [SEED ...]
 #
 # TRACE output from all libraries is about a gigabyte, so the runs print and compare its hash. Exits with 1 if two
-# runs differ or a run reports a violation.
+# runs differ or a run reports a violation. HOURS sets the simulated hours of faults (default: 0.002).
 set -euo pipefail
 [ $# -gt 0 ] || { echo "usage: crates/testing/sim/twice.sh SEED [SEED ...]" >&2 && exit 2; }
 cd "$(dirname "$0")/../../.."
@@ -17,7 +17,7 @@ trap 'rm -r "$logs"' EXIT
 
 # Runs one seed and strips the speed from its output, because that depends on the machine.
 run_seed() {
-    "$SIM" --seed "$1" --hours 0.002 --log trace | sed '/^ran /s/ at .* real time//' >"$logs/$1-$2"
+    "$SIM" --seed "$1" --hours "${HOURS:-0.002}" --log trace | sed '/^ran /s/ at .* real time//' >"$logs/$1-$2"
 }
 
 failed=0

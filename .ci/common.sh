@@ -1,0 +1,39 @@
+# Settings and functions that `run` and `full` share. Source this file from the repository root.
+
+export CARGO_TERM_COLOR=never
+# CI builds from scratch and never attaches a debugger, so both would only cost time.
+export CARGO_INCREMENTAL=0 CARGO_PROFILE_RELEASE_DEBUG=none
+target="${CARGO_TARGET_DIR:-target}"
+
+# Runs a command under a heading and prints its duration. Exits if the command fails.
+# Bash ignores `set -e` in a function that is called this way, so such functions chain their commands with `&&`.
+step() {
+    local heading=$1 started=$SECONDS
+    shift
+    echo
+    echo "== $heading"
+    if ! "$@"; then
+        echo "== failed: $heading, after $((SECONDS - started)) s"
+        exit 1
+    fi
+    echo "== $heading: $((SECONDS - started)) s"
+}
+
+# Usage: require COMMAND PACKAGE...
+# Installs the Debian packages unless the command exists. Installing needs root.
+require() {
+    command -v "$1" && return
+    shift
+    apt-get update -qq && apt-get install -y -qq --no-install-recommends "$@"
+}
+
+# Builds every test and binary. `--tests` selects the same features as `cargo test --workspace`, which then
+# compiles nothing.
+build() {
+    cargo build --workspace --bins --tests --locked
+}
+
+# Runs the short version of each named chaos scenario against real processes. Requires `build`.
+chaos_smoke() {
+    "$target/debug/chaos" run "$@" --smoke --antiphon "$target/debug/antiphon" --out "$target/chaos"
+}
