@@ -34,10 +34,10 @@ use crate::drill::{DrillRegistry, DrillWatchdog};
 use crate::errors::{self, field_invalid};
 use crate::forward::{Forwarder, millis};
 use crate::isolation::NetworkIsolation;
-use crate::log::LogHandles;
-use crate::log::level::{self, OverrideId};
 use crate::spool::Spool;
 use crate::start::ListenAddresses;
+use telemetry::log::LogHandles;
+use telemetry::log::level::{self, OverrideId};
 
 /// Timeout for a request forwarded to another node. Its part of a support bundle can be several
 /// MiB, and collecting its metrics can take 2 s.
@@ -218,7 +218,7 @@ impl LocalNodeAdmin {
     ) -> Result<SetLogLevelResponse, proto_api::v1::Refusal> {
         let logs = self.logs()?;
         let invalid_filter =
-            |error: crate::log::LogError| field_invalid("filter", error.message_suffix());
+            |error: telemetry::log::LogError| field_invalid("filter", error.message_suffix());
         let (node, staff) = (&self.0.identity.node_name, &request.requested_by);
         if request.filter.is_empty() {
             logs.levels.clear_override(None).map_err(invalid_filter)?;

@@ -42,22 +42,22 @@ use crate::forward::route::IsCurrent;
 use crate::forward::serve::ForwardHandler;
 use crate::forward::{CELL_PROPAGATION_WAIT, Forwarder, ForwarderDeps};
 use crate::group_markers::{self, GroupStartContext};
-use crate::http_admin::{self, HttpAdmin};
 use crate::intake_hook::IntakeHookClient;
 use crate::isolation::NetworkIsolation;
 use crate::join::AdvertisedAddresses;
 use crate::leader_balancer::LeaderBalancer;
 use crate::listener::{ListenerLimits, ListenerRole, Server, ServiceSet};
-use crate::log::LogHandles;
 use crate::metrics::{MetricsCollector, NodeLabels};
 use crate::readiness::{QuorumProbe, ReadinessMonitor, ReadinessState};
 use crate::shard_map::{ControlShardMap, ControlSync};
 use crate::spool::{Spool, SpoolDeps};
 use crate::start::{BoundListeners, ListenAddresses, NodeStorage, RunningNode};
 use crate::status::{NodeStatus, PeerObservations, StatusAggregator};
-use crate::telemetry::Telemetry;
 use crate::verify::coordinator::LocalVerification;
 use crate::verify::live::{VerifyJobs, VerifySources};
+use telemetry::http_admin;
+use telemetry::log::LogHandles;
+use telemetry::traces::Telemetry;
 
 /// The local control group replica, the Raft host that runs it, and watches on its state.
 struct ControlPlane {
@@ -462,9 +462,14 @@ fn serve_admin(
             node: identity.node_name.clone(),
         },
     };
+    let metrics = Arc::new(metrics);
+    let render = move |is_ready| {
+        let metrics = metrics.clone();
+        async move { metrics.render(is_ready).await }
+    };
     let callers = ListenerRole::Clients(ServiceSet {
         metrics: None,
-        routes: HttpAdmin::new(metrics, state).routes(),
+        routes: Routes::from(http_admin::router(state, render)).prepare(),
         executor: env.edge.clone(),
     });
     listener.map(|listener| Server::start(listener, callers, ListenerLimits::admin(), &env.random))

@@ -56,6 +56,8 @@ mod stubs_test;
 #[cfg(test)]
 pub(crate) mod talk_test;
 #[cfg(test)]
+mod tracing_test;
+#[cfg(test)]
 mod upgrade_test;
 
 use std::net::{Ipv4Addr, SocketAddr};
@@ -74,8 +76,8 @@ use crate::TimingProfile;
 use crate::admin::ProcessHandles;
 use crate::bootstrap::{InitOptions, init};
 use crate::error::NodeError;
-use crate::log::LogContext;
 use crate::start::{Node, archive_options, run_with_archive_options};
+use telemetry::log::LogContext;
 
 pub use wan::{WanLinks, one_way};
 
@@ -283,7 +285,10 @@ async fn start(
 }
 
 fn node_env(env: &Env, options: &DevOptions, links: &WanLinks, config: &Config) -> Env {
-    let place = LogContext::from_config(config);
+    let place = LogContext {
+        site: config.site.name.clone(),
+        node: config.node_name(),
+    };
     let mut node = env.clone().with_span(&place.span());
     node.random = env.random.fork();
     if options.data.is_none() {

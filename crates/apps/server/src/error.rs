@@ -132,19 +132,6 @@ pub enum NodeError {
     /// The snapshot store could not be opened.
     #[error(transparent)]
     Snapshots(#[from] storage::SnapshotError),
-    /// The CA certificates for an external service, such as a trace collector, could not be read.
-    #[error(
-        "cannot read the CA certificates for {key} from {files}: {why}; set {key}_ca_file to a \
-         PEM file containing the CA that signed the service's certificate"
-    )]
-    CaRoots {
-        /// The configuration key that sets the service's address.
-        key: &'static str,
-        /// The configured CA file, or all the system locations that were searched.
-        files: String,
-        /// The cause of the failure.
-        why: String,
-    },
     /// A Raft group failed to start.
     #[error(transparent)]
     Group(#[from] raft::StartError),

@@ -20,7 +20,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request};
 
 use crate::error::NodeError;
-use crate::outbound::{ExternalService, ServiceConnector, root_cause_of};
+use platform::outbound::{ExternalService, ServiceConnector, root_cause_of};
 
 /// Maximum number of concurrent hook calls. Further conversations are routed by the routing
 /// configuration alone.

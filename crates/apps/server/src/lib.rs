@@ -29,7 +29,6 @@ mod errors;
 mod files;
 mod forward;
 mod group_markers;
-mod http_admin;
 mod intake_hook;
 mod introspect;
 mod isolation;
@@ -38,7 +37,6 @@ mod leader_balancer;
 mod listener;
 mod members;
 mod metrics;
-mod outbound;
 mod readiness;
 mod recover;
 mod replace;
@@ -47,13 +45,10 @@ mod skip;
 mod spool;
 mod start;
 mod status;
-mod telemetry;
 mod verify;
 mod voters;
 
 pub mod dev;
-
-pub mod log;
 
 #[cfg(test)]
 mod start_test;

@@ -36,7 +36,7 @@ use crate::control::{CONTROL_NAME, sites};
 use crate::intake_hook::{self, IntakeHookClient};
 use crate::readiness::QuorumProbe;
 use crate::status::{NodeStatus, REACHABLE_MS};
-use crate::telemetry::{self, Telemetry};
+use telemetry::traces::{self, Telemetry};
 
 pub use reference::reference_markdown;
 
@@ -139,8 +139,8 @@ const ARCHIVE_COMPLETE: MetricDesc = MetricDesc {
 
 /// Metrics for calls to external services.
 const OUTBOUND: [MetricDesc; 3] = [
-    telemetry::SPANS_SENT,
-    telemetry::SPANS_DROPPED,
+    traces::SPANS_SENT,
+    traces::SPANS_DROPPED,
     intake_hook::INTAKE_HOOK_CALLS,
 ];
 
@@ -271,8 +271,8 @@ impl MetricsCollector {
         self.write_archive(&mut page);
         contact_center::write(&mut page, &self.cell_metrics());
         let (sent, dropped) = self.telemetry.counts();
-        page.single(&telemetry::SPANS_SENT, sent);
-        page.single(&telemetry::SPANS_DROPPED, dropped);
+        page.single(&traces::SPANS_SENT, sent);
+        page.single(&traces::SPANS_DROPPED, dropped);
         let mut answers = page.metric(&intake_hook::INTAKE_HOOK_CALLS);
         let counts = account.cells.hook().map(IntakeHookClient::counts);
         for (outcome, count) in counts.into_iter().flatten() {

@@ -21,10 +21,10 @@ use types::ids::{CellId, NodeId};
 use crate::cells::CellManager;
 use crate::control::{CONTROL_NAME, ControlMachine, ControlStateWatch};
 use crate::control_watcher;
-use crate::http_admin;
 use crate::shard_map::ControlSync;
 use crate::start::RunningNode;
 use crate::status::PeerObservations;
+use telemetry::http_admin;
 
 /// Polling interval while waiting for the first leader.
 const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(10);

@@ -37,7 +37,7 @@ use crate::listener::Server;
 use crate::readiness::ReadinessState;
 use crate::replace;
 use crate::spool::{Spool, SpoolStore};
-use crate::telemetry::Telemetry;
+use telemetry::traces::{Telemetry, TraceOptions};
 
 /// Log segments smaller than this many MiB indicate a test or `dev` cluster, which also gets
 /// smaller caches.
@@ -271,7 +271,14 @@ pub(crate) async fn run_with_archive_options(
         started: Instant::now(),
         isolation,
     };
-    let (telemetry, env) = Telemetry::start(&config, env, stop.token()).await?;
+    let traces = TraceOptions {
+        collector: config.telemetry.otlp.clone(),
+        ca_file: config.telemetry.otlp_ca_file.clone(),
+        sample_millionths: config.telemetry.sample_ratio.millionths(),
+        site: config.site.name.clone(),
+        node: config.node_name(),
+    };
+    let (telemetry, env) = Telemetry::start(&traces, env, stop.token()).await?;
     let started = start((&config, &env), archive, telemetry, deps, stop.clone()).await;
     if started.is_err() {
         stop.cancel();

@@ -18,6 +18,7 @@ pub mod index;
 pub mod mailbox;
 pub mod metrics;
 mod network;
+pub mod outbound;
 pub mod panics;
 mod preamble;
 mod random;

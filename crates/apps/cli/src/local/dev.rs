@@ -11,7 +11,7 @@ use platform::real::Threads;
 use platform::{Env, Executor};
 use server::ProcessHandles;
 use server::dev::{DevCluster, DevOptions, SITES};
-use server::log::{LogContext, LogHandles};
+use telemetry::log::{LogContext, LogHandles};
 
 use crate::args::DevArgs;
 use crate::error::{CliError, Exit};

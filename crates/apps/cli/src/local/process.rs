@@ -7,11 +7,11 @@ use std::io::IsTerminal as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::{Config, LayeredConfig};
+use config::{Config, LayeredConfig, LogFormat};
 use platform::real::{Production, Threads};
 use platform::{Env, Executor};
-use server::log::{LogContext, LogHandles, subscriber};
 use server::{Node, ProcessHandles};
+use telemetry::log::{LogContext, LogHandles, LogOptions, subscriber};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::error::{CliError, Exit};
@@ -27,8 +27,12 @@ const SIGINT_EXIT_CODE: i32 = 130;
 /// from `layers`.
 pub fn run(layered: LayeredConfig, layers: ConfigLayers) -> Result<Exit, CliError> {
     let config = &layered.config;
+    let context = LogContext {
+        site: config.site.name.clone(),
+        node: config.node_name(),
+    };
     let process = ProcessHandles {
-        logs: Some(init_logging(config, LogContext::from_config(config))?),
+        logs: Some(init_logging(config, context)?),
         settings: Some(Arc::new(layers)),
     };
     let production = server::production(Threads::default())?;
@@ -38,9 +42,19 @@ pub fn run(layered: LayeredConfig, layers: ConfigLayers) -> Result<Exit, CliErro
 }
 
 /// Installs the node's logger as the global tracing subscriber.
-pub fn init_logging(config: &Config, location: LogContext) -> Result<LogHandles, CliError> {
+pub fn init_logging(config: &Config, context: LogContext) -> Result<LogHandles, CliError> {
     let terminal = std::io::stderr().is_terminal();
-    let (subscriber, logs) = subscriber(config, location, terminal, std::io::stderr)
+    let options = LogOptions {
+        filter: config.log.level.clone(),
+        json: match config.log.format {
+            LogFormat::Auto => !terminal,
+            LogFormat::Text => false,
+            LogFormat::Json => true,
+        },
+        color: terminal,
+        context,
+    };
+    let (subscriber, logs) = subscriber(options, std::io::stderr)
         .map_err(|error| settings::invalid(&error.to_string()))?;
     tracing::subscriber::set_global_default(subscriber)
         .map_err(|error| CliError::new(error.to_string()))?;

@@ -5,14 +5,13 @@ use std::time::Duration;
 
 use client::Client;
 use client::api::{ErrorReason, GetSupportBundleRequest, SetLogLevelRequest};
-use config::Config;
 use platform::{Env, memory};
 use tokio::time::{sleep, timeout};
 
 use super::ProcessHandles;
 use crate::dev::talk_test::{WAIT, client_of, formed_with};
 use crate::dev::{DevCluster, DevOptions};
-use crate::log::{LogContext, LogHandles, subscriber};
+use telemetry::log::{LogHandles, LogOptions, subscriber};
 
 /// Starts a three-node cluster whose nodes share one log subscriber that discards its output.
 async fn logging(
@@ -23,8 +22,7 @@ async fn logging(
     LogHandles,
     tracing::subscriber::DefaultGuard,
 ) {
-    let config = Config::default();
-    let (subscriber, logs) = subscriber(&config, LogContext::default(), false, io::sink).unwrap();
+    let (subscriber, logs) = subscriber(LogOptions::new("info"), io::sink).unwrap();
     let guard = tracing::subscriber::set_default(subscriber);
     let options = DevOptions {
         process: ProcessHandles {

@@ -6,7 +6,7 @@ use config::{ConfigError, KeyChange};
 use proto_api::v1 as api;
 
 use crate::forward::millis;
-use crate::log::LogHandles;
+use telemetry::log::LogHandles;
 
 pub(super) fn level(node: &str, logs: &LogHandles) -> api::LogLevelView {
     let level = logs.levels.status();

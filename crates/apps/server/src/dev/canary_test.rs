@@ -10,7 +10,7 @@ use client::api::{
     ResumeQueueRequest, SendRequest,
 };
 use client::{Client, TransferDestination};
-use config::{Config, LogFormat};
+use config::LogFormat;
 use grpc::api::v1::conversation_service_client::ConversationServiceClient;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -27,7 +27,7 @@ use super::talk_test::{
     open_conversation_as, read_until,
 };
 use crate::admin::ProcessHandles;
-use crate::log::{LogContext, subscriber};
+use telemetry::log::{LogOptions, subscriber};
 
 /// The most verbose log filter. It also names the dependencies that are filtered out by default.
 const TRACE_ALL: &str = "trace,openraft=trace,h2=trace,hyper=trace,hyper_util=trace,rustls=trace,tonic=trace,tower=trace";
@@ -56,11 +56,11 @@ impl io::Write for LogBuffer {
 fn capture_logs(level: &str, format: LogFormat) -> (LogBuffer, tracing::subscriber::DefaultGuard) {
     let memory = LogBuffer::default();
     let out = memory.clone();
-    let mut config = Config::default();
-    config.log.level = level.to_owned();
-    config.log.format = format;
-    let (subscriber, _) =
-        subscriber(&config, LogContext::default(), false, move || out.clone()).unwrap();
+    let options = LogOptions {
+        json: format == LogFormat::Json,
+        ..LogOptions::new(level)
+    };
+    let (subscriber, _) = subscriber(options, move || out.clone()).unwrap();
     (memory, tracing::subscriber::set_default(subscriber))
 }
 
@@ -206,11 +206,7 @@ async fn panic_message_is_absent_from_logs_status_and_support_bundle() {
     acd::arm_defects();
     let memory = LogBuffer::default();
     let out = memory.clone();
-    let mut config = Config::default();
-    config.log.level = TRACE_ALL.to_owned();
-    config.log.format = LogFormat::Json;
-    let (subscriber, logs) =
-        subscriber(&config, LogContext::default(), false, move || out.clone()).unwrap();
+    let (subscriber, logs) = subscriber(LogOptions::new(TRACE_ALL), move || out.clone()).unwrap();
     let _guard = tracing::subscriber::set_default(subscriber);
     let env = memory::env(34);
     let process = ProcessHandles {

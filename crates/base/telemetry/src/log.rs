@@ -1,13 +1,12 @@
 //! Diagnostic logging: writes text or JSON lines to standard error.
 //!
 //! Every line identifies its site and node, even when one process runs several nodes. At no level
-//! does a line contain text written by customers or agents. Traces are exported by `telemetry`.
+//! does a line contain text written by customers or agents.
 
 mod json;
-pub(crate) mod level;
+pub mod level;
 mod ring;
 
-use config::{Config, LogFormat};
 use platform::trace::LOG_CONTEXT_TARGET;
 use tracing::{Span, Subscriber};
 use tracing_subscriber::fmt::MakeWriter;
@@ -63,15 +62,6 @@ pub struct LogContext {
 }
 
 impl LogContext {
-    /// Takes the site and node names from `config`.
-    #[must_use]
-    pub fn from_config(config: &Config) -> Self {
-        Self {
-            site: config.site.name.clone(),
-            node: config.node_name(),
-        }
-    }
-
     /// Returns a span that labels log lines in a process that runs several nodes. The span is
     /// enabled at every level, so an errors-only log also identifies the node.
     #[must_use]
@@ -81,34 +71,55 @@ impl LogContext {
     }
 }
 
+/// What is logged, and in which format.
+#[derive(Debug, Clone)]
+pub struct LogOptions {
+    /// The filter, in the syntax of [`level::parse_filter`].
+    pub filter: String,
+    /// Whether to write JSON instead of text.
+    pub json: bool,
+    /// Whether text output uses ANSI colors.
+    pub color: bool,
+    /// The site and node that the process runs.
+    pub context: LogContext,
+}
+
+impl LogOptions {
+    /// Returns options for JSON output with the given filter and no context.
+    #[must_use]
+    pub fn new(filter: &str) -> Self {
+        Self {
+            filter: filter.to_owned(),
+            json: true,
+            color: false,
+            context: LogContext::default(),
+        }
+    }
+}
+
 /// Builds a subscriber that writes to `out`, and the handles that control it at runtime. The caller
-/// installs the subscriber. `terminal` indicates whether `out` is a terminal.
+/// installs the subscriber.
 ///
 /// # Errors
 /// Fails if `log.level` is invalid.
 pub fn subscriber<W>(
-    config: &Config,
-    context: LogContext,
-    terminal: bool,
+    options: LogOptions,
     out: W,
 ) -> Result<(Box<dyn Subscriber + Send + Sync>, LogHandles), LogError>
 where
     W: for<'w> MakeWriter<'w> + Send + Sync + 'static,
 {
-    let (filter, levels) = LogFilter::new(&config.log.level)?;
+    let (filter, levels) = LogFilter::new(&options.filter)?;
     let ring = LogRing::default();
-    let json = match config.log.format {
-        LogFormat::Auto => !terminal,
-        LogFormat::Text => false,
-        LogFormat::Json => true,
-    };
     let base = tracing_subscriber::fmt::layer().with_writer(out);
-    let layer = if json {
+    let layer = if options.json {
         base.fmt_fields(JsonFields::new())
-            .event_format(JsonLines { context })
+            .event_format(JsonLines {
+                context: options.context,
+            })
             .boxed()
     } else {
-        base.with_ansi(terminal).with_target(false).boxed()
+        base.with_ansi(options.color).with_target(false).boxed()
     };
     let recent = tracing_subscriber::fmt::layer()
         .with_writer(ring.clone())
@@ -158,9 +169,9 @@ mod tests {
     ) -> Vec<serde_json::Value> {
         let memory = MemoryWriter::default();
         let out = memory.clone();
-        let mut config = Config::default();
-        config.log.level = level.to_owned();
-        let (subscriber, _) = subscriber(&config, context, false, move || out.clone()).unwrap();
+        let options = LogOptions::new(level);
+        let (subscriber, _) =
+            subscriber(LogOptions { context, ..options }, move || out.clone()).unwrap();
         tracing::subscriber::with_default(subscriber, emit);
         let text = String::from_utf8(memory.0.lock().clone()).unwrap();
         let lines = text.lines().map(serde_json::from_str);
@@ -178,7 +189,7 @@ mod tests {
         assert!(line["ts"].as_str().unwrap().ends_with('Z'), "{line}");
         for (key, value) in [
             ("level", "INFO"),
-            ("target", "node::log::tests"),
+            ("target", module_path!()),
             ("message", "hello"),
             ("site", "fra"),
             ("node", "fra-n1"),
@@ -192,10 +203,8 @@ mod tests {
 
     #[test]
     fn recent_log_keeps_own_lines_and_only_library_errors() {
-        let mut config = Config::default();
-        config.log.level = "error".to_owned();
-        let (subscriber, logs) =
-            subscriber(&config, context("fra-n1"), false, std::io::sink).unwrap();
+        let options = LogOptions::new("error");
+        let (subscriber, logs) = subscriber(options, std::io::sink).unwrap();
         tracing::subscriber::with_default(subscriber, || {
             tracing::info!(target: "raft::group", "ours is kept");
             tracing::debug!(target: "raft::group", "below the info level");
@@ -236,7 +245,7 @@ mod tests {
 
     #[test]
     fn group_field_becomes_cell_and_reserved_keys_are_prefixed() {
-        let lines = capture_lines("raft=info,node=info", context("fra-n1"), || {
+        let lines = capture_lines("info", context("fra-n1"), || {
             tracing::info!(group = "main", node = 7, level = "low", "one");
             tracing::info!(group = "control", "other");
         });
@@ -251,19 +260,16 @@ mod tests {
 
     #[test]
     fn invalid_level_is_rejected() {
-        let mut config = Config::default();
-        config.log.level = "loud=very=much".to_owned();
-        assert!(subscriber(&config, LogContext::default(), false, io::sink).is_err());
+        let options = LogOptions::new("loud=very=much");
+        assert!(subscriber(options, io::sink).is_err());
     }
 
     #[test]
     fn filter_affects_output_but_not_recent_log() {
         let memory = MemoryWriter::default();
         let out = memory.clone();
-        let mut config = Config::default();
-        config.log.level = "error".to_owned();
-        let (subscriber, logs) =
-            subscriber(&config, LogContext::default(), false, move || out.clone()).unwrap();
+        let options = LogOptions::new("error");
+        let (subscriber, logs) = subscriber(options, move || out.clone()).unwrap();
         tracing::subscriber::with_default(subscriber, || {
             tracing::info!("first");
             logs.levels.configure("debug").unwrap();

@@ -7,14 +7,11 @@
 mod otlp;
 
 #[cfg(test)]
-mod telemetry_test;
-#[cfg(test)]
 mod tls_test;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::Config;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_client::TraceServiceClient;
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use platform::mailbox::Receiver;
@@ -24,39 +21,53 @@ use platform::{CancellationToken, Env};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::transport::Channel;
 
-use crate::error::NodeError;
-use crate::outbound::{ExternalService, root_cause_of};
+use platform::outbound::{ExternalService, root_cause_of};
 
 /// Maximum number of spans per export. At 300 bytes each, a batch is 150 KiB, far below the 4 MiB
 /// receive limit of collectors.
 const BATCH_MAX: usize = 512;
 /// How long a batch waits for more spans before it is exported.
-const BATCH_WAIT: Duration = Duration::from_secs(1);
+pub const BATCH_WAIT: Duration = Duration::from_secs(1);
 /// Timeout for one export call.
-const EXPORT_TIMEOUT: Duration = Duration::from_secs(5);
+pub const EXPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay after a failed export. New spans queue in the meantime, up to the tracer's limit.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Timeout for the final export at shutdown.
 const FINAL_EXPORT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The metric for spans that the collector accepted.
-pub(crate) const SPANS_SENT: MetricDesc = MetricDesc {
+pub const SPANS_SENT: MetricDesc = MetricDesc {
     name: "antiphon_trace_spans_sent_total",
     kind: MetricKind::Counter,
     help: "Spans accepted by the collector (`telemetry.otlp`).",
     labels: &[],
 };
 /// The metric for spans that were dropped.
-pub(crate) const SPANS_DROPPED: MetricDesc = MetricDesc {
+pub const SPANS_DROPPED: MetricDesc = MetricDesc {
     name: "antiphon_trace_spans_dropped_total",
     kind: MetricKind::Counter,
     help: "Spans dropped because the collector did not accept them in time.",
     labels: &[],
 };
 
+/// Where a node exports its traces, and how they identify the node.
+#[derive(Debug, Clone)]
+pub struct TraceOptions {
+    /// The collector's URL. Empty disables tracing.
+    pub collector: String,
+    /// The PEM file with the CAs to trust. Empty selects the system bundle.
+    pub ca_file: String,
+    /// How many of a million requests without a trace context start a trace.
+    pub sample_millionths: u32,
+    /// The site name.
+    pub site: String,
+    /// The node name.
+    pub node: String,
+}
+
 /// A handle to a node's tracer and export counters. Cheap to clone.
 #[derive(Clone, Default)]
-pub(crate) struct Telemetry {
+pub struct Telemetry {
     tracer: Tracer,
     counters: Arc<ExportCounters>,
 }
@@ -74,29 +85,29 @@ impl Telemetry {
     /// # Errors
     /// Fails if the collector's address is invalid or the CA certificates cannot be read. This
     /// function does not connect to the collector.
-    pub(crate) async fn start(
-        config: &Config,
+    pub async fn start(
+        options: &TraceOptions,
         mut env: Env,
         stop: CancellationToken,
-    ) -> Result<(Self, Env), NodeError> {
-        if config.telemetry.otlp.is_empty() {
+    ) -> Result<(Self, Env), std::io::Error> {
+        if options.collector.is_empty() {
             return Ok((Self::default(), env));
         }
         let collector = ExternalService {
             key: "telemetry.otlp",
-            address: &config.telemetry.otlp,
-            ca_file: &config.telemetry.otlp_ca_file,
+            address: &options.collector,
+            ca_file: &options.ca_file,
             connect_timeout: EXPORT_TIMEOUT,
         };
         let endpoint = collector.connector(&env).await?;
-        let (tracer, spans) = Tracer::new(&env, config.telemetry.sample_ratio.millionths());
+        let (tracer, spans) = Tracer::new(&env, options.sample_millionths);
         let telemetry = Self {
             tracer: tracer.clone(),
             counters: Arc::default(),
         };
         let export = Exporter {
             client: TraceServiceClient::new(endpoint.connection()),
-            resource: otlp::resource(config),
+            resource: otlp::resource(options),
             spans,
             counters: telemetry.counters.clone(),
             failure_hint: match collector.is_encrypted() {
@@ -111,7 +122,7 @@ impl Telemetry {
     }
 
     /// Returns the number of spans that the collector accepted and the number that were dropped.
-    pub(crate) fn counts(&self) -> (u64, u64) {
+    pub fn counts(&self) -> (u64, u64) {
         let dropped = self.counters.dropped.get() + self.tracer.dropped();
         (self.counters.sent.get(), dropped)
     }

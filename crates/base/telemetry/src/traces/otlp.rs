@@ -3,7 +3,6 @@
 //! IDs use the W3C (big-endian) byte order. An exported span contains only what the original span
 //! recorded. The parent module sends the messages.
 
-use config::Config;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, InstrumentationScope, KeyValue, any_value};
 use opentelemetry_proto::tonic::resource::v1::Resource;
@@ -12,16 +11,18 @@ use opentelemetry_proto::tonic::trace::v1::{
 };
 use platform::trace::{AttributeValue, Span, SpanKind, TraceContext};
 
+use super::TraceOptions;
+
 /// The W3C `sampled` trace flag.
 const SAMPLED: u32 = 1;
 
 /// Builds the OTLP resource that identifies this node.
-pub(super) fn resource(config: &Config) -> Resource {
+pub(super) fn resource(options: &TraceOptions) -> Resource {
     let attributes = [
         ("service.name", "antiphon".to_owned()),
-        ("service.version", crate::VERSION.to_owned()),
-        ("service.instance.id", config.node_name()),
-        ("antiphon.site", config.site.name.clone()),
+        ("service.version", env!("CARGO_PKG_VERSION").to_owned()),
+        ("service.instance.id", options.node.clone()),
+        ("antiphon.site", options.site.clone()),
     ];
     Resource {
         attributes: attributes
@@ -35,7 +36,7 @@ pub(super) fn resource(config: &Config) -> Resource {
 pub(super) fn request(resource: &Resource, spans: Vec<Span>) -> ExportTraceServiceRequest {
     let scope = InstrumentationScope {
         name: "antiphon".to_owned(),
-        version: crate::VERSION.to_owned(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
         ..InstrumentationScope::default()
     };
     ExportTraceServiceRequest {

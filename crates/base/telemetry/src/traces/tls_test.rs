@@ -8,16 +8,22 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::TraceServiceServer;
+use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
+    TraceService, TraceServiceServer,
+};
+use opentelemetry_proto::tonic::collector::trace::v1::{
+    ExportTraceServiceRequest, ExportTraceServiceResponse,
+};
+use parking_lot::Mutex;
 use platform::trace::SpanKind;
 use platform::{BoxConn, CancellationSource, CreateMode, DiskQueue, OpenFileOptions, memory};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 use tonic::transport::{Identity, Server, ServerTlsConfig};
+use tonic::{Request, Response, Status};
 
-use super::telemetry_test::{Collector, WAIT};
 use super::*;
-use crate::log::{LogContext, LogHandles, subscriber};
+use crate::log::{LogHandles, LogOptions, subscriber};
 
 const CA: &[u8] = include_bytes!("certificates/ca.pem");
 const OTHER_CA: &[u8] = include_bytes!("certificates/other-ca.pem");
@@ -25,6 +31,27 @@ const CERTIFICATE: &[u8] = include_bytes!("certificates/collector.pem");
 const KEY: &[u8] = include_bytes!("certificates/collector.key");
 const CA_FILE: &str = "/etc/antiphon/ca.pem";
 const ADDRESS: &str = "127.0.0.1:4317";
+/// One minute of virtual time, far longer than any deadline involved.
+const WAIT: Duration = Duration::from_secs(60);
+
+/// A fake collector that stores the names of the spans that it receives.
+#[derive(Clone, Default)]
+struct Collector(Arc<Mutex<Vec<String>>>);
+
+#[tonic::async_trait]
+impl TraceService for Collector {
+    async fn export(
+        &self,
+        request: Request<ExportTraceServiceRequest>,
+    ) -> Result<Response<ExportTraceServiceResponse>, Status> {
+        let nodes = request.into_inner().resource_spans.into_iter();
+        let spans = nodes
+            .flat_map(|node| node.scope_spans)
+            .flat_map(|scope| scope.spans);
+        self.0.lock().extend(spans.map(|span| span.name));
+        Ok(Response::new(ExportTraceServiceResponse::default()))
+    }
+}
 
 /// Wraps an accepted connection for tonic's server.
 struct AcceptedConn(BoxConn);
@@ -99,20 +126,19 @@ async fn write_ca_file(env: &Env, content: &[u8]) {
         .unwrap();
 }
 
-fn config() -> Config {
-    let mut config = Config::default();
-    config.site.name = "fra".to_owned();
-    config.telemetry.otlp = format!("https://{ADDRESS}");
-    config.telemetry.otlp_ca_file = CA_FILE.to_owned();
-    config.telemetry.sample_ratio = 1.0.try_into().unwrap();
-    assert_eq!(config.problems(), []);
-    config
+fn options() -> TraceOptions {
+    TraceOptions {
+        collector: format!("https://{ADDRESS}"),
+        ca_file: CA_FILE.to_owned(),
+        sample_millionths: 1_000_000,
+        site: "fra".to_owned(),
+        node: "fra-n1".to_owned(),
+    }
 }
 
 /// Starts capturing this thread's log output.
 fn capture_logs() -> (LogHandles, tracing::subscriber::DefaultGuard) {
-    let config = Config::default();
-    let (subscriber, logs) = subscriber(&config, LogContext::default(), false, io::sink).unwrap();
+    let (subscriber, logs) = subscriber(LogOptions::new("info"), io::sink).unwrap();
     (logs, tracing::subscriber::set_default(subscriber))
 }
 
@@ -138,7 +164,7 @@ async fn collector_signed_by_configured_ca_receives_spans() {
     write_ca_file(&env, CA).await;
     let (logs, _guard) = capture_logs();
     let stop = CancellationSource::new();
-    let started = Telemetry::start(&config(), env, stop.token()).await;
+    let started = Telemetry::start(&options(), env, stop.token()).await;
     let (telemetry, env) = started.unwrap();
     assert_eq!(
         export_one_span(&telemetry, &env).await,
@@ -146,7 +172,7 @@ async fn collector_signed_by_configured_ca_receives_spans() {
         "{}",
         logs.ring.text().0
     );
-    assert_eq!(collector.names(), ["work"]);
+    assert_eq!(*collector.0.lock(), ["work"]);
     stop.cancel();
 }
 
@@ -157,12 +183,12 @@ async fn untrusted_collector_is_logged_once_with_advice() {
     write_ca_file(&env, OTHER_CA).await;
     let (logs, _guard) = capture_logs();
     let stop = CancellationSource::new();
-    let started = Telemetry::start(&config(), env, stop.token()).await;
+    let started = Telemetry::start(&options(), env, stop.token()).await;
     let (telemetry, env) = started.unwrap();
     for dropped in 1..=3 {
         assert_eq!(export_one_span(&telemetry, &env).await, (0, dropped));
     }
-    assert_eq!(collector.names(), Vec::<String>::new());
+    assert_eq!(*collector.0.lock(), Vec::<String>::new());
     let (output, _) = logs.ring.text();
     let warnings = output
         .lines()
@@ -183,12 +209,12 @@ async fn unreadable_ca_file_fails_startup() {
     ] {
         for ca_file in ["", CA_FILE] {
             let env = memory::env(73);
-            let mut config = config();
-            config.telemetry.otlp_ca_file = ca_file.to_owned();
+            let mut options = options();
+            options.ca_file = ca_file.to_owned();
             if let Some(content) = file {
                 write_ca_file(&env, content.as_bytes()).await;
             }
-            let started = Telemetry::start(&config, env, CancellationSource::new().token()).await;
+            let started = Telemetry::start(&options, env, CancellationSource::new().token()).await;
             let refused = started
                 .map(drop)
                 .expect_err("startup must fail without a usable CA");

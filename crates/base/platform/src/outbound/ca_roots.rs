@@ -4,16 +4,14 @@
 //! disabled. If they cannot be read, the error says what to do. tonic performs the handshake, using
 //! rustls with ring.
 
+use std::io;
 use std::path::Path;
 
 use bytes::Bytes;
-use platform::Env;
 use tonic::transport::Certificate;
 
-use crate::error::NodeError;
-use crate::files;
-
 use super::ExternalService;
+use crate::{CreateMode, DiskQueue, Env, OpenFileOptions};
 
 /// System CA bundle locations for Debian and Alpine, Fedora, SUSE, and the BSDs, in that order.
 const SYSTEM_CA_BUNDLES: [&str; 4] = [
@@ -22,35 +20,45 @@ const SYSTEM_CA_BUNDLES: [&str; 4] = [
     "/etc/ssl/ca-bundle.pem",
     "/etc/ssl/cert.pem",
 ];
+/// Maximum size of a CA file. System bundles are about 200 KiB.
+const FILE_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// The marker that starts a PEM certificate.
 const PEM_CERTIFICATE_HEADER: &[u8] = b"-----BEGIN CERTIFICATE-----";
 
 /// Reads the service's configured CA file, or the first system bundle that exists if none is
 /// configured.
-pub(super) async fn read(
-    service: &ExternalService<'_>,
-    env: &Env,
-) -> Result<Certificate, NodeError> {
+pub(super) async fn read(service: &ExternalService<'_>, env: &Env) -> io::Result<Certificate> {
     let named = service.ca_file;
     let one = [named];
     let candidates: &[&str] = match named.is_empty() {
         true => &SYSTEM_CA_BUNDLES,
         false => &one,
     };
-    let failed = |why: &str| NodeError::CaRoots {
-        key: service.key,
-        files: candidates.join(", "),
-        why: why.to_owned(),
+    let failed = |why: &str| {
+        let (key, files) = (service.key, candidates.join(", "));
+        io::Error::other(format!(
+            "cannot read the CA certificates for {key} from {files}: {why}; set {key}_ca_file to \
+             a PEM file containing the CA that signed the service's certificate"
+        ))
     };
     for file in candidates {
-        let found = files::read(env, Path::new(file)).await;
-        match found.map_err(|error| failed(&error.to_string()))? {
-            Some(pem) if contains_certificate(&pem) => return Ok(Certificate::from_pem(pem)),
-            Some(_) => return Err(failed("the file contains no PEM certificate")),
-            None => {}
+        match read_file(env, Path::new(file)).await {
+            Ok(pem) if contains_certificate(&pem) => return Ok(Certificate::from_pem(pem)),
+            Ok(_) => return Err(failed("the file contains no PEM certificate")),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(failed(&error.to_string())),
         }
     }
     Err(failed("file not found"))
+}
+
+async fn read_file(env: &Env, path: &Path) -> io::Result<Bytes> {
+    let options = OpenFileOptions {
+        create: CreateMode::Never,
+        queue: DiskQueue::Bulk,
+    };
+    let file = env.disk.open(path, options).await?;
+    file.read_at(0, FILE_BYTES_MAX).await
 }
 
 fn contains_certificate(pem: &Bytes) -> bool {

@@ -18,7 +18,8 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
-use super::*;
+use telemetry::traces::{BATCH_WAIT, EXPORT_TIMEOUT};
+
 use crate::dev::canary_test::dialogue;
 use crate::dev::talk_test::{
     addresses_leader_last, client_of, formed_with, open_conversation, texts,
@@ -31,7 +32,7 @@ const TRACEPARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-
 const TRACE_ID: &str = "0af7651916cd43dd8448eb211c80319c";
 const CLIENT_SPAN: &str = "b7ad6b7169203331";
 /// One minute of virtual time, far longer than any deadline involved.
-pub(super) const WAIT: Duration = Duration::from_secs(60);
+const WAIT: Duration = Duration::from_secs(60);
 
 /// A received span and the node that exported it.
 #[derive(Debug, Clone)]
@@ -42,7 +43,7 @@ struct ReceivedSpan {
 
 /// A fake collector that stores everything it receives.
 #[derive(Clone, Default)]
-pub(super) struct Collector {
+struct Collector {
     received: Arc<Mutex<Vec<ReceivedSpan>>>,
     raw_requests: Arc<Mutex<String>>,
 }
@@ -75,15 +76,6 @@ impl TraceService for Collector {
 }
 
 impl Collector {
-    /// Returns the names of the received spans.
-    pub(super) fn names(&self) -> Vec<String> {
-        let received = self.received.lock();
-        received
-            .iter()
-            .map(|received| received.span.name.clone())
-            .collect()
-    }
-
     /// Starts a collector on the network of `env`.
     async fn start(env: &Env) -> (Self, Server) {
         let collector = Self::default();

@@ -15,7 +15,8 @@ use tracing_subscriber::fmt::{FmtContext, FormattedFields};
 use tracing_subscriber::registry::LookupSpan;
 
 use super::LogContext;
-use crate::control::CONTROL_NAME;
+
+const CONTROL_NAME: &str = "control";
 
 /// The context keys, which are written after the message.
 const CONTEXT_KEYS: [&str; 4] = ["site", "node", "cell", "trace_id"];

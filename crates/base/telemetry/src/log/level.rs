@@ -61,7 +61,7 @@ pub struct LogFilterStatus {
 
 /// Identifies a manual override, so that it can be cleared later.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct OverrideId(u64);
+pub struct OverrideId(u64);
 
 impl LogFilter {
     /// Parses the configured filter. Returns it as a reloadable layer filter, with the handle that
@@ -108,7 +108,7 @@ impl LogFilter {
 
     /// Sets the configured filter after a reload. An active override remains in effect until it
     /// expires.
-    pub(crate) fn configure(&self, filter: &str) -> Result<(), LogError> {
+    pub fn configure(&self, filter: &str) -> Result<(), LogError> {
         let parsed = parse_filter(filter)?;
         let mut state = self.0.state.lock();
         filter.clone_into(&mut state.configured);
@@ -120,7 +120,7 @@ impl LogFilter {
 
     /// Overrides the filter temporarily. Returns the override's ID and expiry time. The caller must
     /// clear the override at that time.
-    pub(crate) fn set_override(
+    pub fn set_override(
         &self,
         filter: &str,
         duration: Duration,
@@ -138,13 +138,13 @@ impl LogFilter {
     }
 
     /// Stores the task that will expire the override, and aborts the task for any earlier override.
-    pub(crate) fn set_expiry_task(&self, expiry_task: AbortOnDrop<()>) {
+    pub fn set_expiry_task(&self, expiry_task: AbortOnDrop<()>) {
         *self.0.expiry_task.lock() = Some(expiry_task);
     }
 
     /// Clears the override identified by `change`, or any override if `change` is `None`. Returns
     /// true if one was cleared.
-    pub(crate) fn clear_override(&self, change: Option<OverrideId>) -> Result<bool, LogError> {
+    pub fn clear_override(&self, change: Option<OverrideId>) -> Result<bool, LogError> {
         let mut state = self.0.state.lock();
         let other = change.is_some_and(|change| change.0 != state.override_count);
         if other || state.manual_override.is_none() {
@@ -168,7 +168,7 @@ impl LogFilter {
 ///
 /// # Errors
 /// The error names the invalid directive and suggests a correction.
-pub(crate) fn parse_filter(text: &str) -> Result<EnvFilter, LogError> {
+pub fn parse_filter(text: &str) -> Result<EnvFilter, LogError> {
     let invalid = |reason: String| LogError {
         level: text.chars().take(FILTER_BYTES_MAX).collect(),
         reason,

@@ -1,41 +1,42 @@
 //! Outbound gRPC connections to services outside the cluster.
 //!
 //! Connections are opened lazily through the node's network abstraction. With TLS, the server's
-//! certificate must be signed by a trusted CA. The `telemetry` and `intake_hook` modules make the
-//! calls.
+//! certificate must be signed by a trusted CA. The trace exporter and the intake hook use
+//! these connections.
 
 mod ca_roots;
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
-use platform::{Env, Network};
 use tonic::Status;
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint, Uri};
 
-use crate::error::NodeError;
+use crate::{Env, Network};
 
 /// Maximum depth to which an error's source chain is followed.
 const MAX_SOURCE_DEPTH: usize = 8;
 
 /// The configuration of an external service.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct ExternalService<'c> {
+pub struct ExternalService<'c> {
     /// The configuration key for the service's address. The same key with the suffix `_ca_file`
     /// sets its CA file.
-    pub(crate) key: &'static str,
+    pub key: &'static str,
     /// The service's URL: `http://host:port` or `https://host:port`.
-    pub(crate) address: &'c str,
+    pub address: &'c str,
     /// The path of a PEM file with the trusted CA certificates. If empty, the system bundle is
     /// used.
-    pub(crate) ca_file: &'c str,
+    pub ca_file: &'c str,
     /// The connection timeout.
-    pub(crate) connect_timeout: Duration,
+    pub connect_timeout: Duration,
 }
 
 impl ExternalService<'_> {
-    pub(crate) fn is_encrypted(&self) -> bool {
+    /// Returns true if the address requires TLS.
+    pub fn is_encrypted(&self) -> bool {
         self.address.starts_with("https://")
     }
 
@@ -43,9 +44,9 @@ impl ExternalService<'_> {
     ///
     /// # Errors
     /// Fails if the address is invalid or the CA certificates cannot be read.
-    pub(crate) async fn connector(&self, env: &Env) -> Result<ServiceConnector, NodeError> {
+    pub async fn connector(&self, env: &Env) -> io::Result<ServiceConnector> {
         let endpoint = Endpoint::from_shared(self.address.to_owned());
-        let endpoint = endpoint.map_err(std::io::Error::other)?;
+        let endpoint = endpoint.map_err(io::Error::other)?;
         let endpoint = match self.is_encrypted() {
             true => {
                 let host = endpoint.uri().host().unwrap_or_default();
@@ -54,7 +55,7 @@ impl ExternalService<'_> {
                 let tls = ClientTlsConfig::new()
                     .domain_name(host)
                     .ca_certificate(ca_roots::read(self, env).await?);
-                endpoint.tls_config(tls).map_err(std::io::Error::other)?
+                endpoint.tls_config(tls).map_err(io::Error::other)?
             }
             false => endpoint,
         };
@@ -66,14 +67,14 @@ impl ExternalService<'_> {
 }
 
 /// Creates connections to one external service.
-pub(crate) struct ServiceConnector {
+pub struct ServiceConnector {
     endpoint: Endpoint,
     network: Arc<dyn Network>,
 }
 
 impl ServiceConnector {
     /// Creates a new channel that connects on first use and reconnects after a failure.
-    pub(crate) fn connection(&self) -> Channel {
+    pub fn connection(&self) -> Channel {
         let network = self.network.clone();
         let connector = tower::service_fn(move |uri: Uri| {
             let network = network.clone();
@@ -89,7 +90,7 @@ impl ServiceConnector {
 
 /// Returns the root cause of a failed call, which is the only useful description of a connection
 /// error. Falls back to the service's own message.
-pub(crate) fn root_cause_of(status: &Status) -> String {
+pub fn root_cause_of(status: &Status) -> String {
     let mut reason = status.message().to_owned();
     let mut source = std::error::Error::source(status);
     for _ in 0..MAX_SOURCE_DEPTH {

@@ -1,0 +1,11 @@
+//! Observability for a node: logs, traces and the admin HTTP port.
+//!
+//! - [`log`] builds the `tracing` subscriber that the binary installs.
+//! - [`traces`] exports spans to an OpenTelemetry collector.
+//! - [`http_admin`] serves the metrics page and the health checks.
+//!
+//! Invariant: nothing that this crate emits contains text written by customers or agents.
+
+pub mod http_admin;
+pub mod log;
+pub mod traces;
