@@ -7,12 +7,11 @@
 use codec::routing_toml::{DifferenceKind, KeyDifference, SectionDifference, differences};
 use proto_api::v1 as api;
 use proto_api::v1::ValidationError;
+use requests::limits;
 use types::ids::AttributeId;
 use types::routing_config::{
     AttributeConfig, AttributeType, CustomerAttribute, Pool, RoutingConfig,
 };
-
-use crate::limits;
 
 /// Maximum number of changed keys listed in one summary line.
 const KEYS_SHOWN: usize = 6;

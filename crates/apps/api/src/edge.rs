@@ -39,7 +39,6 @@ use crate::metrics::RpcMetrics;
 
 pub use agent::AgentApi;
 pub(crate) use agent_stream::refused;
-pub(crate) use calls::CONTROL_GROUP;
 pub use calls::is_read;
 pub use cluster::ClusterApi;
 pub use customer::ConversationApi;

@@ -37,6 +37,8 @@ use proto_api::v1::{Refusal, agent_session_request, stream_conversation_request}
 use proto_internal::raft::v1::{
     ForwardCall, ForwardStreamRequest, forward_call, forward_stream_request,
 };
+use requests::errors::{internal, outcome_unknown, stream_protocol};
+use requests::limits;
 use tokio::time::timeout;
 use tracing::Instrument;
 use types::ids::{CellId, NodeId};
@@ -46,8 +48,6 @@ use self::config_cache::ConfigCache;
 use self::opening_hours::OpeningHours;
 use self::peer_cells::PeerCells;
 use crate::edge::{CellLocator, LocalStats};
-use crate::errors::{internal, outcome_unknown, stream_protocol};
-use crate::limits;
 
 pub use archive::query as archive_query;
 pub use opening_hours::refusal_if_closed;

@@ -3,13 +3,12 @@
 //! A request passes through these modules:
 //!
 //! 1. `server` assembles the gRPC services with health checks, reflection, gRPC-Web and `metrics`.
-//! 2. `edge` accepts the request on any node, checks it with `validate`, and forwards it to the
+//! 2. `edge` accepts the request on any node, validates it, and forwards it to the
 //!    leader of the target cell.
 //! 3. `leader` runs on that leader. It uses `convert` to turn the request into an ACD command or a
 //!    read, and builds the response.
-//! 4. `errors` maps every refusal and failure to a stable reason and a gRPC status.
 //!
-//! `limits` defines the size limits and timeouts, and `config_diff` compares routing
+//! Validation, limits and errors are in the `requests` crate. `config_diff` compares routing
 //! configurations.
 //!
 //! This is the only crate that converts API messages into ACD types. It reaches the rest of the
@@ -19,14 +18,11 @@
 pub mod config_diff;
 pub mod convert;
 pub mod edge;
-pub mod errors;
 mod grpc_web;
 pub mod leader;
-pub mod limits;
 pub mod metrics;
 pub mod server;
 mod shifts;
-pub mod validate;
 
 pub use edge::{
     CellLocator, Edge, EdgeDeps, LocalStats, SingleCell, StatsDetail, StatsSource, StreamRegistry,

@@ -15,6 +15,7 @@ use grpc::api::v1::conversation_service_server::ConversationServiceServer;
 use grpc::api::v1::supervisor_service_server::SupervisorServiceServer;
 use prost::Message;
 use prost_types::FileDescriptorSet;
+use requests::limits;
 use tonic::server::NamedService;
 use tonic::service::Routes;
 use tonic_health::ServingStatus;
@@ -24,7 +25,6 @@ use tonic_web::GrpcWebLayer;
 use self::cors::OriginFilterLayer;
 use self::decode_errors::DecodeErrorsLayer;
 use crate::edge::{AgentApi, ClusterApi, ConversationApi, Edge, SupervisorApi};
-use crate::limits;
 use crate::metrics::MetricsLayer;
 
 /// The only protobuf package exposed through reflection.

@@ -7,12 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto_api::v1::{ListShiftsRequest, ListShiftsResponse, ShiftView};
+use requests::limits;
 use router::parse_hours;
 use schedule::{Hours, Roster, ScheduleWarning, ShiftStatus, WorkingTimeLimits};
 use types::ids::AgentId;
 use types::routing_config::{AgentProfile, Pool, RoutingConfig, VersionedRoutingConfig};
-
-use crate::limits;
 
 /// Maximum number of shift warnings for one routing configuration.
 const WARNINGS_MAX: usize = 100;

@@ -15,7 +15,6 @@ mod admin_test;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::errors::RefusalExt;
 use config::{ConfigError, ConfigLoader, LiveConfig, ReloadResult};
 use platform::{CancellationToken, Env};
 use ports::CallResult;
@@ -26,12 +25,13 @@ use proto_api::v1::{
 use proto_internal::raft::v1::forward_call::Request;
 use proto_internal::raft::v1::forward_reply::Response;
 use proto_internal::raft::v1::{IsolateNodeRequest, IsolateNodeResponse};
+use requests::errors::RefusalExt;
+use requests::errors::{self, field_invalid};
 use storage::NodeIdentity;
 use tokio::time::Instant;
 
 use crate::control::ControlStateWatch;
 use crate::drill::{DrillRegistry, DrillWatchdog};
-use crate::errors::{self, field_invalid};
 use crate::forward::{Forwarder, millis};
 use crate::isolation::NetworkIsolation;
 use crate::spool::Spool;
@@ -101,7 +101,7 @@ impl ports::NodeAdmin for LocalNodeAdmin {
         let Some((id, _)) = found else {
             let message =
                 format!("node {node} does not exist; run `antiphon status` to list the nodes");
-            return Err(api::errors::refusal(ErrorReason::NodeNotFound, message).with("node", node));
+            return Err(errors::refusal(ErrorReason::NodeNotFound, message).with("node", node));
         };
         let response = self
             .0
@@ -110,7 +110,7 @@ impl ports::NodeAdmin for LocalNodeAdmin {
             .await;
         response.unwrap_or_else(|| {
             let message = format!("node {node} is unreachable");
-            Err(api::errors::refusal(ErrorReason::NodeUnreachable, message).with("node", node))
+            Err(errors::refusal(ErrorReason::NodeUnreachable, message).with("node", node))
         })
     }
 }
@@ -203,7 +203,7 @@ impl LocalNodeAdmin {
         self.0.logs.as_ref().ok_or_else(|| {
             let message =
                 "cannot access the log filter: this node does not control the process's logging";
-            api::errors::refusal(ErrorReason::NotAllowed, message)
+            errors::refusal(ErrorReason::NotAllowed, message)
         })
     }
 
@@ -271,7 +271,7 @@ impl LocalNodeAdmin {
     fn reload_config(&self, staff: &str) -> Result<ReloadConfigResponse, proto_api::v1::Refusal> {
         if !self.0.live.can_reload() {
             let message = "cannot reload: this node's configuration was set programmatically, not loaded from a file";
-            return Err(api::errors::refusal(ErrorReason::NotAllowed, message));
+            return Err(errors::refusal(ErrorReason::NotAllowed, message));
         }
         let node = self.0.identity.node_name.clone();
         Ok(match self.reload(staff) {

@@ -224,7 +224,7 @@ fn services(
         cells: cells.clone(),
     };
     forwarder.register_group(CONTROL_GROUP, Arc::new(owner), control.group.leadership());
-    let streams = StreamRegistry::new(api::limits::STREAMS_MAX);
+    let streams = StreamRegistry::new(requests::limits::STREAMS_MAX);
     let spool = spool(env, storage, control, (&forwarder, &cells, &calendar), stop);
     let drills = DrillRegistry::default();
     let node_info = (deps, identity, addresses);

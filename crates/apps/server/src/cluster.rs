@@ -147,7 +147,7 @@ pub(crate) struct NodeRealtimeStats {
 /// Timeout for one member: a 250 ms round trip plus the time to compute the statistics.
 const MEMBER_TIMEOUT: Duration = Duration::from_millis(400);
 /// Total timeout across all members of one cell.
-const ALL_MEMBERS_TIMEOUT: Duration = api::limits::STATS_FETCH_TIMEOUT;
+const ALL_MEMBERS_TIMEOUT: Duration = requests::limits::STATS_FETCH_TIMEOUT;
 
 impl NodeRealtimeStats {
     pub(crate) fn new(

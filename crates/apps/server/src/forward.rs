@@ -46,6 +46,7 @@ use ports::{CallResult, LeaderClient, Leadership, OpenedStream};
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest, forward_call};
 use raft::Directory;
+use requests::errors;
 use tokio::sync::watch;
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout_at};
@@ -56,7 +57,6 @@ use self::conn::{CallFailure, ForwardConn};
 use self::link::{LinkIdentity, PeerLink};
 use self::route::{LeaderRoutes, Route};
 use crate::control::ControlStateWatch;
-use crate::errors;
 
 /// Maximum time that a call can take.
 const CALL_DEADLINE_MAX: Duration = Duration::from_secs(10);

@@ -46,7 +46,7 @@ pub(crate) struct AdvertisedAddresses {
 
 /// Converts a refusal to a gRPC status.
 pub(crate) fn status(refusal: &Refusal) -> Status {
-    api::errors::status(refusal.clone())
+    requests::errors::status(refusal.clone())
 }
 
 /// Joins the cluster. Returns the identity to store and the initial list of members.

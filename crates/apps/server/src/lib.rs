@@ -25,7 +25,6 @@ mod control_watcher;
 mod drain;
 mod drill;
 mod error;
-mod errors;
 mod files;
 mod forward;
 mod group_markers;

@@ -90,15 +90,15 @@ impl ListenerLimits {
     pub(crate) fn api(connections: usize, age: Duration) -> Self {
         Self {
             connections,
-            streams: api::limits::SERVER_STREAMS_PER_CONNECTION,
-            calls: api::limits::SERVER_CALLS_PER_CONNECTION,
-            call_timeout: api::limits::SERVER_CALL_WAIT,
-            local_resets: api::limits::SERVER_LOCAL_RESETS_MAX,
-            header_bytes: api::limits::SERVER_HEADER_BYTES_MAX,
+            streams: requests::limits::SERVER_STREAMS_PER_CONNECTION,
+            calls: requests::limits::SERVER_CALLS_PER_CONNECTION,
+            call_timeout: requests::limits::SERVER_CALL_WAIT,
+            local_resets: requests::limits::SERVER_LOCAL_RESETS_MAX,
+            header_bytes: requests::limits::SERVER_HEADER_BYTES_MAX,
             window_bytes: 1024 * 1024,
-            keepalive_interval: api::limits::SERVER_KEEPALIVE_INTERVAL,
-            keepalive_timeout: api::limits::SERVER_KEEPALIVE_WAIT,
-            handshake_timeout: api::limits::SERVER_HANDSHAKE_WAIT,
+            keepalive_interval: requests::limits::SERVER_KEEPALIVE_INTERVAL,
+            keepalive_timeout: requests::limits::SERVER_KEEPALIVE_WAIT,
+            handshake_timeout: requests::limits::SERVER_HANDSHAKE_WAIT,
             max_age: Some(age),
         }
     }
@@ -123,7 +123,7 @@ impl ListenerLimits {
             connections: 512,
             streams: 1_024,
             calls: 1_024,
-            call_timeout: api::limits::SERVER_CALL_WAIT,
+            call_timeout: requests::limits::SERVER_CALL_WAIT,
             local_resets: 256,
             header_bytes: 16 * 1024,
             window_bytes: 8 * 1024 * 1024,
@@ -560,8 +560,9 @@ impl CallHandler {
     /// an incomplete request from holding resources.
     async fn handle(mut self, mut request: Request<Incoming>) -> HttpResult {
         let Ok(_permit) = self.calls.try_acquire() else {
-            let refused = api::errors::exhausted("concurrent calls on this connection", self.limit);
-            let status = api::errors::status(refused);
+            let refused =
+                requests::errors::exhausted("concurrent calls on this connection", self.limit);
+            let status = requests::errors::status(refused);
             if let Some(metrics) = &self.metrics {
                 metrics.count_refused(request.uri().path(), status.code());
             }
@@ -573,7 +574,7 @@ impl CallHandler {
         match tokio::time::timeout(self.timeout, answering.as_mut()).await {
             Ok(answered) => answered,
             Err(_) => {
-                let status = api::errors::status(api::errors::outcome_unknown());
+                let status = requests::errors::status(requests::errors::outcome_unknown());
                 // The service's future is dropped next, and records this status in the metrics.
                 verdict.set(status.code());
                 Ok(status.into_http())

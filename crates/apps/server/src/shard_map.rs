@@ -14,6 +14,8 @@ use platform::{CancellationToken, Env};
 use ports::ReadError;
 use proto_api::v1::{ErrorReason, Refusal};
 use raft::GroupHandle;
+use requests::errors::RefusalExt as _;
+use requests::errors::{self, field_invalid, refusal};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use topology::RoutingValidationError;
@@ -27,7 +29,6 @@ use types::ids::{
 use types::routing_config::RoutingConfig;
 
 use crate::control::{CONTROL_NAME, ControlMachine, ControlStateWatch};
-use crate::errors::{self, field_invalid, refusal};
 use crate::forward::connected_edges::ConnectedEdges;
 
 /// Retry hint, in milliseconds, for when the shard map refers to a cell whose control group entry
@@ -121,16 +122,12 @@ impl api::CellLocator for ControlShardMap {
         let home = self.control.latest().home_cell(&account, &customer);
         home.map_err(|no_home| match no_home {
             HomeCellError::Forming => errors::forming("the first cell"),
-            HomeCellError::OutsideResidency => refusal(
-                ErrorReason::ClusterForming,
-                no_home.to_string(),
-                RETRY_CELL_MS,
-            ),
-            HomeCellError::UnknownCell { .. } => refusal(
-                ErrorReason::MigrationInProgress,
-                no_home.to_string(),
-                RETRY_CELL_MS,
-            ),
+            HomeCellError::OutsideResidency => {
+                refusal(ErrorReason::ClusterForming, no_home.to_string()).retry(RETRY_CELL_MS)
+            }
+            HomeCellError::UnknownCell { .. } => {
+                refusal(ErrorReason::MigrationInProgress, no_home.to_string()).retry(RETRY_CELL_MS)
+            }
         })
     }
 

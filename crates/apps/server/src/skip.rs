@@ -15,12 +15,12 @@ use proto_internal::raft::v1::{
     NodeStatusResponse, SkipMarkerRequest, SkipMarkerResponse, forward_reply,
 };
 use raft::SkipMarker;
+use requests::errors;
 use tokio::time::{Instant, sleep};
 use topology::state::CellRecord;
 use types::ids::CellId;
 
 use crate::cells::LocalCell;
-use crate::errors;
 use crate::status::{NodeStatusSource, StatusAggregator};
 
 /// How long to search for the cell's Raft leader. Covers several elections in the slowest timing
@@ -72,7 +72,7 @@ pub(crate) async fn write_marker(
 }
 
 fn refused(message: impl Into<String>) -> Refusal {
-    api::errors::refusal(ErrorReason::WrongState, message)
+    errors::refusal(ErrorReason::WrongState, message)
 }
 
 /// One node's report on its own replica of the cell.

@@ -22,13 +22,14 @@ use acd::Cell;
 use acd::command::Open;
 use acd::conversation::Conversation;
 use acd::refusal::Refusal as Refused;
-use api::errors::RefusalExt;
 use platform::{CancellationToken, Throttle, WallClock as _};
 use ports::{CallResult, LeaderClient, OpenedStream};
 use proto_api::v1::{CustomerAttribute, ErrorReason, OpenRequest, Refusal, SendRequest};
 use proto_internal::raft::v1::{
     ForwardCall, ForwardStreamRequest, SpoolRecord, SpoolResponse, forward_call, forward_reply,
 };
+use requests::errors;
+use requests::errors::RefusalExt;
 use tokio::time::{Instant, timeout};
 use types::ids::{CellId, ConversationId, NodeId, QueueId};
 use types::routing_config::WhenIsolated;
@@ -36,7 +37,6 @@ use types::routing_config::WhenIsolated;
 use crate::calendar::CalendarClock;
 use crate::cells::CellManager;
 use crate::control::ControlStateWatch;
-use crate::errors;
 use crate::forward::{Forwarder, call_timeout, millis};
 use crate::readiness::QuorumProbe;
 
@@ -190,7 +190,7 @@ impl Spool {
     /// Only members know the conversation's queue, and most cells have one or two members per site.
     /// A former member does not know conversations that started after it left.
     async fn spool_or_delegate(&self, message: &SendRequest) -> Option<Refusal> {
-        let conversation = api::validate::conversation(&message.conversation_id).ok()?;
+        let conversation = requests::validate::conversation(&message.conversation_id).ok()?;
         match self.0.cells.voting_replica(conversation.cell) {
             Some(_) => self.spool_if_allowed(message).await,
             None => self.delegate(conversation.cell, message).await,
@@ -311,7 +311,7 @@ impl Spool {
     /// delivered. Returns `None` if the queue does not allow spooling or the local replica does not
     /// have the conversation.
     fn fallback_open_request(&self, message: &SendRequest) -> Option<OpenRequest> {
-        let id = api::validate::conversation(&message.conversation_id).ok()?;
+        let id = requests::validate::conversation(&message.conversation_id).ok()?;
         let cell = self.0.cells.voting_replica(id.cell)?;
         let found = cell
             .view
@@ -453,12 +453,14 @@ fn spooled_refusal(site: &str) -> Refusal {
         "site {site} cannot reach a quorum: the message was spooled and will be delivered when \
          the site reconnects"
     );
-    errors::refusal(ErrorReason::Spooled, message, RETRY_AFTER_MS).with("site", site)
+    errors::refusal(ErrorReason::Spooled, message)
+        .retry(RETRY_AFTER_MS)
+        .with("site", site)
 }
 
 fn id_reused(request_id: &str) -> Refusal {
-    match api::validate::parse_request_id(request_id) {
-        Ok(request_id) => api::errors::acd_refusal(&Refused::RequestIdReused { request_id }),
+    match requests::validate::parse_request_id(request_id) {
+        Ok(request_id) => errors::acd_refusal(&Refused::RequestIdReused { request_id }),
         Err(refusal) => refusal,
     }
 }

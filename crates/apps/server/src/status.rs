@@ -37,6 +37,7 @@ use proto_internal::raft::v1::{
 };
 use proto_internal::store::v1::SiteRtt;
 use raft::GroupHandle;
+use requests::errors;
 use storage::{Wal, WalHealth};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -49,7 +50,6 @@ use crate::calendar::CalendarClock;
 use crate::cells::CellManager;
 use crate::control::{CONTROL_GROUP, CONTROL_NAME, ControlMachine, ControlStateWatch};
 use crate::drill::DrillRegistry;
-use crate::errors;
 use crate::forward::Forwarder;
 use crate::spool::Spool;
 use crate::verify::coordinator::LocalVerification;

@@ -4,7 +4,7 @@
 //! log entry must round-trip. Applying commands is fuzzed in `state_machines`.
 
 use acd::command::{AgentStatus, Command, Entry};
-use api::{convert, validate};
+use api::convert;
 use platform::trace::TraceContext;
 use prost::Message;
 use proto_api::v1::{AgentSessionRequest, Refusal, agent_session_request};
@@ -13,6 +13,7 @@ use proto_internal::raft::v1::{
     ForwardCall, ForwardRequest, ForwardResponse, forward_request, forward_stream_request,
 };
 use proto_internal::raft::v1::{ForwardStreamRequest, JoinRequest, JoinResponse};
+use requests::validate;
 use types::ids::{CellTime, Session};
 
 /// The site of the edge that receives every call.
@@ -169,7 +170,7 @@ fn convert_at_leader(request: Request) -> Option<Result<Command, Refusal>> {
         Request::ResumeQueue(resume) => convert::resume(resume),
         Request::SearchArchive(search) => {
             if let Ok(query) = api::archive_query(&search) {
-                assert!(query.size <= api::limits::ARCHIVE_PAGE.max);
+                assert!(query.size <= requests::limits::ARCHIVE_PAGE.max);
             }
             return None;
         }

@@ -321,14 +321,14 @@ pub fn seeds() -> Vec<Vec<u8>> {
         seed(3, &ok, &agent_responses()),
     ];
     let refusals = [
-        api::errors::not_leader(Some("fra-n1")),
-        api::errors::quorum_lost(),
-        api::errors::outcome_unknown(),
-        api::errors::node_draining("fra-n1"),
-        api::errors::message_empty(),
+        requests::errors::not_leader(Some(1)),
+        requests::errors::quorum_lost(),
+        requests::errors::outcome_unknown(),
+        requests::errors::node_draining("fra-n1"),
+        requests::errors::message_empty(),
     ];
     for (refusal, kind) in refusals.into_iter().zip([0, 1, 2, 0, 1]) {
-        seeds.push(seed(kind, &api::errors::status(refusal), &[]));
+        seeds.push(seed(kind, &requests::errors::status(refusal), &[]));
     }
     seeds
 }
@@ -399,7 +399,7 @@ fn customer_responses() -> Vec<Vec<u8>> {
         Response::Item(item(1)),
         Response::Refused(ConversationStreamRefusal {
             request_id: REQUEST_ID.to_owned(),
-            refusal: Some(api::errors::outcome_unknown()),
+            refusal: Some(requests::errors::outcome_unknown()),
         }),
         Response::Sent(SendResponse {
             request_id: REQUEST_ID.to_owned(),
@@ -456,7 +456,7 @@ fn agent_responses() -> Vec<Vec<u8>> {
         }),
         Response::Refused(ActionRefused {
             request_id: REQUEST_ID.to_owned(),
-            refusal: Some(api::errors::quorum_lost()),
+            refusal: Some(requests::errors::quorum_lost()),
             ..ActionRefused::default()
         }),
         Response::Done(ActionDone {

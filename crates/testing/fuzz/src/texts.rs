@@ -160,9 +160,9 @@ pub fn tokens(data: &[u8]) {
         assert!(id.tag() > 0);
     }
     drop((
-        api::validate::request_id(text),
-        api::validate::conversation(text),
-        api::validate::offer(text),
+        requests::validate::request_id(text),
+        requests::validate::conversation(text),
+        requests::validate::offer(text),
     ));
     if let Ok(Some(place)) = api::PageCursor::parse(text) {
         assert_eq!(api::PageCursor::parse(&place.token()), Ok(Some(place)));

@@ -14,14 +14,13 @@ use proto_api::v1::{
     CloseRequest, EndConversationRequest, LogInRequest, OpenRequest, RateRequest, Refusal,
     SendRequest, TransferConversationRequest, transfer_conversation_request,
 };
+use requests::errors::field_invalid;
+use requests::validate;
 use types::ids::{
     AgentId, Body, ConversationId, DeviceId, IdError, LogIndex, OwnerEpoch, Session, SiteId,
     StaffId,
 };
 use types::routing_config::CustomerAttribute;
-
-use crate::errors::field_invalid;
-use crate::validate;
 
 /// Parses a required name, reporting errors against `field`.
 pub(super) fn parse_field<T: FromStr<Err = IdError>>(

@@ -7,6 +7,7 @@ use acd::conversation::{Conversation, Phase};
 use acd::explain::{CandidateStatus, IdleCause, NotOfferedReason, WaitCause, WaitingWork};
 use acd::routing_decisions::Exclusion;
 use proto_api::v1::{self as api, IneligibleReason, idle_cause, wait_cause};
+use requests::limits;
 use types::ids::{AgentId, CellTime, SiteId};
 use types::routing_config::Requirement;
 
@@ -14,7 +15,6 @@ use super::{
     AuthorCache, CellNameFn, StateAt, agent_display_name, agent_summary, conversation_summary,
     item, routing_decision,
 };
-use crate::limits;
 
 /// Explains why a conversation is waiting and lists its routing decisions.
 pub(crate) fn explain_conversation(

@@ -13,12 +13,12 @@ use proto_api::v1::{
     SupervisorServiceTransferConversationRequest, UnquarantineConversationRequest,
     supervisor_service_transfer_conversation_request,
 };
+use requests::errors::field_invalid;
+use requests::validate;
 use types::ids::{Body, StaffId};
 use types::routing_config::Level;
 
 use super::commands::{agent_name, agent_status, parse_field};
-use crate::errors::field_invalid;
-use crate::validate;
 
 fn supervisor_id(text: &str) -> Result<StaffId, Refusal> {
     parse_field("staff", text)

@@ -7,16 +7,16 @@ use grpc::api::v1::agent_service_server::AgentService;
 use proto_api::v1::agent_session_request::Request as Action;
 use proto_api::v1::*;
 use proto_internal::raft::v1::AgentActionResponse;
+use requests::errors::{field_invalid, internal, status};
+use requests::validate;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::Edge;
 use super::agent_stream::AgentStreamKind;
 use super::calls::{ask, call_options};
 use super::stream::{self, Responses};
-use crate::errors::{field_invalid, internal, status};
 use crate::grpc_web::inbound_stream;
 use crate::metrics::trace_parent;
-use crate::validate;
 
 /// Implements `AgentService` on one node.
 #[derive(Clone)]

@@ -27,14 +27,14 @@ use proto_internal::raft::v1::{
     ForwardStreamRequest, RemoteAgentSessionRequest, forward_stream_request,
     forward_stream_response,
 };
+use requests::errors::{exhausted, not_leader, outcome_unknown};
+use requests::{limits, validate};
 use tokio::time::{Sleep, sleep, timeout};
 use types::ids::CellId;
 
 use super::Edge;
 use super::agent_stream::refused;
 use super::delivered::DeliveredWork;
-use crate::errors::{exhausted, not_leader, outcome_unknown};
-use crate::{limits, validate};
 
 /// Maximum number of actions for remote cells that are buffered in one pass over the client's
 /// messages.

@@ -12,13 +12,13 @@ use proto_api::v1::{
 use proto_internal::raft::v1::{
     ForwardStreamRequest, forward_stream_request, forward_stream_response,
 };
+use requests::errors::{field_invalid, stream_protocol};
+use requests::validate;
 use types::ids::CellId;
 
 use super::Edge;
 use super::agent_fan_in;
 use super::stream::{EndKind, InboundVerdict, StreamKind};
-use crate::errors::{field_invalid, stream_protocol};
-use crate::validate;
 
 /// The edge's state for an agent stream.
 #[derive(Default)]

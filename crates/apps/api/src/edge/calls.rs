@@ -10,16 +10,13 @@ use platform::trace::{TRACEPARENT, TraceContext};
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::forward_call::Request as ForwardedRequest;
 use proto_internal::raft::v1::{ForwardCall, forward_reply};
+use requests::errors::{self, RefusalExt, refusal};
+use requests::limits;
 use tokio::time::timeout;
 use tonic::metadata::MetadataMap;
 use tracing::{Instrument, Span};
 
 use super::Edge;
-use crate::errors::{self, RefusalExt, refusal};
-use crate::limits;
-
-/// The Raft group ID of the control group.
-pub(crate) const CONTROL_GROUP: u32 = 0;
 
 impl Edge {
     /// Forwards a request to the leader of `group` and waits up to the timeout in the call options.
@@ -150,10 +147,10 @@ macro_rules! ask {
         let request = ::proto_internal::raft::v1::forward_call::Request::$kind($request);
         match $edge.forward($group, request, $patience).await {
             Ok(::proto_internal::raft::v1::forward_reply::Response::$kind(answer)) => Ok(answer),
-            Ok(_) => Err($crate::errors::status($crate::errors::internal(
+            Ok(_) => Err(::requests::errors::status(::requests::errors::internal(
                 "the leader's response does not match the request type",
             ))),
-            Err(refusal) => Err($crate::errors::status(refusal)),
+            Err(refusal) => Err(::requests::errors::status(refusal)),
         }
     }};
 }

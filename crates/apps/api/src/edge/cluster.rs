@@ -6,12 +6,13 @@
 
 use grpc::api::v1::cluster_service_server::ClusterService;
 use proto_api::v1::*;
+use requests::errors::status;
+use requests::{CONTROL_GROUP, limits, validate};
 use tonic::{Request, Response, Status};
 
 use super::Edge;
-use super::calls::{CONTROL_GROUP, ask, call_options};
-use crate::errors::status;
-use crate::{config_diff, limits, shifts, validate};
+use super::calls::{ask, call_options};
+use crate::{config_diff, shifts};
 
 /// Implements `ClusterService` on one node.
 #[derive(Clone)]
@@ -28,7 +29,7 @@ macro_rules! act {
             Ok(::proto_internal::raft::v1::forward_reply::Response::$kind(answer)) => {
                 Ok(Response::new(answer))
             }
-            Ok(_) => Err(status(crate::errors::internal(
+            Ok(_) => Err(status(requests::errors::internal(
                 "the node's response does not match the request type",
             ))),
             Err(refusal) => Err(status(refusal)),

@@ -9,16 +9,16 @@ use proto_api::v1::{
     OpenResponse, RateRequest, RateResponse, SendIndicatorRequest, SendIndicatorResponse,
     SendRequest, SendResponse, StreamConversationRequest, StreamConversationResponse,
 };
+use requests::errors::status;
+use requests::validate;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::Edge;
 use super::calls::{ask, call_options};
 use super::customer_stream::CustomerStreamKind;
 use super::stream::{self, Responses};
-use crate::errors::status;
 use crate::grpc_web::inbound_stream;
 use crate::metrics::trace_parent;
-use crate::validate;
 
 /// Implements `ConversationService` on one node.
 #[derive(Clone)]

@@ -12,11 +12,11 @@ use proto_api::v1::{
 use proto_internal::raft::v1::{
     ForwardStreamRequest, forward_stream_request, forward_stream_response,
 };
+use requests::errors::{field_invalid, refusal, stream_protocol};
+use requests::validate;
 
 use super::Edge;
 use super::stream::{EndKind, InboundVerdict, StreamKind};
-use crate::errors::{field_invalid, refusal, stream_protocol};
-use crate::validate;
 
 /// The edge's state for a customer stream.
 #[derive(Default)]

@@ -10,12 +10,12 @@ use grpc::api::v1::conversation_service_server::ConversationService;
 use grpc::api::v1::supervisor_service_server::SupervisorService;
 use proto_api::v1::*;
 use proto_internal::raft::v1::{AgentActionResponse, forward_call, forward_reply};
+use requests::errors;
 use tonic::{Code, Request, Status};
 use tonic_types::StatusExt;
 
 use super::fake::{edge, remote_endpoint};
 use super::{AgentApi, ClusterApi, ConversationApi, SupervisorApi};
-use crate::errors;
 
 fn reason_of(status: &Status) -> String {
     status
@@ -106,7 +106,10 @@ async fn leader_refusal_keeps_its_reason_and_retry_hint() {
     fake.answers
         .lock()
         .expect("lock is not poisoned")
-        .push_back(Err(errors::not_leader(Some("sha-n1"))));
+        .push_back(Err(errors::with_leader_name(
+            errors::not_leader(None),
+            Some("sha-n1".into()),
+        )));
     let refused = ConversationApi(edge)
         .open(Request::new(an_open()))
         .await

@@ -18,12 +18,12 @@ use platform::trace::{SpanKind, TraceParent};
 use ports::{ClientStream, StreamRequest, TracedRequest};
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::forward_stream_request;
+use requests::errors::{message_too_large, stream_protocol};
+use requests::limits;
 use tonic::{Code, Status};
 
 use super::registry::{ClientStreamPhase, Direction, StreamSignal};
 use super::stream::{Inbound, InboundVerdict, StreamKind};
-use crate::errors::{message_too_large, stream_protocol};
-use crate::limits;
 
 /// A bounded queue of refusals that the edge generated and the client has not read yet.
 pub(crate) struct EdgeRefusals<Down> {

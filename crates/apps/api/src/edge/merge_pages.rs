@@ -7,9 +7,8 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto_api::v1::{ConversationState, ConversationSummary, Refusal};
+use requests::errors::field_invalid;
 use types::ids::CellId;
-
-use crate::errors::field_invalid;
 
 /// The cursor at which a list resumes in each cell. A cell that is absent has no more rows.
 pub type CellCursors = BTreeMap<CellId, String>;

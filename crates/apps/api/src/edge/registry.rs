@@ -11,9 +11,8 @@ use std::time::Duration;
 
 use futures::task::AtomicWaker;
 use proto_api::v1::Refusal;
+use requests::errors::node_full;
 use tokio::time::Instant;
-
-use crate::errors::node_full;
 
 /// Counts, limits and drains client streams. Cheap to clone.
 #[derive(Clone)]

@@ -10,6 +10,8 @@ use proto_api::v1::watch_realtime_stats_response::Response;
 use proto_api::v1::{
     ErrorReason, RealtimeStats, StreamEnded, WatchRealtimeStatsRequest, WatchRealtimeStatsResponse,
 };
+use requests::errors::{node_draining, status};
+use requests::limits;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tonic::Status;
@@ -17,8 +19,6 @@ use tonic::Status;
 use super::registry::StreamPermit;
 use super::stream::Responses;
 use super::{Edge, StatsDetail};
-use crate::errors::{node_draining, status};
-use crate::limits;
 
 /// Starts a stream that sends at most one update per requested interval (0 selects the default).
 ///

@@ -21,14 +21,14 @@ use proto_api::v1::{ErrorReason, Refusal, StreamEnded};
 use proto_internal::raft::v1::{
     ForwardStreamRequest, forward_stream_request, forward_stream_response,
 };
+use requests::errors::{self, internal, node_draining, not_leader, stream_protocol};
+use requests::limits;
 use tokio::time::{Instant, Sleep, sleep, timeout};
 use tonic::Status;
 
 use super::Edge;
 use super::inbound::{ClientRequests, EdgeRefusals, StreamTracing, read_error_refusal};
 use super::registry::{ClientStreamPhase, Direction, StreamPermit};
-use crate::errors::{self, internal, node_draining, not_leader, stream_protocol};
-use crate::limits;
 
 /// A boxed response stream in the form that tonic expects.
 pub(crate) type Responses<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;

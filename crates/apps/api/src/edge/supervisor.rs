@@ -12,6 +12,8 @@ use grpc::api::v1::supervisor_service_server::SupervisorService;
 use proto_api::v1::*;
 use proto_internal::raft::v1::forward_call::Request as ForwardedRequest;
 use proto_internal::raft::v1::forward_reply;
+use requests::errors::{internal, no_routing_config, partially_applied, status};
+use requests::{limits, validate};
 use tonic::{Request, Response, Status};
 use types::ids::CellId;
 
@@ -20,8 +22,7 @@ use super::calls::{CallOptions, ask, call_options};
 use super::merge_pages::{self, CellPage};
 use super::stats_stream;
 use super::stream::Responses;
-use crate::errors::{internal, no_routing_config, partially_applied, status};
-use crate::{convert, limits, shifts, validate};
+use crate::{convert, shifts};
 
 /// Implements `SupervisorService` on one node.
 #[derive(Clone)]

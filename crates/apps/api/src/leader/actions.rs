@@ -16,10 +16,10 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
 use platform::trace::{ActiveSpan, SpanKind, TraceContext};
+use requests::limits;
 use tokio::time::{Sleep, sleep};
 
 use super::direct_transfer::ActionFailure;
-use crate::limits;
 
 /// An action's tag and its result.
 pub(crate) type CompletedAction<A> = (A, Result<CommandResult, ActionFailure>);

@@ -26,6 +26,8 @@ use proto_api::v1::{
 use proto_internal::raft::v1::{
     RemoteAgentSessionRequest, RemoteWork, forward_stream_request, forward_stream_response,
 };
+use requests::errors::{acd_refusal as refused_by_domain, action_error, internal};
+use requests::validate;
 use types::ids::{AgentId, CellId, ConversationId, NodeId, Sequence, Session};
 
 use super::LeaderHandler;
@@ -35,8 +37,6 @@ use super::session_view::{AgentResponses, AgentSessionView, SessionEnded, Snapsh
 use super::stream_driver::{Outbox, StreamDriver, StreamHandler};
 use crate::convert::{self, AgentIdentity, StateAt};
 use crate::edge::refused as edge_refused;
-use crate::errors::{acd_refusal as refused_by_domain, action_error, internal};
-use crate::validate;
 
 /// Maximum number of events processed during one read of the state.
 const BATCH_EVENTS_MAX: usize = 64;

@@ -11,12 +11,13 @@ use proto_api::v1::{
     ConversationSummary, GetAgentRequest, GetQueueRequest, GetReportRequest, GetReportResponse,
     Refusal, ReportDimension, SearchArchiveRequest, SearchArchiveResponse,
 };
+use requests::errors::{archive_unreachable, field_invalid};
+use requests::limits;
 use types::ids::{AccountId, CustomerKey};
 
 use super::LeaderHandler;
 use super::page_token::PageCursor;
-use crate::errors::{archive_unreachable, field_invalid};
-use crate::{convert, limits};
+use crate::convert;
 
 impl LeaderHandler {
     pub(super) async fn search_archive(

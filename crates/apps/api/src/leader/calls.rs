@@ -13,14 +13,14 @@ use proto_api::v1::*;
 use proto_internal::raft::v1::forward_call::Request;
 use proto_internal::raft::v1::forward_reply::Response;
 use proto_internal::raft::v1::{AgentActionResponse, forward_reply};
+use requests::errors::{acd_refusal as refused_by_domain, action_error, internal};
+use requests::{limits, validate};
 use types::ids::{NodeId, Sequence};
 
 use super::customer::display_name;
 use super::direct_transfer::ActionFailure;
 use super::{LeaderHandler, agent_session};
 use crate::convert::{self, AuthorCache};
-use crate::errors::{acd_refusal as refused_by_domain, action_error, internal};
-use crate::{limits, validate};
 
 impl LeaderHandler {
     /// Dispatches a unary call.

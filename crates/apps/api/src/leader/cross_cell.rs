@@ -16,12 +16,12 @@ use proto_internal::raft::v1::{
     ReconcileReservationsRequest, ReconcileReservationsResponse, ReleaseReservationResponse,
     RemoteAgentPresenceResponse, WorkKind,
 };
+use requests::errors::{action_error, internal, not_leader};
 use router::CATEGORIES_PER_REQUEST_MAX;
 use types::ids::{CellId, ChannelId, QueueId, Session};
 
 use super::LeaderHandler;
 use crate::convert;
-use crate::errors::{action_error, internal, not_leader};
 
 impl LeaderHandler {
     /// Dispatches a request from another cell.

@@ -26,6 +26,11 @@ use proto_api::v1::{
     StreamEnded,
 };
 use proto_internal::raft::v1::{forward_stream_request, forward_stream_response};
+use requests::errors::{
+    acd_refusal as refused_by_domain, action_error, internal, not_leader, outcome_unknown,
+    quorum_lost, slow_consumer,
+};
+use requests::validate;
 use types::ids::{AgentId, ConversationId, NodeId, Sequence};
 
 use super::LeaderHandler;
@@ -33,11 +38,6 @@ use super::actions::{CompletedAction, InFlightActions};
 use super::queue_position::PositionUpdate;
 use super::stream_driver::{Outbox, StreamDriver, StreamHandler, Timer, timer};
 use crate::convert::{self, AuthorCache, StateAt};
-use crate::errors::{
-    acd_refusal as refused_by_domain, action_error, internal, not_leader, outcome_unknown,
-    quorum_lost, slow_consumer,
-};
-use crate::validate;
 
 /// Interval between checks of a waiting customer's queue position.
 const POSITION_CHECK_INTERVAL: Duration = Duration::from_secs(5);

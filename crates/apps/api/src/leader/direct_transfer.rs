@@ -12,11 +12,11 @@ use proto_api::v1::Refusal;
 use proto_internal::raft::v1::forward_call::Request;
 use proto_internal::raft::v1::forward_reply::Response;
 use proto_internal::raft::v1::{CheckTransferTargetRequest, CheckTransferTargetResponse};
+use requests::errors::{acd_refusal as refused_by_domain, action_error, internal};
 use types::ids::{CellId, ConversationId};
 
 use super::LeaderHandler;
 use super::peer_cells::PeerCall;
-use crate::errors::{acd_refusal as refused_by_domain, action_error, internal};
 
 /// Timeout for checking with an agent's home cell whether the agent can take a conversation, in
 /// milliseconds. Clients time out after four seconds.

@@ -11,13 +11,13 @@ use acd::conversation::{Conversation, Phase};
 use acd::refusal::Refusal as Domain;
 use mutants::{Mutant, mutant_enabled};
 use proto_api::v1::*;
+use requests::errors::{acd_refusal as refused_by_domain, action_error, field_invalid};
+use requests::{limits, validate};
 use types::ids::{AgentId, ConversationId, LogIndex, QueueId};
 
 use super::LeaderHandler;
 use super::page_token::PageCursor;
 use crate::convert::{self, StateAt};
-use crate::errors::{acd_refusal as refused_by_domain, action_error, field_invalid};
-use crate::{limits, validate};
 
 impl LeaderHandler {
     /// Runs a closure on the cell state as a linearizable read.

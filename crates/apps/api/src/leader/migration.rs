@@ -18,14 +18,14 @@ use proto_internal::raft::v1::forward_reply::Response;
 use proto_internal::raft::v1::{
     HandOverAgentsResponse, HandOverRegionRequest, HandOverRegionResponse, TakeOverRegionResponse,
 };
+use requests::errors::{RefusalExt as _, acd_refusal as refused_by_domain, internal, refusal};
+use requests::limits;
 use topology::home::AgentPlacement;
 use types::ids::{AccountId, AgentId, CellId, CustomerKey, LogIndex, SiteId};
 
 use super::LeaderHandler;
 use super::cross_cell::decode_error;
 use super::peer_cells::PeerCall;
-use crate::errors::{RefusalExt as _, acd_refusal as refused_by_domain, internal, refusal};
-use crate::limits;
 
 /// Maximum number of customer list chunks that are sent concurrently.
 const CONCURRENT_CHUNKS: usize = 8;

@@ -8,12 +8,12 @@ use ports::{CallResult, LeaderClient, OpenedStream};
 use proto_api::v1::{ErrorReason, OpenRequest, Refusal};
 use proto_internal::raft::v1::forward_call::Request as Call;
 use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest};
+use requests::errors::{internal, not_leader};
 use tokio::time::{Duration, Instant, sleep};
 use types::ids::CellId;
 
 use super::test_cell::{CELL, TestCell};
 use crate::edge::SingleCell;
-use crate::errors::{internal, not_leader};
 
 /// The SDK's timeout for one attempt minus the edge's deadline margin, in milliseconds.
 const ATTEMPT_MS: u64 = 3_500;

@@ -11,13 +11,13 @@ use acd::State;
 use acd::command::{Command, Open, OutOfHours, Transfer, TransferTarget};
 use acd::refusal::Refusal as Domain;
 use proto_api::v1::{ErrorReason, QueueView, Refusal};
+use requests::errors::acd_refusal as refused_by_domain;
 use router::{parse_all_hours, parse_hours};
 use schedule::{Hours, OpeningState, Zone};
 use types::ids::{AccountId, HoursId, QueueId};
 use types::routing_config::RoutingConfig;
 
 use super::LeaderHandler;
-use crate::errors::acd_refusal as refused_by_domain;
 
 /// The placeholder in a queue's closed message that is replaced with the next opening time.
 const OPENS_PLACEHOLDER: &str = "{opens}";

@@ -5,11 +5,11 @@ use proto_api::v1::stream_conversation_response::Response as CustomerResponse;
 use proto_api::v1::*;
 use proto_internal::raft::v1::forward_call::Request as Call;
 use proto_internal::raft::v1::forward_reply::Response as Answer;
+use requests::limits;
 use tokio::time::timeout;
 
 use super::test_cell::TestCell;
 use super::test_clients::*;
-use crate::limits;
 
 #[tokio::test(start_paused = true)]
 async fn send_is_idempotent_by_request_id() {

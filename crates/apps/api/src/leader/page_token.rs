@@ -4,8 +4,7 @@
 //! requests do not shift other rows.
 
 use proto_api::v1::Refusal;
-
-use crate::errors::field_invalid;
+use requests::errors::field_invalid;
 
 /// The sort key of a conversation in a listing. Lower keys come first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -7,12 +7,12 @@ use proto_api::v1::{CellAvailability, ExplainConversationRequest, Refusal};
 use proto_internal::raft::v1::forward_call::Request as Call;
 use proto_internal::raft::v1::forward_reply::Response as Answer;
 use proto_internal::raft::v1::{CellLoad, CellLoadResponse, ForwardCall, ForwardStreamRequest};
+use requests::errors::internal;
 use types::ids::CellId;
 
 use super::test_cell::{CELL, TestCell};
 use super::test_clients::open_conversation;
 use crate::edge::CellLocator;
-use crate::errors::internal;
 
 /// Two peer cells, of which at most one is staffed.
 struct FakePeers {

@@ -16,12 +16,12 @@ use futures::{FutureExt, Stream, StreamExt};
 use ports::{RequestStream, StreamRequest, StreamResponse};
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::forward_stream_request;
+use requests::errors::outcome_unknown;
+use requests::limits;
 use tokio::time::{Sleep, sleep};
 
 use super::actions::{CompletedAction, InFlightActions};
 use super::direct_transfer::ActionFailure;
-use crate::errors::outcome_unknown;
-use crate::limits;
 
 /// Maximum number of poll iterations without output, as in a flood of indicators, before the stream
 /// yields. The executor's own budget per task is 128.

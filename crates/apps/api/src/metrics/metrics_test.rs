@@ -47,7 +47,7 @@ async fn calls_are_counted_by_status_including_oversized_requests() {
         .send(send(""))
         .await
         .expect_err("the conversation ID is missing");
-    let long = "x".repeat(crate::limits::RECEIVE_BYTES_MAX);
+    let long = "x".repeat(requests::limits::RECEIVE_BYTES_MAX);
     customer
         .send(send(&long))
         .await

@@ -8,12 +8,11 @@ use std::task::{Context, Poll};
 use futures::TryFutureExt;
 use futures::future::MapOk;
 use grpc::api::v1::cluster_service_server::SERVICE_NAME as CLUSTER_SERVICE;
+use requests::errors::{message_malformed, message_too_large, status};
+use requests::limits;
 use tonic::codegen::http::{HeaderMap, Request, Response};
 use tonic::{Code, Status};
 use tower::{Layer, Service};
-
-use crate::errors::{message_malformed, message_too_large, status};
-use crate::limits;
 
 /// The header in which tonic sends status details. A response that has it is already a typed
 /// refusal.

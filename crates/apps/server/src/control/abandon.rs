@@ -5,6 +5,7 @@
 //! customers and agents, and the `cells` module removes its replicas.
 
 use proto_api::v1::{AbandonCellRequest, AbandonCellResponse, ErrorReason, Refusal};
+use requests::errors::{field_invalid, refusal};
 use topology::command::AbandonCell;
 use topology::state::CellRecord;
 use topology::{ControlCommand, ControlState};
@@ -12,7 +13,6 @@ use types::ids::{CellId, RequestId, StaffId};
 
 use super::convert;
 use super::handler::{ControlHandler, author_or_default};
-use crate::errors::{field_invalid, refusal};
 
 impl ControlHandler {
     pub(super) async fn abandon_cell(
@@ -53,7 +53,7 @@ impl ControlHandler {
             cell.name,
             names.join(", ")
         );
-        Err(refusal(ErrorReason::WrongState, message, 0))
+        Err(refusal(ErrorReason::WrongState, message))
     }
 }
 

@@ -4,17 +4,17 @@
 //! validated in the `topology` crate.
 
 use acd::version::FIRST_VERSION;
-use api::errors::RefusalExt as _;
 use ports::ProposeError;
 use proto_api::v1::{DrainedView, ErrorReason as R, NodeView, Refusal};
 use proto_internal::raft::v1::{AnnounceRequest, JoinRequest};
+use requests::errors::RefusalExt as _;
+use requests::errors::{self, field_invalid, refusal};
 use topology::ControlRefusal;
 use topology::command::{AnnounceNode, Join, NodeAddresses, SiteDescriptor, TimingProfile};
 use topology::state::{ClusterRecord, DrainRecord};
 use types::ids::{IdError, MachineVersion, NodeId, NodeName, RequestId, SiteId};
 
 use super::propose::ControlError;
-use crate::errors::{self, field_invalid, refusal};
 
 /// A site's default time zone, used until the routing configuration sets one.
 const DEFAULT_TIME_ZONE: &str = "UTC";
@@ -28,7 +28,7 @@ pub(crate) fn wrong_cluster(ours: &str, theirs: &str) -> Refusal {
     let message = format!(
         "cluster ID mismatch: this is cluster {ours}, but the request is for cluster {theirs}"
     );
-    refusal(R::WrongCluster, message, 0)
+    refusal(R::WrongCluster, message)
 }
 
 /// Converts a join request to a command, checking its cluster ID and defaulting its timing profile
@@ -114,7 +114,7 @@ pub(super) fn drained_view(drained: &DrainRecord) -> DrainedView {
 pub(super) fn control_error(error: &ControlError) -> Refusal {
     match error {
         ControlError::Refused(refused) => control_refusal(refused),
-        ControlError::Outdated(outdated) => refusal(R::ClusterDegraded, outdated.to_string(), 0)
+        ControlError::Outdated(outdated) => refusal(R::ClusterDegraded, outdated.to_string())
             .with("problem", outdated)
             .with("node", &outdated.node),
         ControlError::Propose(error) => propose_error(error),
@@ -127,8 +127,8 @@ fn propose_error(error: &ProposeError) -> Refusal {
         ProposeError::Busy => refusal(
             R::ResourceExhausted,
             "too many control group requests are in progress; retry shortly",
-            250,
-        ),
+        )
+        .retry(250),
         ProposeError::DiskFull => errors::disks_full(),
         ProposeError::TooLarge { bytes, limit } => too_large(*bytes, *limit),
         ProposeError::OutcomeUnknown => errors::outcome_unknown(),
@@ -138,7 +138,7 @@ fn propose_error(error: &ProposeError) -> Refusal {
 
 fn too_large(bytes: u64, limit: u64) -> Refusal {
     let message = format!("the command is {bytes} bytes, which exceeds the limit of {limit} bytes");
-    let mut refused = refusal(R::MessageTooLarge, message, 0);
+    let mut refused = refusal(R::MessageTooLarge, message);
     for (key, value) in [("bytes", bytes), ("limit", limit)] {
         refused.metadata.insert(key.to_owned(), value.to_string());
     }
@@ -172,7 +172,7 @@ fn control_refusal(refused: &ControlRefusal) -> Refusal {
         C::MachineDefect { .. } => R::StateMachineFault,
         _ => R::FieldInvalid,
     };
-    let mut reported = refusal(reason, refused.to_string(), retry);
+    let mut reported = refusal(reason, refused.to_string()).retry(retry);
     for (key, value) in refusal_metadata(refused) {
         reported.metadata.insert(key.to_owned(), value);
     }

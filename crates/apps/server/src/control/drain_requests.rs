@@ -7,6 +7,7 @@
 use proto_api::v1::{
     self as api, DrainRequest, DrainResponse, Refusal, ResumeRequest, ResumeResponse,
 };
+use requests::errors::field_invalid;
 use topology::command::{Drain, DrainTarget, Resume};
 use topology::{ControlCommand, ControlOutcome, ControlState};
 use types::ids::{RequestId, SiteId, StaffId};
@@ -14,7 +15,6 @@ use types::ids::{RequestId, SiteId, StaffId};
 use super::convert;
 use super::handler::{ControlHandler, author_or_default};
 use super::remove::find_node;
-use crate::errors::field_invalid;
 
 impl ControlHandler {
     pub(super) async fn drain(&self, request: &DrainRequest) -> Result<DrainResponse, Refusal> {

@@ -16,6 +16,8 @@ use proto_internal::raft::v1::{
     AnnounceRequest, AnnounceResponse, ForwardCall, ForwardStreamRequest, JoinRequest,
     JoinResponse, forward_call, forward_reply,
 };
+use requests::errors::RefusalExt as _;
+use requests::errors::{self, refusal};
 use tokio::time::Instant;
 use topology::ControlCommand;
 use topology::command::ApplyRoutingConfig;
@@ -25,7 +27,6 @@ use types::ids::{RequestId, RoutingConfigVersion, StaffId};
 use super::{Proposer, convert, encoding};
 use crate::cells::CellManager;
 use crate::error::NodeError;
-use crate::errors::{self, refusal};
 
 /// Maximum time that `apply_routing_config` waits for the cells to adopt a new configuration.
 const ADOPTION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -118,8 +119,8 @@ impl ControlHandler {
             Err(ReadError::QuorumLost) => Err(refusal(
                 ErrorReason::QuorumLost,
                 "the control group cannot reach a quorum",
-                1_000,
-            )),
+            )
+            .retry(1_000)),
             Err(ReadError::Stopped { .. }) => Err(errors::not_leader(None)),
         }
     }

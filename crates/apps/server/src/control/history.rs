@@ -9,6 +9,7 @@ use proto_api::v1::{
     ApplyRoutingConfigRequest, ListRoutingConfigsResponse, Refusal, RevertRoutingConfigRequest,
     RevertRoutingConfigResponse, RoutingConfigVersion,
 };
+use requests::errors;
 use tokio::time::Instant;
 use topology::ControlState;
 use topology::reply::{ControlOutcome, RequestScope};
@@ -17,7 +18,6 @@ use types::ids::RequestId;
 
 use super::encoding;
 use super::handler::{ControlHandler, author_or_default};
-use crate::errors;
 
 /// Maximum number of change summary lines listed per version.
 const MAX_CHANGES_LISTED: usize = 8;

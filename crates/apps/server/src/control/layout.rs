@@ -12,6 +12,7 @@ use proto_api::v1::{
     ApplyLayoutRequest, ApplyLayoutResponse, CellLayout, CellVoterSites, GetLayoutResponse,
     LayoutVersion, Refusal, StageLayoutRequest, StageLayoutResponse,
 };
+use requests::errors::{self, field_invalid};
 use topology::command::{ApplyLayout, LayoutChange, StageLayout};
 use topology::layout::{Layout, with_staged};
 use topology::placement::desired_members;
@@ -20,7 +21,6 @@ use types::ids::{CellId, RequestId, SiteId, StaffId};
 
 use super::convert;
 use super::handler::{ControlHandler, author_or_default};
-use crate::errors::{self, field_invalid};
 
 impl ControlHandler {
     pub(super) async fn layout(&self) -> Result<GetLayoutResponse, Refusal> {

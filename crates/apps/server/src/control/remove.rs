@@ -6,10 +6,11 @@
 
 use std::collections::BTreeSet;
 
-use api::errors::RefusalExt as _;
 use proto_api::v1::{
     ErrorReason, Refusal, RemoveNodeRequest, RemoveNodeResponse, VoterReplacement,
 };
+use requests::errors::RefusalExt as _;
+use requests::errors::refusal;
 use topology::command::DecommissionNode;
 use topology::placement::{control_voters, desired_voters};
 use topology::{ControlCommand, ControlState};
@@ -17,7 +18,6 @@ use types::ids::{NodeId, RequestId, StaffId};
 
 use super::handler::{ControlHandler, author_or_default};
 use super::{CONTROL_NAME, convert};
-use crate::errors::refusal;
 
 impl ControlHandler {
     pub(super) async fn remove_node(
@@ -62,7 +62,7 @@ pub(super) fn find_node(parts: &ControlState, name: &str) -> Result<NodeId, Refu
     found.ok_or_else(|| {
         let message =
             format!("node {name} does not exist; run `antiphon status` to list the nodes");
-        refusal(ErrorReason::NodeNotFound, message, 0).with("node", name)
+        refusal(ErrorReason::NodeNotFound, message).with("node", name)
     })
 }
 

@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use api::limits;
 use bytes::Bytes;
 use futures::stream;
 use http::{HeaderMap, Request};
@@ -16,6 +15,7 @@ use prost::Message as _;
 use proto_api::v1::{
     ConversationStreamStart, ErrorReason, StreamConversationRequest, stream_conversation_request,
 };
+use requests::limits;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 use tonic::body::Body;

@@ -3,7 +3,7 @@
 //!
 //! The tests fail if a reason has no row, if a scenario does not trigger one of its rows, or if it
 //! triggers a reason that the table does not assign to it. They also check the gRPC code and retry
-//! hint of each reason. Other error details are tested in `api::errors` and in the state machines'
+//! hint of each reason. Other error details are tested in `requests::errors` and in the state machines'
 //! own tests.
 
 mod agents_test;
@@ -244,7 +244,7 @@ fn every_error_reason_has_one_row_with_a_trigger() {
         .collect();
     assert_eq!(reasons, rows);
     for ReasonRow(reason, code, _, by) in ROWS {
-        assert_eq!(*code, api::errors::code(*reason), "{reason:?}");
+        assert_eq!(*code, requests::errors::code(*reason), "{reason:?}");
         match by {
             Scenario(_) => {}
             BlackBox(file, text, test) => {

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::errors::slow_consumer;
 use platform::Executor;
 use platform::mailbox::{self, SendError};
 use ports::{CallResult, LeaderClient, OpenedStream, StreamRequest, StreamResponse};
@@ -17,13 +16,14 @@ use proto_internal::raft::v1::{
     ForwardCall, ForwardStreamRequest, forward_call, forward_reply, forward_stream_request,
     forward_stream_response,
 };
+use requests::errors;
+use requests::errors::slow_consumer;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Forwarder;
 use super::flow_control::WINDOW;
 use super::forwarder_test::{ForwardFixture, MAIN, TestClient, stream_from_queues};
-use crate::errors;
 
 /// Capacity of the test leader's queue in each direction, in messages.
 const LEADER_QUEUE_CAPACITY: usize = 40;

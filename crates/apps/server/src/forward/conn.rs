@@ -20,12 +20,12 @@ use proto_internal::raft::v1::{
     ForwardStreamRequest, ForwardWindow, ForwardWindowUpdate, forward_reply, forward_request,
     forward_response,
 };
+use requests::errors;
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::flow_control::{GrantTracker, SendCredit, WINDOW};
 use super::forwarded::{ClientSide, ForwardedStream};
 use super::stream_events::{StreamEventQueue, StreamEvents};
-use crate::errors;
 
 /// Maximum number of calls and streams in flight on one connection: a node's 20,000 streams plus
 /// its unary calls, rounded up. Further ones are refused.

@@ -19,6 +19,7 @@ use proto_internal::raft::v1::{
     forward_stream_response,
 };
 use raft::Directory;
+use requests::errors;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::service::Routes;
@@ -32,7 +33,6 @@ use super::failover_test::UnresponsiveHandler;
 use super::link::LinkIdentity;
 use super::serve::ForwardHandler;
 use super::{Forwarder, ForwarderDeps};
-use crate::errors;
 use crate::listener::{ListenerLimits, ListenerRole, Server, ServiceSet};
 use crate::status::NodeStatusSource;
 

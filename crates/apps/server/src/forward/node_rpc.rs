@@ -13,11 +13,11 @@ use proto_internal::raft::v1::{
     ForwardCall, NodeStatusRequest, NodeStatusResponse, RealtimeStatsRequest, ReplicaHashesRequest,
     ReplicaHashesResponse, SkipMarkerRequest, VerifyReplicaRequest, forward_call, forward_reply,
 };
+use requests::errors;
 use tokio::time::{Instant, timeout_at};
 
 use super::conn::CallFailure;
 use super::{Forwarder, NODE_CONN_WAIT, millis, timeout_refusal};
-use crate::errors;
 
 impl Forwarder {
     /// Fetches a node's own status, with `within` as the timeout.

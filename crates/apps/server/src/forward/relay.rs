@@ -18,6 +18,7 @@ use proto_api::v1::Refusal;
 use proto_internal::raft::v1::{
     ForwardCall, ForwardStreamRequest, NodeStatusRequest, forward_call, forward_reply,
 };
+use requests::errors;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::conn::ForwardConn;
@@ -27,7 +28,6 @@ use super::{
     Forwarder, OPEN_DEADLINE, RETRY_DELAY, as_answer, call_timeout, is_read_only, is_retryable,
     millis,
 };
-use crate::errors;
 
 /// Interval between probes for a relay while calls are waiting for a disconnected peer.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);

@@ -11,13 +11,13 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock};
 use ports::Leadership;
 use proto_api::v1::Refusal;
+use requests::errors;
 use tokio::sync::watch;
 use topology::ControlState;
 use topology::placement::should_host_replica;
 use types::ids::{CellId, NodeId};
 
 use crate::control::ControlStateWatch;
-use crate::errors;
 
 /// Where to send the next attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -20,6 +20,7 @@ use proto_internal::raft::v1::{
     JoinResponse, WatchDrillRequest, WatchDrillResponse, forward_call, forward_reply,
     forward_request, forward_response,
 };
+use requests::errors;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -33,7 +34,6 @@ use super::link::FRAME_BYTES_MAX;
 use super::session::ForwardSession;
 use super::{Forwarder, millis, timeout_refusal};
 use crate::control::ControlStateWatch;
-use crate::errors;
 use crate::status::NodeStatusSource;
 
 /// Capacity of a connection's send queue, in frames. When it is full, each stream waits within its

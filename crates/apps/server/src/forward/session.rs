@@ -24,6 +24,7 @@ use proto_internal::raft::v1::{
     ForwardCall, ForwardReply, ForwardRequest, ForwardResponse, ForwardStreamRequest,
     ForwardStreamResponse, ForwardWindow, ForwardWindowUpdate, forward_request, forward_response,
 };
+use requests::errors;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Semaphore, mpsc};
 use tonic::Streaming;
@@ -33,7 +34,6 @@ use super::connected_edges::{EdgeConnectionGuard, EdgeLocation};
 use super::flow_control::{CreditStatus, GrantTracker, SendCredit, WINDOW};
 use super::serve::{ForwardHandler, waits_for_disk};
 use super::stream_events::{StreamEventQueue, StreamEvents};
-use crate::errors;
 
 /// Maximum number of unary calls in flight on one connection. Further ones are refused.
 const CALLS_MAX: usize = 1_024;

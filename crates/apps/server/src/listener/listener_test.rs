@@ -126,7 +126,7 @@ async fn incomplete_request_times_out() {
     let start = Instant::now();
     let mut answer = Vec::new();
     slow.read_to_end(&mut answer).await.unwrap();
-    assert_eq!(start.elapsed(), api::limits::SERVER_CALL_WAIT);
+    assert_eq!(start.elapsed(), requests::limits::SERVER_CALL_WAIT);
     let answer = String::from_utf8_lossy(&answer).into_owned();
     assert!(answer.contains("grpc-status"), "{answer}");
 }
@@ -237,7 +237,7 @@ async fn timed_out_call_is_counted_with_the_status_sent_to_the_client() {
     let start = Instant::now();
     let mut answer = Vec::new();
     caller.read_to_end(&mut answer).await.unwrap();
-    assert_eq!(start.elapsed(), api::limits::SERVER_CALL_WAIT);
+    assert_eq!(start.elapsed(), requests::limits::SERVER_CALL_WAIT);
     let answer = String::from_utf8_lossy(&answer).into_owned();
     // The status is UNKNOWN because the call may have been executed.
     assert!(answer.contains("grpc-status: 2"), "{answer}");

@@ -11,9 +11,9 @@ use proto_api::v1::{
     SpooledMessage,
 };
 use proto_internal::raft::v1::SpoolRecord;
+use requests::errors;
 
 use super::{Spool, store};
-use crate::errors;
 
 /// Maximum number of messages in one listing. Refused messages are listed first.
 const LISTED_MAX: usize = 1_000;

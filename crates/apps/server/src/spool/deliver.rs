@@ -93,7 +93,7 @@ impl Spool {
     fn cell_of(&self, spooled: &SpoolRecord) -> Option<CellId> {
         match (&spooled.message, &spooled.open) {
             (Some(message), _) => {
-                let id = api::validate::conversation(&message.conversation_id);
+                let id = requests::validate::conversation(&message.conversation_id);
                 id.ok().map(|id| id.cell)
             }
             (None, Some(opening)) => self.home_cell(opening).ok(),
@@ -124,7 +124,7 @@ impl Spool {
                 // message wins.
                 Err(refusal) if refusal.reason() == ErrorReason::RequestIdReused => {}
                 Err(refusal) if refusal.retry_after_ms > 0 => {
-                    let reason = api::errors::reason_text(refusal.reason());
+                    let reason = requests::errors::reason_text(refusal.reason());
                     tracing::debug!(reason, "delivery of a spooled message is delayed");
                     let retry_after = Duration::from_millis(refusal.retry_after_ms);
                     let is_full = refusal.reason() == ErrorReason::QueueFull;
@@ -134,7 +134,7 @@ impl Spool {
                     });
                 }
                 Err(refusal) => {
-                    let reason = api::errors::reason_text(refusal.reason());
+                    let reason = requests::errors::reason_text(refusal.reason());
                     tracing::warn!(
                         reason,
                         "a spooled customer message was refused; it stays in the spool and will be retried"
@@ -163,7 +163,7 @@ impl Spool {
         message: SendRequest,
         otherwise: OpenRequest,
     ) -> Result<(), Refusal> {
-        let conversation = api::validate::conversation(&message.conversation_id)?;
+        let conversation = requests::validate::conversation(&message.conversation_id)?;
         let opening = OpenRequest {
             text: message.text.clone(),
             sent_ms: message.sent_ms,

@@ -19,6 +19,7 @@ use proto_api::v1::{
 };
 use proto_internal::raft::v1::NodeStatusResponse;
 use raft::Profile;
+use requests::errors::field_invalid;
 use tokio::time::Instant;
 use topology::ControlState;
 use topology::rtt::SiteRtts;
@@ -28,7 +29,6 @@ use super::diagnostics::{CLOCK_OFFSET_MS_MAX, diagnose, sort_groups};
 use super::rtt::{Peer, PeerRtts};
 use super::{NodeStatus, NodeStatusSource, PeerObservations, PeerProbeResult};
 use crate::control::CONTROL_NAME;
-use crate::errors::field_invalid;
 use crate::forward::millis;
 
 /// Timeout for one node's status response.

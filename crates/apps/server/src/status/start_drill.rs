@@ -6,18 +6,18 @@
 
 use std::time::Duration;
 
-use api::errors::RefusalExt as _;
 use futures::future::join_all;
 use ports::ClusterAdmin as _;
 use proto_api::v1::{
     ErrorReason, GetStatusResponse, Health, Refusal, StartDrillRequest, StartDrillResponse,
 };
 use proto_internal::raft::v1::{IsolateNodeRequest, forward_call};
+use requests::errors::RefusalExt as _;
+use requests::errors::{field_invalid, refusal};
 use types::ids::SiteId;
 
 use super::StatusAggregator;
 use crate::drill::DrillRegistry;
-use crate::errors::{field_invalid, refusal};
 
 /// Timeout for the request to one node.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -41,11 +41,11 @@ impl StatusAggregator {
             let message = format!(
                 "cannot start a drill while the cluster is unhealthy, because it could cause an outage: {problem}"
             );
-            return Err(refusal(ErrorReason::ClusterDegraded, message, 0).with("problem", problem));
+            return Err(refusal(ErrorReason::ClusterDegraded, message).with("problem", problem));
         }
         if let Some(problem) = self.node_status.drills.cooldown_reason(&request.site) {
             let message = format!("cannot start another drill yet: {problem}");
-            return Err(refusal(ErrorReason::ClusterDegraded, message, 0).with("problem", problem));
+            return Err(refusal(ErrorReason::ClusterDegraded, message).with("problem", problem));
         }
         let withdraw = IsolateNodeRequest {
             duration_ms: request.duration_ms,
@@ -89,7 +89,7 @@ fn combine_responses(
     let message = format!(
         "the drill was aborted: {why}; any isolated nodes at {site} will reconnect within seconds"
     );
-    Err(refusal(ErrorReason::NodeUnreachable, message, 0).with("site", site))
+    Err(refusal(ErrorReason::NodeUnreachable, message).with("site", site))
 }
 
 /// Returns the ID and name of each node at a site. Refuses the reporting node's own site, because

@@ -12,9 +12,9 @@ use proto_api::v1::{
     Refusal, ReplicaVerification, VerifyCellRequest, VerifyCellResponse, replica_verification,
 };
 use proto_internal::raft::v1::{VerifyReplicaRequest, forward_reply};
+use requests::errors;
 use types::ids::CellId;
 
-use crate::errors;
 use crate::status::{NodeStatusSource, StatusAggregator};
 
 /// Timeout for one request to a node.

@@ -6,6 +6,7 @@ use proto_api::v1::{
     ConversationSummary, ErrorReason, LogInRequest, Offer, ReplyRequest, StreamEnded,
 };
 use proto_internal::raft::v1::RemoteWork;
+use requests::errors::refusal;
 use tokio::time::timeout;
 use types::ids::CellId;
 
@@ -14,7 +15,6 @@ use super::super::agent_stream::AgentStreamKind;
 use super::super::fake::{Client, FakeDeps, LeaderEnds, client, edge_with_locator};
 use super::super::stream::{Responses, start};
 use super::*;
-use crate::errors::refusal;
 
 /// Cell 1 is the home of all agents. Cell 2 has customers.
 struct TwoCells;

@@ -5,11 +5,11 @@ use ports::StreamResponse;
 use proto_api::v1::agent_session_request::Request as Action;
 use proto_api::v1::agent_session_response::Response as AgentResponse;
 use proto_api::v1::{AgentSessionWelcome, HeartbeatRequest, LogInRequest, ReplyRequest};
+use requests::limits;
 
 use super::super::fake::{client, edge, remote_endpoint};
 use super::super::stream::{Responses, start};
 use super::*;
-use crate::limits;
 
 fn action(request: Action) -> AgentSessionRequest {
     AgentSessionRequest {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use grpc::api::v1::supervisor_service_server::SupervisorService;
 use proto_api::v1::*;
 use proto_internal::raft::v1::forward_reply::Response as Answer;
+use requests::errors;
 use tonic::Request;
 use types::ids::CellId;
 
 use super::Kind;
 use crate::edge::fake::edge_with_locator;
 use crate::edge::{CellLocator, SupervisorApi};
-use crate::errors;
 
 /// Three cells. The first is the home cell of every agent.
 struct ThreeCells;

@@ -581,7 +581,7 @@ async fn responses_during_drain_are_delivered_before_the_end() {
 async fn draining_leader_reports_node_draining_instead_of_not_leader() {
     let mut stream = attached(3).await;
     stream.fake.draining.store(true, Ordering::Relaxed);
-    let handed_over = StreamResponse::Failed(Box::new(errors::not_leader(Some("2"))));
+    let handed_over = StreamResponse::Failed(Box::new(errors::not_leader(Some(2))));
     stream
         .leader
         .down

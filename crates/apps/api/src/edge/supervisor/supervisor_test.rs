@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use proto_internal::raft::v1::forward_reply::Response as ForwardedResponse;
+use requests::errors::{acd_refusal, not_leader, outcome_unknown};
 use tonic_types::StatusExt;
 
 use super::*;
 use crate::edge::CellLocator;
 use crate::edge::fake::{FakeDeps, edge_with_locator};
-use crate::errors::{acd_refusal, not_leader, outcome_unknown};
 
 /// Three cells. An agent's home cell is the number at the end of the agent's name.
 struct ThreeCells;

@@ -64,7 +64,7 @@ impl StreamHandler for CountingHandler {
     }
 
     fn end_reason(&self) -> Refusal {
-        crate::errors::slow_consumer()
+        requests::errors::slow_consumer()
     }
 
     fn clean_end() -> StreamResponse {

@@ -63,7 +63,7 @@ async fn message_refusals(node: &mut Stubs, observed: &mut ObservedReasons) {
     let metadata = observed.expect_refusal(R::MessageTooLarge, send(node, &id, &long).await);
     assert_eq!(metadata["limitBytes"], "65536");
     send(node, &id, &long[1..]).await.unwrap();
-    let frame = "x".repeat(api::limits::RECEIVE_BYTES_MAX);
+    let frame = "x".repeat(requests::limits::RECEIVE_BYTES_MAX);
     let metadata = observed.expect_refusal(R::MessageTooLarge, send(node, &id, &frame).await);
     assert_eq!(
         metadata["limitBytes"], "262144",

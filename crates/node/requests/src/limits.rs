@@ -1,6 +1,6 @@
 //! The size limits, timeouts and retry hints of the API, each with its rationale.
 //!
-//! These constants bound the queues, fields, pages and waits in this crate. The `server` crate
+//! These constants bound the queues, fields, pages and waits of the API. The `server` crate
 //! configures the listener from the `SERVER_*` constants.
 
 use std::time::Duration;
@@ -68,6 +68,8 @@ pub const FINAL_RESPONSES_WAIT: Duration = Duration::from_millis(500);
 
 /// Retry hint for a leader change, in milliseconds: about one election under the `lan` profile.
 pub const RETRY_LEADER_MS: u64 = 150;
+/// Retry hint while the cluster is forming, in milliseconds.
+pub const RETRY_FORMING_MS: u64 = 500;
 /// Retry hint for a lost quorum, in milliseconds.
 pub const RETRY_QUORUM_MS: u64 = 1_000;
 /// Retry hint for an exhausted limit, in milliseconds.

@@ -21,6 +21,9 @@ pub use codes::code;
 
 /// The `domain` field of every `google.rpc.ErrorInfo` that this API returns.
 pub const ERROR_DOMAIN: &str = "antiphon";
+/// The metadata key for the leader in a `NOT_LEADER` refusal. The value is a node ID between nodes,
+/// and a node name for clients.
+const LEADER_KEY: &str = "leader";
 
 /// Creates a refusal with no metadata and no retry hint.
 pub fn refusal(reason: ErrorReason, message: impl Into<String>) -> Refusal {
@@ -126,14 +129,14 @@ pub fn node_draining(node: &str) -> Refusal {
 }
 
 /// Returns `NOT_LEADER`, with a retry hint. The request was not applied. `leader` is the current
-/// leader, if known.
-pub fn not_leader(leader: Option<&str>) -> Refusal {
+/// leader's node ID, if known.
+pub fn not_leader(leader: Option<u64>) -> Refusal {
     let refused = refusal(
         ErrorReason::NotLeader,
         "the request did not reach the current leader and was not applied; retry after a short delay",
     );
     let refused = match leader {
-        Some(leader) => refused.with("leader", leader),
+        Some(leader) => refused.with(LEADER_KEY, leader),
         None => refused,
     };
     refused.retry(limits::RETRY_LEADER_MS)
@@ -168,7 +171,7 @@ pub fn outcome_unknown() -> Refusal {
 
 /// Returns `OUTCOME_UNKNOWN` for an action that at least one cell applied. `cells` lists the cells
 /// that did not confirm it, and `why` is the cause.
-pub(crate) fn partially_applied(cells: &str, why: &Refusal) -> Refusal {
+pub fn partially_applied(cells: &str, why: &Refusal) -> Refusal {
     refusal(
         ErrorReason::OutcomeUnknown,
         format!(
@@ -203,7 +206,7 @@ pub fn exhausted(what: &str, limit: usize) -> Refusal {
 
 /// Returns `RESOURCE_EXHAUSTED` for a node at its stream limit. The retry hint is short because
 /// another node may have capacity.
-pub(crate) fn node_full(node: &str, limit: usize) -> Refusal {
+pub fn node_full(node: &str, limit: usize) -> Refusal {
     refusal(
         ErrorReason::ResourceExhausted,
         format!(
@@ -231,6 +234,49 @@ pub fn internal(what: impl Into<String>) -> Refusal {
     let what = what.into();
     tracing::error!(what, "internal error while handling a call");
     refusal(ErrorReason::Internal, what)
+}
+
+/// Returns the leader's node ID from a `NOT_LEADER` refusal.
+pub fn leader_of(refused: &Refusal) -> Option<u64> {
+    refused.metadata.get(LEADER_KEY)?.parse().ok()
+}
+
+/// Replaces the leader's ID in a refusal with its name, or removes it if the name is unknown.
+pub fn with_leader_name(mut refused: Refusal, name: Option<String>) -> Refusal {
+    match name {
+        Some(name) => refused.metadata.insert(LEADER_KEY.to_owned(), name),
+        None => refused.metadata.remove(LEADER_KEY),
+    };
+    refused
+}
+
+/// Builds the refusal for a read that timed out.
+pub fn read_timed_out() -> Refusal {
+    let message = "no response before the deadline";
+    refusal(ErrorReason::QuorumLost, message).retry(limits::RETRY_FORMING_MS)
+}
+
+/// Builds the refusal for a conversation ID that refers to a nonexistent cell, for example because
+/// of a typo.
+pub fn no_such_cell(group: u32) -> Refusal {
+    let message = format!("invalid conversation ID: this cluster has no cell c{group}");
+    refusal(ErrorReason::ConversationNotFound, message)
+}
+
+/// Builds the refusal for a conversation whose cell was abandoned.
+pub fn cell_abandoned(name: &str) -> Refusal {
+    let message =
+        format!("this conversation is permanently lost because its cell, {name}, was abandoned");
+    refusal(ErrorReason::ConversationLost, message)
+}
+
+/// Builds the refusal for a group that does not exist yet. The request was definitely not executed.
+pub fn forming(group: &str) -> Refusal {
+    refusal(
+        ErrorReason::ClusterForming,
+        format!("{group} is still forming; retry shortly"),
+    )
+    .retry(limits::RETRY_FORMING_MS)
 }
 
 #[cfg(test)]

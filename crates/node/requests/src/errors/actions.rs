@@ -16,10 +16,7 @@ const RETRY_UPGRADE_MS: u64 = 1_000;
 pub fn action_error(error: &CellActionError) -> Refusal {
     match error {
         CellActionError::Refused(refused) => acd_refusal(refused),
-        CellActionError::NotLeader { leader } => {
-            let node = leader.map(|node| node.to_string());
-            not_leader(node.as_deref())
-        }
+        CellActionError::NotLeader { leader } => not_leader(*leader),
         CellActionError::QuorumLost => quorum_lost(),
         CellActionError::OutcomeUnknown => outcome_unknown(),
         CellActionError::Exhausted { retry_after_ms } => refusal(

@@ -11,7 +11,7 @@ use acd::refusal::Refusal as Domain;
 use proto_api::v1::{GetReportRequest, Refusal, ReportDimension};
 use types::ids::{ConversationId, IdError, OfferId, RequestId};
 
-use crate::edge::CONTROL_GROUP;
+use crate::CONTROL_GROUP;
 use crate::errors::acd_refusal as refused_by_domain;
 use crate::errors::{RefusalExt, field_invalid, message_empty, message_too_large};
 use crate::limits;

@@ -102,7 +102,7 @@ pub fn reassign_agent(request: &ReassignAgentRequest) -> Result<(), Refusal> {
 }
 
 /// Parses a pool name. Returns `None` if the name is empty.
-pub(crate) fn pool(word: &str) -> Result<Option<Pool>, Refusal> {
+pub fn pool(word: &str) -> Result<Option<Pool>, Refusal> {
     match Pool::from_name(word) {
         None if !word.is_empty() => {
             let known = Pool::NAMES.map(|(word, _)| word).join(", ");
