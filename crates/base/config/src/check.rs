@@ -5,10 +5,11 @@
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::ops::RangeInclusive;
 
-use crate::{Config, log_filter};
+use crate::{Config, keys, log_filter};
 
+/// The valid values of `cluster.profile`.
+pub(crate) const TIMING_PROFILES: &[&str] = &["", "lan", "regional", "global"];
 /// Maximum length of a site or node name in bytes, the same as for every other ID.
 const NAME_BYTES_MAX: usize = 128;
 
@@ -65,7 +66,7 @@ fn check_names(config: &Config, found: &mut Vec<ConfigProblem>) {
         push(found, "node.data_dir", "must not be empty");
     }
     let profile = &config.cluster.profile;
-    if !["", "lan", "regional", "global"].contains(&profile.as_str()) {
+    if !TIMING_PROFILES.contains(&profile.as_str()) {
         push(
             found,
             "cluster.profile",
@@ -194,72 +195,15 @@ fn check_service(key: &str, (address, ca_file): (&str, &str), found: &mut Vec<Co
 }
 
 fn check_ranges(config: &Config, found: &mut Vec<ConfigProblem>) {
-    let limits = &config.limits;
-    let storage = &config.storage;
-    let each: [(&str, u64, RangeInclusive<u64>); 11] = [
-        (
-            "limits.connections",
-            u64::from(limits.connections),
-            1..=65_536,
-        ),
-        (
-            "limits.connection_age_s",
-            limits.connection_age_s,
-            60..=86_400,
-        ),
-        (
-            "limits.log_segment_mib",
-            u64::from(limits.log_segment_mib),
-            0..=1_024,
-        ),
-        (
-            "raft.snapshot_threshold_mib",
-            u64::from(config.raft.snapshot_threshold_mib),
-            0..=65_536,
-        ),
-        (
-            "raft.trailing_entries",
-            u64::from(config.raft.trailing_entries),
-            0..=1_000_000,
-        ),
-        (
-            "storage.archive_retention_days",
-            u64::from(storage.archive_retention_days),
-            1..=3_650,
-        ),
-        (
-            "storage.archive_max_gib",
-            u64::from(storage.archive_max_gib),
-            1..=65_536,
-        ),
-        (
-            "storage.journal_retention_days",
-            u64::from(storage.journal_retention_days),
-            0..=3_650,
-        ),
-        (
-            "storage.journal_max_gib",
-            u64::from(storage.journal_max_gib),
-            1..=65_536,
-        ),
-        (
-            "intake.hook_timeout_ms",
-            config.intake.hook_timeout_ms,
-            10..=2_000,
-        ),
-        ("drain.deadline_ms", config.drain.deadline_ms, 100..=9_000),
-    ];
-    for (key, value, range) in each {
-        if !range.contains(&value) {
-            push(
-                found,
-                key,
-                format!(
-                    "{value} is out of range; it must be between {} and {}",
-                    range.start(),
-                    range.end()
-                ),
-            );
+    // JSON can represent every `u64`, which a TOML value cannot.
+    let values = serde_json::to_value(config).unwrap_or_default();
+    for key in keys::all() {
+        if let Some((min, max)) = key.range
+            && let Some(value) = values[key.section][key.name].as_u64()
+            && !(min..=max).contains(&value)
+        {
+            let message = format!("{value} is out of range; it must be between {min} and {max}");
+            push(found, &key.path(), message);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Tests for loading and validating the node configuration.
 
-use super::keys::{KEYS, env_name};
+use super::keys::{Key, env_name};
 use super::*;
 
 fn file(text: &str) -> ConfigSources {
@@ -20,10 +20,14 @@ fn load_errors(sources: &ConfigSources) -> Vec<String> {
 
 #[test]
 fn default_toml_matches_defaults_and_lists_every_key() {
-    let layered = LayeredConfig::load(&file(Config::default_toml())).unwrap();
+    let text = Config::default_toml();
+    let layered = LayeredConfig::load(&file(&text)).unwrap();
     assert_eq!(layered.config, Config::default());
-    let lines: Vec<&str> = Config::default_toml().lines().collect();
-    for (section, key, _) in KEYS {
+    let lines: Vec<&str> = text.lines().collect();
+    for Key {
+        section, name: key, ..
+    } in keys::all()
+    {
         let origin = layered.origin(&format!("{section}.{key}"));
         let Some(ConfigOrigin::File { path, line }) = origin else {
             panic!("{section}.{key} comes from {origin:?}");
@@ -35,7 +39,26 @@ fn default_toml_matches_defaults_and_lists_every_key() {
             "{line}: {text_at_key}"
         );
     }
-    assert_eq!(layered.values().len(), KEYS.len());
+    assert_eq!(layered.values().len(), keys::all().count());
+}
+
+#[test]
+#[allow(
+    clippy::disallowed_methods,
+    reason = "a developer sets UPDATE_DOCS to regenerate the page"
+)]
+fn reference_page_is_up_to_date() {
+    let path = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../../docs/reference/configuration.md"
+    );
+    if std::env::var_os("UPDATE_DOCS").is_some() {
+        std::fs::write(path, Config::reference()).unwrap();
+    }
+    assert!(
+        std::fs::read_to_string(path).unwrap() == Config::reference(),
+        "{path} is stale; run `UPDATE_DOCS=1 cargo test -p config`"
+    );
 }
 
 #[test]
@@ -146,11 +169,20 @@ fn misspelled_flag_is_reported_with_suggestion() {
 
 #[test]
 fn reloadable_keys_are_marked_live_in_default_toml() {
-    let names: Vec<String> = keys::names().collect();
-    assert!(
-        keys::RELOADABLE
-            .iter()
-            .all(|live| names.iter().any(|name| name == live))
+    let names: Vec<String> = keys::all().map(Key::path).collect();
+    let live: Vec<&String> = names.iter().filter(|name| Config::is_live(name)).collect();
+    assert_eq!(
+        live,
+        [
+            "limits.connections",
+            "limits.connection_age_s",
+            "drain.deadline_ms",
+            "log.level"
+        ]
+    );
+    assert_eq!(
+        Config::default_toml().matches("\n# (live) ").count(),
+        live.len()
     );
     let schema = Config::schema();
     for name in names {
@@ -159,7 +191,7 @@ fn reloadable_keys_are_marked_live_in_default_toml() {
         let text_at_key = property["description"].as_str().unwrap_or_default();
         assert_eq!(
             text_at_key.starts_with("(live)"),
-            keys::is_live(&name),
+            Config::is_live(&name),
             "{name}: {text_at_key}"
         );
     }
@@ -169,7 +201,7 @@ fn reloadable_keys_are_marked_live_in_default_toml() {
 /// bundles.
 #[test]
 fn secret_keys_refer_to_files() {
-    for name in keys::names() {
+    for name in keys::all().map(Key::path) {
         let secret = ["secret", "token", "password", "passphrase", "credential"];
         if secret.iter().any(|word| name.contains(word)) {
             assert!(name.ends_with("_file"), "{name}");

@@ -1,11 +1,141 @@
-//! The table of configuration keys and their value types.
-//!
-//! The table must list exactly the keys of the structs in the parent module. Values are loaded by
-//! `layers`.
+//! Metadata about configuration keys, and the macro that declares them.
+
+use std::net::SocketAddr;
+
+use crate::sections::SECTIONS;
+use crate::{LogFormat, SampleRatio};
+
+/// Defines `Config`, one struct per section, their defaults and the `SECTIONS` table.
+///
+/// A key is written as `name: Type = default, option(..), ..;`, where each option is a builder
+/// method of [`Key`].
+macro_rules! declare {
+    ($(#[doc = $summary:literal] $section:ident: $Section:ident {$(
+        $(#[doc = $doc:literal])+
+        $key:ident: $Type:ty = $default:expr $(, $option:ident $arguments:tt)*;
+    )+})+) => {
+        /// The complete configuration of a node.
+        #[derive(Debug, Clone, PartialEq, Eq, Default, serde::Serialize, serde::Deserialize)]
+        #[serde(default, deny_unknown_fields)]
+        pub struct Config {
+            $(#[doc = $summary] pub $section: $Section,)+
+        }
+
+        $(
+            #[doc = $summary]
+            #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+            #[serde(default, deny_unknown_fields)]
+            pub struct $Section {
+                $($(#[doc = $doc])+ pub $key: $Type,)+
+            }
+
+            impl Default for $Section {
+                fn default() -> Self {
+                    Self { $($key: $default,)+ }
+                }
+            }
+        )+
+
+        /// Every section, in the order of declaration.
+        pub(crate) const SECTIONS: &[$crate::keys::Section] = &[$($crate::keys::Section {
+            name: stringify!($section),
+            summary: $summary.trim_ascii(),
+            keys: &[$(
+                $crate::keys::Key::new::<$Type>(
+                    stringify!($section),
+                    stringify!($key),
+                    concat!($($doc),+),
+                )$(.$option $arguments)*,
+            )+],
+        },)+];
+    };
+}
+pub(crate) use declare;
+
+/// A table of the configuration file.
+pub(crate) struct Section {
+    pub name: &'static str,
+    pub summary: &'static str,
+    pub keys: &'static [Key],
+}
+
+/// The declaration of one key. Its default is in `Config::default()`.
+#[derive(Clone, Copy)]
+pub(crate) struct Key {
+    pub section: &'static str,
+    pub name: &'static str,
+    pub value_type: ValueType,
+    doc: &'static str,
+    /// The smallest and largest valid value of an integer.
+    pub range: Option<(u64, u64)>,
+    /// The valid values of an enumeration. Empty for other keys.
+    pub choices: &'static [&'static str],
+    /// Whether a reload applies a change. Other keys require a restart.
+    pub is_live: bool,
+}
+
+impl Key {
+    pub const fn new<T: Typed>(
+        section: &'static str,
+        name: &'static str,
+        doc: &'static str,
+    ) -> Self {
+        Self {
+            section,
+            name,
+            value_type: T::VALUE_TYPE,
+            doc,
+            range: None,
+            choices: &[],
+            is_live: false,
+        }
+    }
+
+    /// Restricts an integer to `min..=max`.
+    pub const fn range(mut self, min: u64, max: u64) -> Self {
+        self.range = Some((min, max));
+        self
+    }
+
+    /// Lists the valid values in the schema and the documentation.
+    pub const fn one_of(mut self, choices: &'static [&'static str]) -> Self {
+        self.choices = choices;
+        self
+    }
+
+    /// Lets a reload change the key. The code that uses it must subscribe to `LiveConfig`.
+    pub const fn live(mut self) -> Self {
+        self.is_live = true;
+        self
+    }
+
+    /// Returns the full name, `section.key`.
+    pub fn path(&self) -> String {
+        format!("{}.{}", self.section, self.name)
+    }
+
+    /// Returns the key's value in a serialized configuration.
+    pub fn value_in<'a>(&self, table: &'a toml::Table) -> Option<&'a toml::Value> {
+        table.get(self.section)?.get(self.name)
+    }
+
+    /// Returns the documentation for operators as one line, including the valid values.
+    pub fn description(&self) -> String {
+        let live = if self.is_live { "(live) " } else { "" };
+        let mut text = format!("{live}{}", self.doc.trim());
+        if let Some((min, max)) = self.range {
+            text += &format!(" Range: {min} to {max}.");
+        }
+        if !self.choices.is_empty() {
+            text += &format!(" One of `\"{}\"`.", self.choices.join("\"`, `\""));
+        }
+        text
+    }
+}
 
 /// The type of a configuration value, used to parse environment variables and flags.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ValueType {
+pub(crate) enum ValueType {
     String,
     StringList,
     Bool,
@@ -13,81 +143,66 @@ pub(super) enum ValueType {
     Ratio,
 }
 
-/// Every key as (section, key, type), in the order of the default configuration file.
-pub(super) const KEYS: &[(&str, &str, ValueType)] = &[
-    ("cluster", "name", ValueType::String),
-    ("cluster", "join", ValueType::StringList),
-    ("cluster", "profile", ValueType::String),
-    ("site", "name", ValueType::String),
-    ("site", "region", ValueType::String),
-    ("node", "name", ValueType::String),
-    ("node", "data_dir", ValueType::String),
-    ("node", "replace_damaged", ValueType::Bool),
-    ("listen", "api", ValueType::String),
-    ("listen", "peer", ValueType::String),
-    ("listen", "admin", ValueType::String),
-    ("listen", "allow_non_loopback", ValueType::Bool),
-    ("listen", "advertise_api", ValueType::String),
-    ("listen", "advertise_peer", ValueType::String),
-    ("cors", "allowed_origins", ValueType::StringList),
-    ("limits", "connections", ValueType::Integer),
-    ("limits", "connection_age_s", ValueType::Integer),
-    ("limits", "log_segment_mib", ValueType::Integer),
-    ("raft", "snapshot_threshold_mib", ValueType::Integer),
-    ("raft", "trailing_entries", ValueType::Integer),
-    ("storage", "archive_retention_days", ValueType::Integer),
-    ("storage", "archive_max_gib", ValueType::Integer),
-    ("storage", "journal_retention_days", ValueType::Integer),
-    ("storage", "journal_max_gib", ValueType::Integer),
-    ("drain", "deadline_ms", ValueType::Integer),
-    ("log", "level", ValueType::String),
-    ("log", "format", ValueType::String),
-    ("telemetry", "otlp", ValueType::String),
-    ("telemetry", "otlp_ca_file", ValueType::String),
-    ("telemetry", "sample_ratio", ValueType::Ratio),
-    ("intake", "hook", ValueType::String),
-    ("intake", "hook_ca_file", ValueType::String),
-    ("intake", "hook_timeout_ms", ValueType::Integer),
-];
-
-/// The keys that take effect when a running node reloads its configuration. All other keys require
-/// a restart.
-pub(super) const RELOADABLE: &[&str] = &[
-    "limits.connections",
-    "limits.connection_age_s",
-    "drain.deadline_ms",
-    "log.level",
-];
-
-/// Returns true if the key `name` can be changed without a restart.
-pub(super) fn is_live(name: &str) -> bool {
-    RELOADABLE.contains(&name)
+impl ValueType {
+    /// Describes the values of this type, to complete the phrase "the value is ...".
+    pub fn phrase(self) -> &'static str {
+        match self {
+            Self::String => "a string",
+            Self::StringList => "a list",
+            Self::Bool => "true or false",
+            Self::Integer => "an integer",
+            Self::Ratio => "a number from 0 to 1",
+        }
+    }
 }
 
-/// Returns every key as `section.key`, in order.
-pub(super) fn names() -> impl Iterator<Item = String> {
-    KEYS.iter()
-        .map(|(section, key, _)| format!("{section}.{key}"))
+/// A Rust type that a key can have.
+pub(crate) trait Typed {
+    const VALUE_TYPE: ValueType;
+}
+
+macro_rules! typed {
+    ($($Type:ty => $variant:ident,)+) => {
+        $(impl Typed for $Type {
+            const VALUE_TYPE: ValueType = ValueType::$variant;
+        })+
+    };
+}
+
+typed! {
+    String => String,
+    SocketAddr => String,
+    LogFormat => String,
+    Vec<String> => StringList,
+    bool => Bool,
+    u32 => Integer,
+    u64 => Integer,
+    SampleRatio => Ratio,
+}
+
+/// Returns every key in order.
+pub(crate) fn all() -> impl Iterator<Item = &'static Key> {
+    SECTIONS.iter().flat_map(|section| section.keys)
+}
+
+/// Looks up a key by its section and name.
+pub(crate) fn find(section: &str, name: &str) -> Option<&'static Key> {
+    all().find(|key| key.section == section && key.name == name)
 }
 
 /// Returns the section names in order.
-pub(super) fn sections() -> impl Iterator<Item = &'static str> {
-    let mut last = "";
-    KEYS.iter().filter_map(move |(section, _, _)| {
-        let new = *section != last;
-        last = section;
-        new.then_some(*section)
-    })
+pub(crate) fn sections() -> impl Iterator<Item = &'static str> {
+    SECTIONS.iter().map(|section| section.name)
 }
 
-/// Returns the keys of `section` in order.
-pub(super) fn section_keys(section: &str) -> impl Iterator<Item = &'static str> {
-    KEYS.iter()
-        .filter(move |(of, _, _)| *of == section)
-        .map(|(_, key, _)| *key)
+/// Returns the names of the keys in `section`, in order.
+pub(crate) fn section_keys(section: &str) -> impl Iterator<Item = &'static str> {
+    all()
+        .filter(move |key| key.section == section)
+        .map(|key| key.name)
 }
 
 /// Returns the name of the environment variable that sets a key.
-pub(super) fn env_name(section: &str, key: &str) -> String {
+pub(crate) fn env_name(section: &str, key: &str) -> String {
     format!("ANTIPHON_{}_{}", section.to_uppercase(), key.to_uppercase())
 }

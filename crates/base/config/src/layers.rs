@@ -13,7 +13,7 @@ use suggest::nearest;
 use toml::de::DeTable;
 use toml::{Table, Value};
 
-use super::keys::{self, KEYS, ValueType};
+use super::keys::{self, Key, ValueType};
 use super::{Config, ConfigProblem};
 
 /// The layer that supplied a configuration value.
@@ -123,62 +123,44 @@ impl LayeredConfig {
     /// origin `ConfigOrigin::Program`.
     #[must_use]
     pub fn from_program(config: Config) -> Self {
-        let defaults = Self {
-            config: Config::default(),
-            origins: keys::names()
-                .map(|name| (name, ConfigOrigin::Default))
-                .collect(),
+        let (defaults, values) = (to_table(&Config::default()), to_table(&config));
+        let origin = |key: &Key| match key.value_in(&defaults) == key.value_in(&values) {
+            true => ConfigOrigin::Default,
+            false => ConfigOrigin::Program,
         };
-        let differs = defaults.changes(&config);
-        let origins = defaults.origins.into_iter().map(|(name, origin)| {
-            let from_program = differs.iter().any(|change| change.key == name);
-            (
-                name,
-                if from_program {
-                    ConfigOrigin::Program
-                } else {
-                    origin
-                },
-            )
-        });
-        Self {
-            origins: origins.collect(),
-            config,
-        }
+        let origins = keys::all().map(|key| (key.path(), origin(key))).collect();
+        Self { config, origins }
     }
 
     /// Returns the keys whose values differ in `later`, in order.
     #[must_use]
     pub fn changes(&self, later: &Config) -> Vec<KeyChange> {
         let (old, new) = (to_table(&self.config), to_table(later));
-        let change = |(section, key, _): &(&str, &str, ValueType)| {
-            let old = old.get(*section)?.get(*key)?;
-            let new = new.get(*section)?.get(*key)?;
+        let change = |key: &Key| {
+            let (old, new) = (key.value_in(&old)?, key.value_in(&new)?);
             (old != new).then(|| KeyChange {
-                key: format!("{section}.{key}"),
+                key: key.path(),
                 old: old.to_string(),
                 new: new.to_string(),
             })
         };
-        KEYS.iter().filter_map(change).collect()
+        keys::all().filter_map(change).collect()
     }
 
-    /// Returns a copy of this configuration with the values and origins of `keys` taken from
+    /// Returns a copy of this configuration with the values and origins of the live keys taken from
     /// `later`.
     #[must_use]
-    pub(super) fn with_keys_from(&self, later: &Self, keys: &[&str]) -> Self {
+    pub(super) fn with_live_keys_from(&self, later: &Self) -> Self {
         let (mut table, new) = (to_table(&self.config), to_table(&later.config));
         let mut origins = self.origins.clone();
-        for name in keys {
-            let Some((section, key)) = name.split_once('.') else {
-                continue;
-            };
-            let value = new.get(section).and_then(|section| section.get(key));
-            if let (Some(value), Some(Value::Table(into))) = (value, table.get_mut(section)) {
-                into.insert(key.to_owned(), value.clone());
+        for key in keys::all().filter(|key| key.is_live) {
+            if let (Some(value), Some(Value::Table(into))) =
+                (key.value_in(&new), table.get_mut(key.section))
+            {
+                into.insert(key.name.to_owned(), value.clone());
             }
-            if let Some(origin) = later.origins.get(*name) {
-                origins.insert((*name).to_owned(), origin.clone());
+            if let Some(origin) = later.origins.get(&key.path()) {
+                origins.insert(key.path(), origin.clone());
             }
         }
         match Config::deserialize_table(table) {
@@ -194,13 +176,11 @@ impl LayeredConfig {
     #[must_use]
     pub fn values(&self) -> Vec<(String, String, ConfigOrigin)> {
         let table = to_table(&self.config);
-        let row = |(section, key, _): &(&str, &str, ValueType)| {
-            let value = table.get(*section)?.get(*key)?.to_string();
-            let name = format!("{section}.{key}");
-            let origin = self.origins.get(&name)?.clone();
-            Some((name, value, origin))
+        let row = |key: &Key| {
+            let value = key.value_in(&table)?.to_string();
+            Some((key.path(), value, self.origin(&key.path())?.clone()))
         };
-        KEYS.iter().filter_map(row).collect()
+        keys::all().filter_map(row).collect()
     }
 }
 
@@ -215,7 +195,7 @@ pub struct KeyChange {
     pub new: String,
 }
 
-fn to_table(config: &Config) -> Table {
+pub(crate) fn to_table(config: &Config) -> Table {
     Table::try_from(config).unwrap_or_default()
 }
 
@@ -337,13 +317,10 @@ impl LayerMerger {
                 self.report_misspelled_section(name, section, key);
                 continue;
             }
-            match value_type(section, key) {
-                Some(kind) => self.set_from_str(
-                    name.clone(),
-                    (section, key, kind),
-                    text,
-                    ConfigOrigin::Env(name.clone()),
-                ),
+            match keys::find(section, key) {
+                Some(key) => {
+                    self.set_from_str(name.clone(), key, text, ConfigOrigin::Env(name.clone()))
+                }
                 None => {
                     let suggestion = nearest(key, keys::section_keys(section));
                     let suggestion =
@@ -358,7 +335,7 @@ impl LayerMerger {
     /// variables are ignored, because the CLI and other programs also use the prefix.
     fn report_misspelled_section(&mut self, name: &str, section: &str, key: &str) {
         let suggestion = nearest(section, keys::sections())
-            .filter(|suggestion| value_type(suggestion, key).is_some());
+            .filter(|suggestion| keys::find(suggestion, key).is_some());
         if let Some(suggestion) = suggestion {
             let suggestion = keys::env_name(suggestion, key);
             self.add_error(name.to_owned(), "unknown key".to_owned(), Some(suggestion));
@@ -367,15 +344,12 @@ impl LayerMerger {
 
     fn merge_flags(&mut self, flags: &[(String, String)]) {
         for (name, text) in flags {
-            let found = name
-                .split_once('.')
-                .and_then(|(section, key)| Some((section, key, value_type(section, key)?)));
-            match found {
+            match keys::all().find(|key| key.path() == *name) {
                 Some(key) => {
                     self.set_from_str(format!("flag {name}"), key, text, ConfigOrigin::Flag)
                 }
                 None => {
-                    let known: Vec<String> = keys::names().collect();
+                    let known: Vec<String> = keys::all().map(Key::path).collect();
                     let suggestion = nearest(name, known.iter().map(String::as_str));
                     let suggestion = suggestion.map(str::to_owned);
                     self.add_error(format!("flag {name}"), "unknown key".to_owned(), suggestion);
@@ -385,13 +359,8 @@ impl LayerMerger {
     }
 
     /// Parses and sets a value from an environment variable or a flag.
-    fn set_from_str(
-        &mut self,
-        location: String,
-        (section, key, kind): (&str, &str, ValueType),
-        text: &str,
-        origin: ConfigOrigin,
-    ) {
+    fn set_from_str(&mut self, location: String, key: &Key, text: &str, origin: ConfigOrigin) {
+        let (section, key, kind) = (key.section, key.name, key.value_type);
         let value = match kind {
             ValueType::String => Some(Value::String(text.to_owned())),
             ValueType::StringList => Some(Value::Array(parse_list(text))),
@@ -409,9 +378,11 @@ impl LayerMerger {
         let parsed = Config::deserialize_table(single_key);
         match (value, parsed) {
             (Some(value), Ok(_)) => self.set(section, key, value, origin),
-            (None, _) => {
-                self.add_error(location, format!("\"{text}\" is not {}", word(kind)), None)
-            }
+            (None, _) => self.add_error(
+                location,
+                format!("\"{text}\" is not {}", kind.phrase()),
+                None,
+            ),
             (_, Err(error)) => self.add_error(
                 location,
                 format!("\"{text}\": {}", first_line(error.message())),
@@ -432,10 +403,8 @@ impl LayerMerger {
             }]
         })?;
         let mut origins = self.origins;
-        for (section, key, _) in KEYS {
-            origins
-                .entry(format!("{section}.{key}"))
-                .or_insert(ConfigOrigin::Default);
+        for key in keys::all() {
+            origins.entry(key.path()).or_insert(ConfigOrigin::Default);
         }
         Ok(LayeredConfig { config, origins })
     }
@@ -447,28 +416,12 @@ impl Config {
     }
 }
 
-fn value_type(section: &str, key: &str) -> Option<ValueType> {
-    KEYS.iter()
-        .find(|(of, name, _)| *of == section && *name == key)
-        .map(|(_, _, kind)| *kind)
-}
-
 fn parse_list(text: &str) -> Vec<Value> {
     let parts = text
         .split(',')
         .map(str::trim)
         .filter(|part| !part.is_empty());
     parts.map(|part| Value::String(part.to_owned())).collect()
-}
-
-fn word(kind: ValueType) -> &'static str {
-    match kind {
-        ValueType::String => "a string",
-        ValueType::StringList => "a list",
-        ValueType::Bool => "true or false",
-        ValueType::Integer => "an integer",
-        ValueType::Ratio => "a number from 0 to 1",
-    }
 }
 
 /// Returns the 1-based line number of each key in the file.

@@ -1,9 +1,25 @@
 //! Node configuration: a single TOML file in which every key has a default, a unit and a valid
 //! range.
 //!
-//! Every accepted key has an effect. Each key can also be set by an `ANTIPHON_SECTION_KEY`
-//! environment variable or a flag, and the origin of each value is recorded. The `cli` crate reads
-//! the file and the environment. The routing configuration is separate and is parsed by `codec`.
+//! Each key is declared once, in `sections.rs`. The structs, the defaults, the range checks, the
+//! environment variables, the JSON Schema, the commented default file and the reference page all
+//! derive from that declaration. After changing it, run this crate's tests with `UPDATE_DOCS=1`.
+//!
+//! [`LayeredConfig`] merges a file, environment variables and flags, and records the origin of each
+//! value. [`LiveConfig`] reloads them in a running node. This crate does no I/O: the `cli` crate
+//! reads the sources. The routing configuration is separate and is parsed by `codec`.
+//!
+//! ```
+//! use config::{ConfigSources, LayeredConfig};
+//!
+//! let sources = ConfigSources {
+//!     env: vec![("ANTIPHON_SITE_NAME".to_owned(), "fra".to_owned())],
+//!     ..ConfigSources::default()
+//! };
+//! let config = LayeredConfig::load(&sources).unwrap().config;
+//! assert_eq!(config.node_name(), "fra-n1");
+//! assert!(config.problems().is_empty());
+//! ```
 
 mod check;
 mod keys;
@@ -11,6 +27,7 @@ mod layers;
 mod live;
 pub mod log_filter;
 mod schema;
+mod sections;
 mod text;
 
 #[cfg(test)]
@@ -23,6 +40,7 @@ use serde::{Deserialize, Serialize};
 pub use check::ConfigProblem;
 pub use layers::{ConfigError, ConfigOrigin, ConfigSources, KeyChange, LayeredConfig};
 pub use live::{ConfigLoader, LiveConfig, ReloadResult};
+pub use sections::*;
 
 /// The default port of the API listener.
 pub const API_PORT: u16 = 7400;
@@ -35,157 +53,6 @@ pub const ADMIN_PORT: u16 = 7402;
 /// The minimum log segment size, enough for a few hundred entries.
 const LOG_SEGMENT_BYTES_MIN: u64 = 64 * 1024;
 
-/// The complete configuration of a node.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct Config {
-    /// The cluster that the node belongs to.
-    pub cluster: ClusterConfig,
-    /// The site that the node runs in.
-    pub site: SiteConfig,
-    /// The node's name and data directory.
-    pub node: NodeConfig,
-    /// Listener addresses.
-    pub listen: ListenConfig,
-    /// Browser access to the API.
-    pub cors: CorsConfig,
-    /// Resource limits.
-    pub limits: LimitsConfig,
-    /// Raft snapshots and log compaction.
-    pub raft: RaftConfig,
-    /// Archive and journal retention.
-    pub storage: StorageConfig,
-    /// Graceful shutdown.
-    pub drain: DrainConfig,
-    /// Logging.
-    pub log: LogConfig,
-    /// Trace export.
-    pub telemetry: TelemetryConfig,
-    /// The external routing hook for new conversations.
-    pub intake: IntakeConfig,
-}
-
-/// The `[cluster]` section: the cluster's name and how to join it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct ClusterConfig {
-    /// The display name of the cluster, used by `antiphon init`.
-    pub name: String,
-    /// Peer addresses (`host:port`) of the nodes to join through when the data directory is empty.
-    pub join: Vec<String>,
-    /// The expected timing profile: `lan`, `regional` or `global`. If empty, the node uses the
-    /// cluster's profile.
-    pub profile: String,
-}
-
-impl Default for ClusterConfig {
-    fn default() -> Self {
-        Self {
-            name: "default".to_owned(),
-            join: Vec::new(),
-            profile: String::new(),
-        }
-    }
-}
-
-/// The `[site]` section: where the node runs.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct SiteConfig {
-    /// The name of the site. This is the only required key.
-    pub name: String,
-    /// A free-form description of the site's region.
-    pub region: String,
-}
-
-/// The `[node]` section: the node's identity and local data.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct NodeConfig {
-    /// The node name, which must be unique in the cluster. Defaults to the site name followed by
-    /// `-n1`.
-    pub name: String,
-    /// The directory that stores the log, Raft votes and snapshots.
-    pub data_dir: String,
-    /// If true, a node with a corrupt log or snapshot automatically rejoins the cluster as a new
-    /// node. If false, it refuses to start.
-    pub replace_damaged: bool,
-}
-
-impl Default for NodeConfig {
-    fn default() -> Self {
-        Self {
-            name: String::new(),
-            data_dir: "/var/lib/antiphon".to_owned(),
-            replace_damaged: false,
-        }
-    }
-}
-
-/// The `[listen]` section: listener addresses.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct ListenConfig {
-    /// The address for client connections.
-    pub api: SocketAddr,
-    /// The address for connections from other nodes.
-    pub peer: SocketAddr,
-    /// The address for the metrics and health endpoints. If empty, they are disabled.
-    pub admin: String,
-    /// Allows listening on addresses that other machines can reach. Authentication is not supported
-    /// yet.
-    pub allow_non_loopback: bool,
-    /// The `host:port` that clients use to reach `api`. Defaults to the `api` address.
-    pub advertise_api: String,
-    /// The `host:port` that other nodes use to reach `peer`. Defaults to the `peer` address.
-    pub advertise_peer: String,
-}
-
-impl Default for ListenConfig {
-    fn default() -> Self {
-        Self {
-            api: SocketAddr::from(([127, 0, 0, 1], API_PORT)),
-            peer: SocketAddr::from(([127, 0, 0, 1], PEER_PORT)),
-            admin: SocketAddr::from(([127, 0, 0, 1], ADMIN_PORT)).to_string(),
-            allow_non_loopback: false,
-            advertise_api: String::new(),
-            advertise_peer: String::new(),
-        }
-    }
-}
-
-/// The `[cors]` section: browser access to the API.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct CorsConfig {
-    /// The browser origins that may call the API, exactly as browsers send them. All other origins
-    /// are rejected.
-    pub allowed_origins: Vec<String>,
-}
-
-/// The `[limits]` section: resource limits.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct LimitsConfig {
-    /// The maximum number of concurrent client connections. Additional connections are closed
-    /// immediately.
-    pub connections: u32,
-    /// The connection age in seconds after which the node requests that the client reconnect.
-    pub connection_age_s: u64,
-    /// The size of a log segment in MiB. 0 selects 64 KiB.
-    pub log_segment_mib: u32,
-}
-
-impl Default for LimitsConfig {
-    fn default() -> Self {
-        Self {
-            connections: 4_096,
-            connection_age_s: 3_600,
-            log_segment_mib: 64,
-        }
-    }
-}
-
 impl LimitsConfig {
     /// Returns the size of a log segment in bytes.
     #[must_use]
@@ -193,129 +60,6 @@ impl LimitsConfig {
         match self.log_segment_mib {
             0 => LOG_SEGMENT_BYTES_MIN,
             mib => u64::from(mib) << 20,
-        }
-    }
-}
-
-/// The `[raft]` section: snapshots and log compaction.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct RaftConfig {
-    /// A group takes a snapshot once its log has grown by this many MiB since the last snapshot and
-    /// by at least twice that snapshot's size.
-    pub snapshot_threshold_mib: u32,
-    /// The number of log entries that a group retains before its snapshot, so slightly lagging
-    /// members can catch up from the log.
-    pub trailing_entries: u32,
-}
-
-impl Default for RaftConfig {
-    fn default() -> Self {
-        Self {
-            snapshot_threshold_mib: 256,
-            trailing_entries: 10_000,
-        }
-    }
-}
-
-/// The `[storage]` section: archive and journal retention.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct StorageConfig {
-    /// How many days ended conversations stay in the archive, counted from the day they were
-    /// evicted from memory. Set the same value on every node, because the value on a cell's leader
-    /// applies to all its replicas.
-    pub archive_retention_days: u32,
-    /// The archive size limit in GiB. Above it, the oldest days are deleted even if their retention
-    /// period has not ended.
-    pub archive_max_gib: u32,
-    /// How many days the audit journal retains log segments after they are compacted out of the
-    /// log. 0 disables the journal.
-    pub journal_retention_days: u32,
-    /// The audit journal size limit in GiB. Above it, the oldest segments are deleted even if their
-    /// retention period has not ended.
-    pub journal_max_gib: u32,
-}
-
-impl Default for StorageConfig {
-    fn default() -> Self {
-        Self {
-            archive_retention_days: 90,
-            archive_max_gib: 64,
-            journal_retention_days: 30,
-            journal_max_gib: 16,
-        }
-    }
-}
-
-/// The `[drain]` section: graceful shutdown.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct DrainConfig {
-    /// Milliseconds from the shutdown signal until the node closes any remaining connections.
-    pub deadline_ms: u64,
-}
-
-impl Default for DrainConfig {
-    fn default() -> Self {
-        Self { deadline_ms: 8_000 }
-    }
-}
-
-/// The `[log]` section: diagnostic logging.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct LogConfig {
-    /// The log filter: `error`, `warn`, `info`, `debug`, `trace`, or per-module levels such as
-    /// `info,raft=debug`.
-    pub level: String,
-    /// The output format.
-    pub format: LogFormat,
-}
-
-impl Default for LogConfig {
-    fn default() -> Self {
-        Self {
-            level: "info".to_owned(),
-            format: LogFormat::Auto,
-        }
-    }
-}
-
-/// The `[telemetry]` section: OpenTelemetry trace export.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct TelemetryConfig {
-    /// The collector's OTLP/gRPC endpoint, `http://host:port` or `https://host:port`. If empty,
-    /// tracing is disabled.
-    pub otlp: String,
-    /// A PEM file of CA certificates for verifying an `https://` collector. If empty, the system's
-    /// CA certificates are used.
-    pub otlp_ca_file: String,
-    /// The fraction of requests without a `traceparent` that are traced.
-    pub sample_ratio: SampleRatio,
-}
-
-/// The `[intake]` section: an optional external service that routes new conversations.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct IntakeConfig {
-    /// The address of the service, `http://host:port` or `https://host:port`. If empty, only the
-    /// routing configuration is used.
-    pub hook: String,
-    /// A PEM file of CA certificates for verifying an `https://` service. If empty, the system's CA
-    /// certificates are used.
-    pub hook_ca_file: String,
-    /// How long a new conversation waits for the service to respond, in milliseconds.
-    pub hook_timeout_ms: u64,
-}
-
-impl Default for IntakeConfig {
-    fn default() -> Self {
-        Self {
-            hook: String::new(),
-            hook_ca_file: String::new(),
-            hook_timeout_ms: 300,
         }
     }
 }
@@ -335,13 +79,6 @@ impl SampleRatio {
     #[must_use]
     pub fn millionths(self) -> u32 {
         self.millionths
-    }
-}
-
-impl Default for SampleRatio {
-    /// Returns 5%.
-    fn default() -> Self {
-        Self { millionths: 50_000 }
     }
 }
 
@@ -408,8 +145,14 @@ impl Config {
     /// Returns the default configuration as commented TOML, as printed by `antiphon config
     /// default`.
     #[must_use]
-    pub fn default_toml() -> &'static str {
-        text::DEFAULT_TOML
+    pub fn default_toml() -> String {
+        text::default_toml()
+    }
+
+    /// Returns the reference page for all keys, in Markdown.
+    #[must_use]
+    pub fn reference() -> String {
+        text::reference()
     }
 
     /// Returns the JSON Schema of the configuration file, as printed by `antiphon config schema`.
@@ -421,7 +164,7 @@ impl Config {
     /// Returns true if `section.key` can be changed by a reload, without a restart.
     #[must_use]
     pub fn is_live(key: &str) -> bool {
-        keys::is_live(key)
+        keys::all().any(|known| known.is_live && known.path() == key)
     }
 
     /// Validates the configuration as a whole and returns every problem. The node can start if the

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::keys::is_live;
 use super::{Config, ConfigError, KeyChange, LayeredConfig};
 
 /// Re-reads the configuration sources of the process.
@@ -84,9 +83,10 @@ impl LiveConfig {
         }
         let mut effective = self.effective.lock();
         let changes = effective.changes(&later.config);
-        let (applied, requires_restart): (Vec<_>, Vec<_>) =
-            changes.into_iter().partition(|change| is_live(&change.key));
-        *effective = effective.with_keys_from(&later, super::keys::RELOADABLE);
+        let (applied, requires_restart): (Vec<_>, Vec<_>) = changes
+            .into_iter()
+            .partition(|change| Config::is_live(&change.key));
+        *effective = effective.with_live_keys_from(&later);
         let config = effective.config.clone();
         self.config.send_if_modified(|before| {
             let differs = *before != config;

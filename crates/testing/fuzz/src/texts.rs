@@ -248,7 +248,7 @@ pub fn config_seeds() -> Vec<Vec<u8>> {
     let small = "[site]\nname = \"fra\"\n[log]\nlevel = \"info,raft=debug\"\n[telemetry]\nsample_ratio = 0.01\n";
     let layers = "ANTIPHON_SITE_NAME=sha\0ANTIPHON_CLUSTER_JOIN=a:1,b:2\0limits.connections=7\0listen.admin=";
     vec![
-        Config::default_toml().as_bytes().to_vec(),
+        Config::default_toml().into_bytes(),
         small.as_bytes().to_vec(),
         format!("{small}\0{layers}").into_bytes(),
     ]

@@ -1,0 +1,164 @@
+//! The declaration of every configuration key.
+//!
+//! The doc comments are also shown to operators, so they should not mention Rust items. The valid
+//! range or choices of a key are appended to its description automatically.
+
+use std::net::SocketAddr;
+
+use crate::{ADMIN_PORT, API_PORT, LogFormat, PEER_PORT, SampleRatio};
+
+crate::keys::declare! {
+    /// The cluster's name and how to join it.
+    cluster: ClusterConfig {
+        /// The display name of the cluster, used by `antiphon init`.
+        name: String = "default".to_owned();
+        /// Peer addresses of the nodes to join through when the data directory is empty, for
+        /// example `["sha-1.example:7401"]`.
+        join: Vec<String> = Vec::new();
+        /// The expected timing profile. If empty, the cluster's profile is used.
+        profile: String = String::new(), one_of(crate::check::TIMING_PROFILES);
+    }
+
+    /// Where the node runs.
+    site: SiteConfig {
+        /// The name of the site, for example `fra`. This is the only required key.
+        name: String = String::new();
+        /// A free-form description of the site's region.
+        region: String = String::new();
+    }
+
+    /// The node's identity and local data.
+    node: NodeConfig {
+        /// The node name, which must be unique in the cluster. Defaults to the site name followed
+        /// by `-n1`.
+        name: String = String::new();
+        /// The directory that stores the log, Raft votes and snapshots.
+        data_dir: String = "/var/lib/antiphon".to_owned();
+        /// If true, a node that finds a corrupt log or snapshot at startup automatically rejoins
+        /// the cluster as a new node. It gets a new ID, appends `-r` and the old ID to its name,
+        /// copies all data from the other nodes and regains its voter roles. The corrupt data is
+        /// kept in `damaged-ID` under `data_dir`. With this option, each snapshot is read twice at
+        /// startup. If false, the node refuses to start and prints recovery instructions.
+        replace_damaged: bool = false;
+    }
+
+    /// Listener addresses.
+    listen: ListenConfig {
+        /// The address for client connections.
+        api: SocketAddr = loopback(API_PORT);
+        /// The address for connections from other nodes.
+        peer: SocketAddr = loopback(PEER_PORT);
+        /// The address for `/metrics` (Prometheus), `/healthz` and `/readyz`. If empty, they are
+        /// disabled. These endpoints have no authentication. A non-loopback address is allowed but
+        /// logs a warning.
+        admin: String = loopback(ADMIN_PORT).to_string();
+        /// Allows `api` and `peer` to listen on addresses that other machines can reach.
+        /// Authentication is not supported yet, so anyone who can reach these ports has full
+        /// access.
+        allow_non_loopback: bool = false;
+        /// The `host:port` that clients use to reach `api`. Defaults to the `api` address.
+        advertise_api: String = String::new();
+        /// The `host:port` that other nodes use to reach `peer`. Defaults to the `peer` address.
+        advertise_peer: String = String::new();
+    }
+
+    /// Browser access to the API.
+    cors: CorsConfig {
+        /// The browser origins that may call the API, exactly as browsers send them, for example
+        /// `["https://desk.example"]`. All other origins are rejected, so an arbitrary web page
+        /// cannot call the API. Non-browser clients are not affected.
+        allowed_origins: Vec<String> = Vec::new();
+    }
+
+    /// Resource limits.
+    limits: LimitsConfig {
+        /// The maximum number of concurrent client connections. Additional connections are closed
+        /// immediately.
+        connections: u32 = 4_096, range(1, 65_536), live();
+        /// The connection age in seconds after which the node requests that the client reconnect.
+        /// A change applies only to new connections.
+        connection_age_s: u64 = 3_600, range(60, 86_400), live();
+        /// The size of a log segment in MiB. 0 selects 64 KiB, for testing segment rollover.
+        log_segment_mib: u32 = 64, range(0, 1_024);
+    }
+
+    /// Raft snapshots and log compaction.
+    raft: RaftConfig {
+        /// A group takes a snapshot once its log has grown by this many MiB since the last
+        /// snapshot, and by at least twice that snapshot's size.
+        snapshot_threshold_mib: u32 = 256, range(0, 65_536);
+        /// The number of log entries that a group retains before its snapshot, so slightly lagging
+        /// members can catch up from the log.
+        trailing_entries: u32 = 10_000, range(0, 1_000_000);
+    }
+
+    /// Archive and journal retention.
+    storage: StorageConfig {
+        /// How many days ended conversations stay in the archive, counted from the day they were
+        /// evicted from memory. Set the same value on every node, because the value on a cell's
+        /// leader applies to all its replicas.
+        archive_retention_days: u32 = 90, range(1, 3_650);
+        /// The archive size limit in GiB. Above it, the oldest days are deleted even if their
+        /// retention period has not ended. The newest day is never deleted; if it exceeds the
+        /// limit, `antiphon status` reports by how much.
+        archive_max_gib: u32 = 64, range(1, 65_536);
+        /// How many days the audit journal retains log segments after they are compacted out of
+        /// the log. 0 disables the journal. The journal contains every entry of this node's groups,
+        /// including message text, so it is as confidential as the log itself.
+        journal_retention_days: u32 = 30, range(0, 3_650);
+        /// The audit journal size limit in GiB. Above it, the oldest segments are deleted even if
+        /// their retention period has not ended. They are deleted sooner if free disk space falls
+        /// below the size of 64 log segments.
+        journal_max_gib: u32 = 16, range(1, 65_536);
+    }
+
+    /// Graceful shutdown.
+    drain: DrainConfig {
+        /// Milliseconds from the shutdown signal until remaining connections are closed.
+        deadline_ms: u64 = 8_000, range(100, 9_000), live();
+    }
+
+    /// Diagnostic logging.
+    log: LogConfig {
+        /// The log filter: `off`, `error`, `warn`, `info`, `debug` or `trace`, or per-module levels
+        /// such as `info,raft=debug`.
+        level: String = "info".to_owned(), live();
+        /// The log format. `auto` selects text on a terminal and JSON otherwise.
+        format: LogFormat = LogFormat::Auto, one_of(&["auto", "text", "json"]);
+    }
+
+    /// OpenTelemetry trace export.
+    telemetry: TelemetryConfig {
+        /// The collector's OTLP/gRPC endpoint, for example `http://127.0.0.1:4317`, or
+        /// `https://otel.example.com:4317` for TLS. If empty, tracing is disabled.
+        otlp: String = String::new();
+        /// A PEM file of CA certificates for verifying an HTTPS collector, read at startup. If
+        /// empty, the system's CA certificates are used, for example
+        /// `/etc/ssl/certs/ca-certificates.crt`.
+        otlp_ca_file: String = String::new();
+        /// The fraction of calls and messages without a `traceparent` that are traced, 0 to 1.
+        /// Requests with a sampled `traceparent` and calls that fail with a server error are always
+        /// traced.
+        sample_ratio: SampleRatio = SampleRatio { millionths: 50_000 };
+    }
+
+    /// An optional external service that routes new conversations.
+    intake: IntakeConfig {
+        /// The address of your own service for routing new conversations, for example
+        /// `http://127.0.0.1:7500`, or `https://routing.example.com:443` for TLS. The service
+        /// implements `antiphon.hook.v1.IntakeService` and receives the customer's name and first
+        /// message. If empty, only the routing configuration is used. Set the same value on every
+        /// node.
+        hook: String = String::new();
+        /// A PEM file of CA certificates for verifying an HTTPS service, read at startup. If empty,
+        /// the system's CA certificates are used.
+        hook_ca_file: String = String::new();
+        /// How long a new conversation waits for the service to respond, in milliseconds. After
+        /// that, the routing configuration decides.
+        hook_timeout_ms: u64 = 300, range(10, 2_000);
+    }
+}
+
+fn loopback(port: u16) -> SocketAddr {
+    SocketAddr::from(([127, 0, 0, 1], port))
+}
