@@ -1,9 +1,10 @@
-# Alerts over the series of `metrics.md`. Each names its place in `runbook.md`, which says what it means and what to do.
-# Checked by `promtool check rules` and, against made-up series, by `promtool test rules alerts_test.yml`; a test of
-# `cargo test` holds the names of series and places against what there is.
+# Prometheus alerting rules for Antiphon. Each alert links to its section in `runbook.md`.
 #
-# Load it with `rule_files` and scrape every node's `listen.admin` as one job that is called `antiphon`; rules evaluated
-# every 15 s or less.
+# Load this file with `rule_files`, scrape every node's `listen.admin` address in a job named
+# `antiphon`, and evaluate the rules at least every 15 s. See `docs/how-to/monitoring.md`.
+#
+# After a change, run `promtool test rules deploy/alerts_test.yml`. `cargo test` checks that the
+# metric names and runbook sections exist.
 groups:
   - name: antiphon-cluster
     rules:
@@ -13,20 +14,20 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.group }} has no leader: nothing of it is acknowledged"
+          summary: "Raft group {{ $labels.group }} has no leader and cannot commit writes"
           runbook: "runbook.md#no-leader"
 
-      # A leader that lost its quorum goes on leading and acknowledges nothing.
+      # A leader that loses its quorum does not step down, so NoLeader does not cover this case.
       - alert: QuorumLost
         expr: max by (group) (antiphon_raft_has_quorum) == 0 and on (group) max by (group) (antiphon_raft_is_leader) == 1
         for: 15s
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.group }} has a leader whom no quorum answers: nothing of it is acknowledged"
+          summary: "Raft group {{ $labels.group }} has lost its quorum and cannot commit writes"
           runbook: "runbook.md#quorum-lost"
 
-      # One more voter, and no quorum is left: 2 of 3, 3 of 5.
+      # Fires when 2 of 3 or 3 of 5 voters are reachable.
       - alert: QuorumAtRisk
         expr: |
           antiphon_raft_voters_reachable - 1 <= antiphon_raft_voters / 2
@@ -35,31 +36,31 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.group }} works and does not survive the loss of one more node: {{ $value }} voters would answer"
+          summary: "Raft group {{ $labels.group }} will lose its quorum if one more voter fails"
           runbook: "runbook.md#quorum-at-risk"
 
-      # Said also where the group would survive one more loss: nobody waits for that.
-      - alert: VoterLost
+      # Fires even if the group can tolerate another failure.
+      - alert: VoterUnreachable
         expr: antiphon_raft_voters - antiphon_raft_voters_reachable > 0 and on (group, instance) antiphon_raft_has_quorum == 1
         for: 2m
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $value }} voters of {{ $labels.group }} do not answer its leader"
-          runbook: "runbook.md#voter-lost"
+          summary: "Raft group {{ $labels.group }} has {{ $value }} unreachable voter(s)"
+          runbook: "runbook.md#voter-unreachable"
 
-      - alert: NodeLost
+      - alert: NodeDown
         expr: up{job="antiphon"} == 0
         for: 30s
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.instance }} cannot be scraped: it does not run, or cannot be reached"
-          runbook: "runbook.md#node-lost"
+          summary: "Node {{ $labels.instance }} is down or cannot be scraped"
+          runbook: "runbook.md#node-down"
 
-      # The control group says how sites are. While no leader of it can confirm anything, a site is lost that says so of
-      # itself, or whose nodes were scraped within the hour and are not any more.
-      - alert: SiteLost
+      # The control group normally reports site health. While it has no quorum, a site counts as down if
+      # it reports itself as isolated, or if all of its nodes disappeared within the last hour.
+      - alert: SiteDown
         expr: |
           max by (site) (antiphon_site_state{state="down"}) == 1
           or (
@@ -74,22 +75,22 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "site {{ $labels.site }} is down, or cut off from the others"
-          runbook: "runbook.md#site-lost"
+          summary: "Site {{ $labels.site }} is down or isolated"
+          runbook: "runbook.md#site-down"
 
-      # Whatever the reason: no leader, every replica halted, or the way between the sites.
-      - alert: CellSilent
+      # The remote cell has no leader, all of its replicas are halted, or the link between the sites is down.
+      - alert: CellUnreachable
         expr: max by (cell, remote_cell) (antiphon_cell_unreachable_seconds) > 0
         for: 30s
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.remote_cell }} has not answered {{ $labels.cell }} for {{ $value | humanizeDuration }}: what its agents have there goes to others"
-          runbook: "runbook.md#cell-silent"
+          summary: "Cell {{ $labels.remote_cell }} has been unreachable from {{ $labels.cell }} for {{ $value | humanizeDuration }}"
+          runbook: "runbook.md#cell-unreachable"
 
-      # Only the cell that holds a place gives it back, so that no agent ever has more than fits. A leader that has no majority, or
-      # is cut off from the agents' cell, goes on leading: what counts is that it does not answer.
-      - alert: SlotInDoubt
+      # Only the cell that holds a reservation can release it, so that agents are never overbooked. This
+      # rule tests reachability instead of leadership, because an isolated leader does not step down.
+      - alert: ReservationsStuck
         expr: |
           sum by (cell, remote_cell) (antiphon_remote_reservations) > 0
           and on (cell, remote_cell)
@@ -97,36 +98,36 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $value }} places of agents of {{ $labels.cell }} are held by {{ $labels.remote_cell }}, which does not answer"
-          runbook: "runbook.md#slot-in-doubt"
+          summary: "Unreachable cell {{ $labels.remote_cell }} holds {{ $value }} reservation(s) on agents of {{ $labels.cell }}"
+          runbook: "runbook.md#reservations-stuck"
 
-      # A cell that gives customers away and the one that takes them both need a leader for a moment.
-      - alert: RegionNotMoved
+      # A migration needs a leader in both cells and normally takes seconds.
+      - alert: RegionMigrationStuck
         expr: max by (region, from, to) (antiphon_region_migration_pending) > 0
         for: 1m
         labels:
           severity: ticket
         annotations:
-          summary: "customers of {{ $labels.region }} still begin in {{ $labels.from }} and not in {{ $labels.to }}"
-          runbook: "runbook.md#region-not-moved"
+          summary: "Migration of region {{ $labels.region }} from {{ $labels.from }} to {{ $labels.to }} is stuck"
+          runbook: "runbook.md#region-migration-stuck"
 
-      - alert: ClusterLost
+      - alert: ClusterDown
         expr: absent(antiphon_raft_is_leader)
         for: 30s
         labels:
           severity: page
         annotations:
-          summary: "no node of the cluster can be scraped at all"
-          runbook: "runbook.md#cluster-lost"
+          summary: "No Antiphon node can be scraped"
+          runbook: "runbook.md#cluster-down"
 
-      # Half a second is what `antiphon status` warns of; times that people see are off by so much.
+      # `antiphon status` warns at the same threshold.
       - alert: ClockSkew
         expr: abs(antiphon_clock_offset_seconds) > 0.5
         for: 1m
         labels:
           severity: ticket
         annotations:
-          summary: "the wall clock of {{ $labels.instance }} is {{ $value }} s off its peers'"
+          summary: "The clock of {{ $labels.instance }} differs from its peers by {{ $value }} s"
           runbook: "runbook.md#clock-skew"
 
       - alert: LeaderUnstable
@@ -134,17 +135,17 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.group }} has changed its leader more than three times within five minutes"
+          summary: "Raft group {{ $labels.group }} had more than three leader elections in five minutes"
           runbook: "runbook.md#leader-unstable"
 
-      # A leader keeps 10,000 entries behind its snapshot; who lacks more gets the snapshot.
+      # By default, the leader retains 10,000 entries before its snapshot (`raft.trailing_entries`).
       - alert: FollowerLagging
         expr: antiphon_raft_follower_lag_entries > 10000
         for: 1m
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.peer }} lacks {{ $value }} entries of {{ $labels.group }}"
+          summary: "Follower {{ $labels.peer }} is {{ $value }} entries behind in Raft group {{ $labels.group }}"
           runbook: "runbook.md#follower-lagging"
 
       - alert: ReplicaHalted
@@ -152,7 +153,7 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.instance }} has stopped applying entries of {{ $labels.group }}"
+          summary: "The replica of {{ $labels.group }} on {{ $labels.instance }} has halted"
           runbook: "runbook.md#replica-halted"
 
       - alert: NodeNotReady
@@ -161,7 +162,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }} takes no calls of clients"
+          summary: "Node {{ $labels.instance }} is not ready to serve clients"
           runbook: "runbook.md#node-not-ready"
 
   - name: antiphon-disk
@@ -172,7 +173,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }} needs {{ $value }} s for one sync in a hundred"
+          summary: "The p99 fsync latency on {{ $labels.instance }} is {{ $value }} s"
           runbook: "runbook.md#disk-slow"
 
       - alert: DiskNearlyFull
@@ -181,19 +182,20 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B left"
+          summary: "Node {{ $labels.instance }} has only {{ $value | humanize1024 }}B of free disk space"
           runbook: "runbook.md#disk-nearly-full"
 
-      - alert: LogFailed
+      - alert: WalFailed
         expr: antiphon_store_log_failed == 1
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.instance }} acknowledges nothing any more: its log has failed"
-          runbook: "runbook.md#log-failed"
+          summary: "The write-ahead log on {{ $labels.instance }} has failed"
+          runbook: "runbook.md#wal-failed"
 
-      # 80 % of what refuses new conversations: 10,000 of them, or 64 MiB. Half of it may rest before it is archived.
-      - alert: ArchiveBehind
+      # A cell refuses new conversations when its backlog reaches 10,000 conversations or 64 MiB. Up to half
+      # of that is normal, because conversations are archived ten minutes after they end.
+      - alert: ArchiveBacklogHigh
         expr: |
           max by (cell) (antiphon_archive_backlog / 10000) > 0.8
           or max by (cell) (antiphon_archive_backlog_bytes / (64 * 1024 * 1024)) > 0.8
@@ -201,21 +203,21 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.cell }} soon opens nothing new: {{ $value | humanizePercentage }} of what may wait for the archives does"
-          runbook: "runbook.md#archive-behind"
+          summary: "The archive backlog of cell {{ $labels.cell }} is at {{ $value | humanizePercentage }} of its limit"
+          runbook: "runbook.md#archive-backlog-high"
 
-  - name: antiphon-floor
+  - name: antiphon-queues
     rules:
-      - alert: QueueOverSla
+      - alert: QueueWaitHigh
         expr: antiphon_queue_oldest_seconds > 2 * antiphon_sla_threshold_seconds
         for: 1m
         labels:
           severity: ticket
         annotations:
-          summary: "somebody has waited {{ $value }} s in {{ $labels.queue }}, twice its threshold"
-          runbook: "runbook.md#queue-over-sla"
+          summary: "The longest wait in queue {{ $labels.queue }} is {{ $value }} s, more than twice its service level threshold"
+          runbook: "runbook.md#queue-wait-high"
 
-      - alert: AbandonHigh
+      - alert: AbandonRateHigh
         expr: |
           sum by (cell, queue) (
               increase(antiphon_conversations_abandoned_total[15m])
@@ -227,11 +229,11 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $value | humanizePercentage }} of those who came to {{ $labels.queue }} gave up"
-          runbook: "runbook.md#abandon-high"
+          summary: "The abandon rate of queue {{ $labels.queue }} is {{ $value | humanizePercentage }}"
+          runbook: "runbook.md#abandon-rate-high"
 
-      # Of all cells together: agents of other sites serve a site's customers at night.
-      - alert: NoAgentOnline
+      # Summed over all cells, because agents of any site can serve a queue.
+      - alert: NoAgentsReady
         expr: |
           sum by (queue) (antiphon_queue_waiting) > 0
           and on (queue) sum by (queue) (antiphon_queue_agents{state="ready"}) == 0
@@ -239,13 +241,13 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $value }} customers wait in {{ $labels.queue }} and nobody who may serve them takes work"
-          runbook: "runbook.md#no-agent-online"
+          summary: "Queue {{ $labels.queue }} has {{ $value }} waiting conversation(s) and no ready agents"
+          runbook: "runbook.md#no-agents-ready"
 
       - alert: CellAlarm
         expr: sum by (cell, kind) (increase(antiphon_alarms_total[15m])) > 0
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.cell }} found something that a person should see: {{ $labels.kind }}"
+          summary: "Cell {{ $labels.cell }} raised the alarm {{ $labels.kind }}"
           runbook: "runbook.md#cell-alarm"

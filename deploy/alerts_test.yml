@@ -1,11 +1,11 @@
-# Made-up series and what the alerts make of them: `promtool test rules deploy/alerts_test.yml`.
+# Unit tests for the alerting rules. Run them with `promtool test rules deploy/alerts_test.yml`.
 rule_files:
   - alerts.yml
 
 evaluation_interval: 15s
 
 tests:
-  - name: a cluster as it should be raises nothing
+  - name: a healthy cluster raises no alerts
     interval: 15s
     input_series:
       - series: 'antiphon_raft_is_leader{group="main", instance="fra"}'
@@ -34,15 +34,15 @@ tests:
       - { alertname: NoLeader, eval_time: 4m, exp_alerts: [] }
       - { alertname: QuorumLost, eval_time: 4m, exp_alerts: [] }
       - { alertname: QuorumAtRisk, eval_time: 4m, exp_alerts: [] }
-      - { alertname: VoterLost, eval_time: 4m, exp_alerts: [] }
-      - { alertname: NodeLost, eval_time: 4m, exp_alerts: [] }
-      - { alertname: SiteLost, eval_time: 4m, exp_alerts: [] }
-      - { alertname: ClusterLost, eval_time: 4m, exp_alerts: [] }
+      - { alertname: VoterUnreachable, eval_time: 4m, exp_alerts: [] }
+      - { alertname: NodeDown, eval_time: 4m, exp_alerts: [] }
+      - { alertname: SiteDown, eval_time: 4m, exp_alerts: [] }
+      - { alertname: ClusterDown, eval_time: 4m, exp_alerts: [] }
       - { alertname: ClockSkew, eval_time: 4m, exp_alerts: [] }
       - { alertname: DiskNearlyFull, eval_time: 4m, exp_alerts: [] }
       - { alertname: NodeNotReady, eval_time: 4m, exp_alerts: [] }
 
-  - name: no leader for fifteen seconds, not for less
+  - name: NoLeader fires only after fifteen seconds
     interval: 15s
     input_series:
       - series: 'antiphon_raft_is_leader{group="main", instance="fra"}'
@@ -56,10 +56,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, group: main }
             exp_annotations:
-              summary: "main has no leader: nothing of it is acknowledged"
+              summary: "Raft group main has no leader and cannot commit writes"
               runbook: "runbook.md#no-leader"
 
-  - name: a leader that is left without its quorum is a total stop and no mere risk
+  - name: a leader without a quorum raises QuorumLost instead of QuorumAtRisk
     interval: 15s
     input_series:
       - series: 'antiphon_raft_is_leader{group="main", instance="fra"}'
@@ -79,10 +79,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, group: main }
             exp_annotations:
-              summary: "main has a leader whom no quorum answers: nothing of it is acknowledged"
+              summary: "Raft group main has lost its quorum and cannot commit writes"
               runbook: "runbook.md#quorum-lost"
 
-  - name: a leader that was cut off does not hide the one that the others have elected, nor is it at risk
+  - name: an isolated former leader does not mask the new leader
     interval: 15s
     input_series:
       - series: 'antiphon_raft_is_leader{group="main", instance="fra"}'
@@ -104,15 +104,15 @@ tests:
     alert_rule_test:
       - { alertname: QuorumLost, eval_time: 2m, exp_alerts: [] }
       - { alertname: QuorumAtRisk, eval_time: 2m, exp_alerts: [] }
-      - alertname: VoterLost
+      - alertname: VoterUnreachable
         eval_time: 2m
         exp_alerts:
           - exp_labels: { severity: ticket, group: main, instance: sha }
             exp_annotations:
-              summary: "1 voters of main do not answer its leader"
-              runbook: "runbook.md#voter-lost"
+              summary: "Raft group main has 1 unreachable voter(s)"
+              runbook: "runbook.md#voter-unreachable"
 
-  - name: two of three voters are a risk, four of five are none
+  - name: quorum is at risk with two of three voters but not with four of five
     interval: 15s
     input_series:
       - series: 'antiphon_raft_has_quorum{group="main", instance="fra"}'
@@ -133,10 +133,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, group: main, instance: fra }
             exp_annotations:
-              summary: "main works and does not survive the loss of one more node: 1 voters would answer"
+              summary: "Raft group main will lose its quorum if one more voter fails"
               runbook: "runbook.md#quorum-at-risk"
 
-  - name: a node that is gone takes its series with it, and the last one of a site takes the site's
+  - name: a missing node raises NodeDown, and SiteDown if it was the last at its site
     interval: 15s
     input_series:
       - series: 'up{job="antiphon", instance="fra"}'
@@ -152,32 +152,32 @@ tests:
       - series: 'antiphon_clock_offset_seconds{instance="sha"}'
         values: "-0.75x24"
     alert_rule_test:
-      - { alertname: NodeLost, eval_time: 1m, exp_alerts: [] }
-      - { alertname: SiteLost, eval_time: 1m, exp_alerts: [] }
-      - { alertname: ClusterLost, eval_time: 4m, exp_alerts: [] }
-      - alertname: NodeLost
+      - { alertname: NodeDown, eval_time: 1m, exp_alerts: [] }
+      - { alertname: SiteDown, eval_time: 1m, exp_alerts: [] }
+      - { alertname: ClusterDown, eval_time: 4m, exp_alerts: [] }
+      - alertname: NodeDown
         eval_time: 2m
         exp_alerts:
           - exp_labels: { severity: page, job: antiphon, instance: fra }
             exp_annotations:
-              summary: "fra cannot be scraped: it does not run, or cannot be reached"
-              runbook: "runbook.md#node-lost"
-      - alertname: SiteLost
+              summary: "Node fra is down or cannot be scraped"
+              runbook: "runbook.md#node-down"
+      - alertname: SiteDown
         eval_time: 2m
         exp_alerts:
           - exp_labels: { severity: page, site: fra }
             exp_annotations:
-              summary: "site fra is down, or cut off from the others"
-              runbook: "runbook.md#site-lost"
+              summary: "Site fra is down or isolated"
+              runbook: "runbook.md#site-down"
       - alertname: ClockSkew
         eval_time: 2m
         exp_alerts:
           - exp_labels: { severity: ticket, instance: sha }
             exp_annotations:
-              summary: "the wall clock of sha is 0.75 s off its peers'"
+              summary: "The clock of sha differs from its peers by 0.75 s"
               runbook: "runbook.md#clock-skew"
 
-  - name: a site that is declared down is lost for as long as that lasts, also when it can be scraped
+  - name: SiteDown fires while the site is declared down, even if it can be scraped
     interval: 1m
     input_series:
       - series: 'antiphon_raft_has_quorum{group="control", instance="sha"}'
@@ -199,17 +199,17 @@ tests:
       - series: 'antiphon_build_info{site="rome", instance="rome"}'
         values: "1x10 stale"
     promql_expr_test:
-      - expr: count by (site) (ALERTS{alertname="SiteLost", alertstate="firing"})
+      - expr: count by (site) (ALERTS{alertname="SiteDown", alertstate="firing"})
         eval_time: 9m
         exp_samples:
           - { labels: '{site="iad"}', value: 1 }
-      - expr: count by (site) (ALERTS{alertname="SiteLost", alertstate="firing"})
+      - expr: count by (site) (ALERTS{alertname="SiteDown", alertstate="firing"})
         eval_time: 3h
         exp_samples:
           - { labels: '{site="fra"}', value: 1 }
           - { labels: '{site="iad"}', value: 1 }
 
-  - name: without a majority a site that is left says so itself, and those that are gone are missed
+  - name: without a control quorum, isolated and missing sites raise SiteDown
     interval: 15s
     input_series:
       - series: 'antiphon_raft_has_quorum{group="control", instance="sha"}'
@@ -221,13 +221,13 @@ tests:
       - series: 'antiphon_build_info{site="fra", instance="fra"}'
         values: "1 1 stale"
     promql_expr_test:
-      - expr: count by (site) (ALERTS{alertname="SiteLost", alertstate="firing"})
+      - expr: count by (site) (ALERTS{alertname="SiteDown", alertstate="firing"})
         eval_time: 3m
         exp_samples:
           - { labels: '{site="fra"}', value: 1 }
           - { labels: '{site="sha"}', value: 1 }
 
-  - name: places that a silent cell holds are in doubt though somebody leads it, those of a cell that answers are not
+  - name: only reservations held by an unreachable cell are stuck
     interval: 15s
     input_series:
       - series: 'antiphon_raft_is_leader{group="fra-c1", instance="fra"}'
@@ -239,16 +239,16 @@ tests:
       - series: 'antiphon_remote_reservations{cell="sha-c1", remote_cell="iad-c1", instance="sha"}'
         values: "2x22"
     alert_rule_test:
-      - { alertname: SlotInDoubt, eval_time: 2m, exp_alerts: [] }
-      - alertname: SlotInDoubt
+      - { alertname: ReservationsStuck, eval_time: 2m, exp_alerts: [] }
+      - alertname: ReservationsStuck
         eval_time: 3m
         exp_alerts:
           - exp_labels: { severity: ticket, cell: sha-c1, remote_cell: fra-c1 }
             exp_annotations:
-              summary: "3 places of agents of sha-c1 are held by fra-c1, which does not answer"
-              runbook: "runbook.md#slot-in-doubt"
+              summary: "Unreachable cell fra-c1 holds 3 reservation(s) on agents of sha-c1"
+              runbook: "runbook.md#reservations-stuck"
 
-  - name: a cell that does not answer another one is told of, whether somebody leads it or not
+  - name: CellUnreachable fires even if the remote cell has a leader
     interval: 15s
     input_series:
       - series: 'antiphon_raft_is_leader{group="sha-c1", instance="sha"}'
@@ -256,16 +256,16 @@ tests:
       - series: 'antiphon_cell_unreachable_seconds{cell="fra-c1", remote_cell="sha-c1", instance="fra"}'
         values: "_ _ 15 30 45 60 75 90 _ _ _"
     alert_rule_test:
-      - { alertname: CellSilent, eval_time: 45s, exp_alerts: [] }
-      - alertname: CellSilent
+      - { alertname: CellUnreachable, eval_time: 45s, exp_alerts: [] }
+      - alertname: CellUnreachable
         eval_time: 75s
         exp_alerts:
           - exp_labels: { severity: ticket, cell: fra-c1, remote_cell: sha-c1 }
             exp_annotations:
-              summary: "sha-c1 has not answered fra-c1 for 1m 0s: what its agents have there goes to others"
-              runbook: "runbook.md#cell-silent"
+              summary: "Cell sha-c1 has been unreachable from fra-c1 for 1m 0s"
+              runbook: "runbook.md#cell-unreachable"
 
-  - name: a region that moves within seconds is none to tell, one that waits is
+  - name: RegionMigrationStuck ignores a migration that finishes quickly
     interval: 15s
     input_series:
       - series: 'antiphon_region_migration_pending{region="iad", from="main", to="iad-c1", instance="sha"}'
@@ -273,31 +273,31 @@ tests:
       - series: 'antiphon_region_migration_pending{region="fra", from="main", to="fra-c1", instance="sha"}'
         values: "_ _ _ 1x10"
     alert_rule_test:
-      - { alertname: RegionNotMoved, eval_time: 75s, exp_alerts: [] }
-      - alertname: RegionNotMoved
+      - { alertname: RegionMigrationStuck, eval_time: 75s, exp_alerts: [] }
+      - alertname: RegionMigrationStuck
         eval_time: 2m
         exp_alerts:
           - exp_labels: { severity: ticket, region: fra, from: main, to: fra-c1 }
             exp_annotations:
-              summary: "customers of fra still begin in main and not in fra-c1"
-              runbook: "runbook.md#region-not-moved"
+              summary: "Migration of region fra from main to fra-c1 is stuck"
+              runbook: "runbook.md#region-migration-stuck"
 
-  - name: a cluster that is gone as a whole has no series at all
+  - name: ClusterDown fires when all series disappear
     interval: 15s
     input_series:
       - series: 'antiphon_raft_is_leader{group="main", instance="fra"}'
         values: "1 1 1 stale"
     alert_rule_test:
-      - { alertname: ClusterLost, eval_time: 1m, exp_alerts: [] }
-      - alertname: ClusterLost
+      - { alertname: ClusterDown, eval_time: 1m, exp_alerts: [] }
+      - alertname: ClusterDown
         eval_time: 2m
         exp_alerts:
           - exp_labels: { severity: page }
             exp_annotations:
-              summary: "no node of the cluster can be scraped at all"
-              runbook: "runbook.md#cluster-lost"
+              summary: "No Antiphon node can be scraped"
+              runbook: "runbook.md#cluster-down"
 
-  - name: a slow disk is told by its slowest sync in a hundred
+  - name: DiskSlow uses the 99th percentile of fsync latency
     interval: 15s
     input_series:
       - series: 'antiphon_store_fsync_seconds_bucket{le="0.1", instance="fra"}'
@@ -316,7 +316,7 @@ tests:
         exp_samples:
           - { labels: "{}", value: 1 }
 
-  - name: a line that is twice its threshold old, a queue that is given up, a floor without agents
+  - name: long waits, a high abandon rate and no ready agents
     interval: 15s
     input_series:
       - series: 'antiphon_raft_is_leader{group="main", instance="fra"}'
@@ -341,11 +341,11 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 25m
         exp_samples:
-          - { labels: '{alertname="AbandonHigh"}', value: 1 }
-          - { labels: '{alertname="NoAgentOnline"}', value: 1 }
-          - { labels: '{alertname="QueueOverSla"}', value: 1 }
+          - { labels: '{alertname="AbandonRateHigh"}', value: 1 }
+          - { labels: '{alertname="NoAgentsReady"}', value: 1 }
+          - { labels: '{alertname="QueueWaitHigh"}', value: 1 }
 
-  - name: a queue whose own site sleeps while another serves it, one that nobody serves, and a cell that says something
+  - name: agents in other cells count as ready, and cell alarms fire
     interval: 15s
     input_series:
       - series: 'antiphon_raft_is_leader{group="fra", instance="fra"}'
@@ -365,13 +365,13 @@ tests:
       - series: 'antiphon_alarms_total{cell="fra", kind="offers_expiring", instance="fra"}'
         values: "0x20 1x20"
     promql_expr_test:
-      - expr: count by (alertname, queue, kind) (ALERTS{alertstate="firing", alertname=~"NoAgentOnline|CellAlarm"})
+      - expr: count by (alertname, queue, kind) (ALERTS{alertstate="firing", alertname=~"NoAgentsReady|CellAlarm"})
         eval_time: 8m
         exp_samples:
           - { labels: '{alertname="CellAlarm", kind="offers_expiring"}', value: 1 }
-          - { labels: '{alertname="NoAgentOnline", queue="account-de"}', value: 1 }
+          - { labels: '{alertname="NoAgentsReady", queue="account-de"}', value: 1 }
 
-  - name: little left on the disk, a log that failed, a replica that halted, leaders that change
+  - name: disk, write-ahead log, replica and election failures
     interval: 15s
     input_series:
       - series: 'antiphon_disk_free_bytes{instance="fra"}'
@@ -395,11 +395,11 @@ tests:
           - { labels: '{alertname="DiskNearlyFull"}', value: 1 }
           - { labels: '{alertname="FollowerLagging"}', value: 1 }
           - { labels: '{alertname="LeaderUnstable"}', value: 1 }
-          - { labels: '{alertname="LogFailed"}', value: 1 }
+          - { labels: '{alertname="WalFailed"}', value: 1 }
           - { labels: '{alertname="NodeNotReady"}', value: 1 }
           - { labels: '{alertname="ReplicaHalted"}', value: 1 }
 
-  - name: ended conversations that do not leave, by their number in one cell and by their weight in another
+  - name: the archive backlog is limited by both count and size
     interval: 15s
     input_series:
       - series: 'antiphon_archive_backlog{cell="main", instance="fra"}'
@@ -411,9 +411,9 @@ tests:
       - series: 'antiphon_archive_backlog_bytes{cell="other", instance="sha"}'
         values: "50000000x20 60000000x20"
     alert_rule_test:
-      - { alertname: ArchiveBehind, eval_time: 5m, exp_alerts: [] }
+      - { alertname: ArchiveBacklogHigh, eval_time: 5m, exp_alerts: [] }
     promql_expr_test:
-      - expr: count by (cell) (ALERTS{alertname="ArchiveBehind", alertstate="firing"})
+      - expr: count by (cell) (ALERTS{alertname="ArchiveBacklogHigh", alertstate="firing"})
         eval_time: 9m
         exp_samples:
           - { labels: '{cell="main"}', value: 1 }

@@ -197,14 +197,7 @@ fn dashboard_uses_existing_metrics_and_labels() {
             );
         }
     }
-    let subjects = [
-        "Calls, by method",
-        "Raft",
-        "Disk",
-        "Archive",
-        "Queues",
-        "Agents",
-    ];
+    let subjects = ["RPCs", "Raft", "Disk", "Archive", "Queues", "Agents"];
     assert_eq!(rows, subjects);
     for name in [
         "antiphon_rpc_requests_total",
