@@ -26,6 +26,8 @@ mod man;
 mod node;
 mod prefix;
 mod queue;
+#[cfg(test)]
+mod reference_test;
 mod replay;
 mod report;
 mod routing;

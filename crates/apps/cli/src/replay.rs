@@ -239,7 +239,7 @@ impl From<ReadDialoguesError> for CliError {
                 .with_reason("DIALOGUE_INVALID")
                 .with_hint(format!("fix line {line} of {}", file.display())),
             ReadDialoguesError::Empty => Self::usage(message).with_reason("NO_DIALOGUE").with_hint(
-                "a file with one JSON object per line; see the replay chapter of the manual",
+                "pass a file with one JSON object per line, as described in tests/data/README.md",
             ),
         }
     }

@@ -3,7 +3,7 @@
 //! Invariant: parsing the output of `render` returns an equal configuration. The parser reports all
 //! errors in a file together, each with a line and column. A configuration returned by `parse` has
 //! passed validation. The validation rules, and the command that applies a configuration, are in
-//! the `topology` crate.
+//! the `topology` crate. The keys are documented in `docs/reference/routing.md`.
 
 mod diff;
 mod eligibility;
@@ -33,6 +33,8 @@ mod diff_test;
 mod intake_test;
 #[cfg(test)]
 mod parse_test;
+#[cfg(test)]
+mod reference_test;
 
 /// The sample configuration that `antiphon dev` starts with: three sites, six queues and forty
 /// agents.

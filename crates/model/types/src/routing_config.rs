@@ -132,7 +132,7 @@ pub enum ServiceLevelDefinition {
 }
 
 impl ServiceLevelDefinition {
-    /// All definitions, in the order in which the manual numbers them from 1.
+    /// All definitions, in the order in which `docs/reference/routing.md` numbers them from 1.
     pub const ALL: [Self; 6] = [
         Self::AbandonedInCount,
         Self::AnsweredOnly,
@@ -142,7 +142,7 @@ impl ServiceLevelDefinition {
         Self::ShortAbandonedOut,
     ];
 
-    /// Returns the definition's number in the manual, from 1 to 6.
+    /// Returns the definition's number in `docs/reference/routing.md`, from 1 to 6.
     pub fn number(self) -> u32 {
         let found = (1..).zip(Self::ALL).find(|(_, one)| *one == self);
         found.map_or(0, |(number, _)| number)

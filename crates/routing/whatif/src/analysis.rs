@@ -43,8 +43,8 @@ pub struct QueueResults {
     pub service_level: Option<u32>,
     /// The service level threshold, in milliseconds.
     pub threshold_ms: u64,
-    /// Which of the six service level definitions applies, as numbered in the manual. 0 if neither
-    /// routing configuration has the queue.
+    /// Which of the six service level definitions applies, as numbered in
+    /// `docs/reference/routing.md`. 0 if neither routing configuration has the queue.
     pub definition: u32,
     /// The mean wait in milliseconds, including customers who abandoned.
     pub mean_wait_ms: u64,

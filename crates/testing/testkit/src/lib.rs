@@ -6,6 +6,7 @@
 //! | [`cell`], [`group`] | one cell with its actors, on a fake Raft group |
 //! | [`canaries`] | a search for user data in logs and other output |
 //! | [`allocator`] | an allocator that counts live bytes |
+//! | [`reference`](mod@reference) | a check that a generated documentation page is current |
 //!
 //! This crate must not depend on `server`, so that the tests of lower layers can be built without
 //! it. A fixture that only one crate uses belongs in that crate.
@@ -15,3 +16,4 @@ pub mod canaries;
 pub mod cell;
 pub mod cluster;
 pub mod group;
+pub mod reference;

@@ -42,6 +42,9 @@ pub(super) struct TomlReader<'d> {
     text: &'d str,
     errors: Vec<(usize, String, Option<String>)>,
     offsets: BTreeMap<RoutingKeyPath, usize>,
+    /// The keys that each table accepted, which a test compares with the reference page.
+    #[cfg(test)]
+    pub(super) accepted_keys: Vec<(RoutingKeyPath, Vec<String>)>,
 }
 
 impl<'d> TomlReader<'d> {
@@ -50,6 +53,8 @@ impl<'d> TomlReader<'d> {
             text,
             errors: Vec::new(),
             offsets: BTreeMap::new(),
+#[cfg(test)]
+accepted_keys: Vec::new(),
         }
     }
 
@@ -113,6 +118,8 @@ impl<'d> TomlReader<'d> {
 
     /// Records an error for every key of `section` that is not in `known`.
     pub(super) fn reject_unknown_keys(&mut self, section: &TomlSection<'_>, known: &[&str]) {
+#[cfg(test)]
+self.accepted_keys.push((section.path.clone(), known.iter().map(|&key| key.into()).collect()));
         for (key, _) in section.table.iter() {
             if known.contains(&key) {
                 continue;
