@@ -64,33 +64,15 @@ async fn log_level_is_set_through_any_node_and_expires() -> anyhow::Result<()> {
 
     let wrong = level(&["info,raft=debgu"]).await?;
     ensure!(wrong.code == Some(5), "{wrong:?}");
-    ensure!(
-        wrong
-            .stderr
-            .contains("`debgu` is not a valid level; did you mean debug?"),
-        "{wrong:?}"
-    );
-    ensure!(
-        wrong.stderr.contains("reason: FIELD_INVALID\ntry: "),
-        "{wrong:?}"
-    );
+    wrong.ensure_stderr("`debgu` is not a valid level; did you mean debug?")?;
+    wrong.ensure_stderr("reason: FIELD_INVALID\ntry: ")?;
     let unknown_node = level(&["--node", "mars-n1"]).await?;
     ensure!(unknown_node.code == Some(5), "{unknown_node:?}");
-    ensure!(
-        unknown_node
-            .stderr
-            .contains("reason: NODE_NOT_FOUND\ntry: antiphon status"),
-        "{unknown_node:?}"
-    );
+    unknown_node.ensure_stderr("reason: NODE_NOT_FOUND\ntry: antiphon status")?;
     cluster.kill(2).await?;
     let unreachable_node = level(&["--node", "iad-n1"]).await?;
     ensure!(unreachable_node.code == Some(4), "{unreachable_node:?}");
-    ensure!(
-        unreachable_node
-            .stderr
-            .contains("reason: NODE_UNREACHABLE\n"),
-        "{unreachable_node:?}"
-    );
+    unreachable_node.ensure_stderr("reason: NODE_UNREACHABLE\n")?;
     Ok(())
 }
 
@@ -129,14 +111,8 @@ async fn reload_applies_live_keys_and_rejects_invalid_file() -> anyhow::Result<(
     .await?;
     let invalid = reload().await?;
     ensure!(invalid.code == Some(5), "{invalid:?}");
-    ensure!(
-        invalid.stderr.contains("did you mean level?"),
-        "{invalid:?}"
-    );
-    ensure!(
-        invalid.stderr.contains("reason: CONFIG_INVALID\ntry: "),
-        "{invalid:?}"
-    );
+    invalid.ensure_stderr("did you mean level?")?;
+    invalid.ensure_stderr("reason: CONFIG_INVALID\ntry: ")?;
     let level = run(&["log", "level", "--addr", &addr]).await?;
     ensure!(level.stdout == "debug\n", "{level:?}");
 
@@ -262,12 +238,7 @@ async fn support_bundle_excludes_customer_text_and_secrets() -> anyhow::Result<(
     let reload = ["config", "reload", "--node", "fra-n1", "--addr", &addr];
     let refused = run(&reload).await?;
     ensure!(refused.code == Some(5), "{refused:?}");
-    ensure!(
-        refused
-            .stderr
-            .contains("telemetry.otlp: must not contain a user name"),
-        "{refused:?}"
-    );
+    refused.ensure_stderr("telemetry.otlp: must not contain a user name")?;
     ensure!(!format!("{refused:?}").contains(SECRET), "{refused:?}");
     cluster.kill(2).await?;
 
@@ -277,12 +248,7 @@ async fn support_bundle_excludes_customer_text_and_secrets() -> anyhow::Result<(
     let saved = run(&["support-bundle", path, "--addr", &addr]).await?;
     ensure!(saved.code == Some(3), "a node is missing: {saved:?}");
     ensure!(saved.stdout.trim() == path, "{saved:?}");
-    ensure!(
-        saved
-            .stderr
-            .contains("missing: node iad-n1 (NODE_UNREACHABLE"),
-        "{saved:?}"
-    );
+    saved.ensure_stderr("missing: node iad-n1 (NODE_UNREACHABLE")?;
 
     check_bundle(&unpack_bundle(&file)?)?;
     // Positive control: the transcript contains the canary, so the search above could have found
@@ -292,9 +258,6 @@ async fn support_bundle_excludes_customer_text_and_secrets() -> anyhow::Result<(
 
     let again = run(&["support-bundle", path, "--addr", &addr]).await?;
     ensure!(again.code == Some(5), "{again:?}");
-    ensure!(
-        again.stderr.contains("reason: FILE_EXISTS\ntry: "),
-        "{again:?}"
-    );
+    again.ensure_stderr("reason: FILE_EXISTS\ntry: ")?;
     Ok(())
 }

@@ -70,12 +70,7 @@ async fn routing_diff_suggests_a_working_apply_command() -> anyhow::Result<()> {
     // Repeating the command fails, because the version that it expects is now stale.
     let stale = run(&args).await?;
     ensure!(stale.code == Some(5), "{stale:?}");
-    ensure!(
-        stale
-            .stderr
-            .contains("reason: ROUTING_CONFIG_VERSION_STALE\ntry: "),
-        "{stale:?}"
-    );
+    stale.ensure_stderr("reason: ROUTING_CONFIG_VERSION_STALE\ntry: ")?;
     Ok(())
 }
 
@@ -104,12 +99,7 @@ async fn revert_restores_earlier_content_as_new_version() -> anyhow::Result<()> 
     };
     let no_history = routing(&["revert", "--yes"]).await?;
     ensure!(no_history.code == Some(5), "{no_history:?}");
-    ensure!(
-        no_history
-            .stderr
-            .contains("reason: NO_EARLIER_VERSION\ntry: "),
-        "{no_history:?}"
-    );
+    no_history.ensure_stderr("reason: NO_EARLIER_VERSION\ntry: ")?;
 
     let before = active_routing_config(&addr).await?;
     let dir = temp_dir()?;
@@ -125,12 +115,7 @@ async fn revert_restores_earlier_content_as_new_version() -> anyhow::Result<()> 
     // There is no terminal to confirm on.
     let unconfirmed = routing(&["revert"]).await?;
     ensure!(unconfirmed.code == Some(2), "{unconfirmed:?}");
-    ensure!(
-        unconfirmed
-            .stderr
-            .contains("~ heartbeat = \"4s\" -> \"5s\""),
-        "{unconfirmed:?}"
-    );
+    unconfirmed.ensure_stderr("~ heartbeat = \"4s\" -> \"5s\"")?;
     let shown = routing(&["revert", "--dry-run"]).await?;
     ensure!(shown.code == Some(0), "{shown:?}");
     ensure!(
@@ -139,21 +124,11 @@ async fn revert_restores_earlier_content_as_new_version() -> anyhow::Result<()> 
     );
     let stale = routing(&["revert", "--to", "1", "--expect", "1", "--yes"]).await?;
     ensure!(stale.code == Some(5), "{stale:?}");
-    ensure!(
-        stale
-            .stderr
-            .contains("reason: ROUTING_CONFIG_VERSION_STALE"),
-        "{stale:?}"
-    );
+    stale.ensure_stderr("reason: ROUTING_CONFIG_VERSION_STALE")?;
 
     let reverted = routing(&["revert", "--to", "1", "--yes"]).await?;
     ensure!(reverted.code == Some(0), "{reverted:?}");
-    ensure!(
-        reverted
-            .stderr
-            .contains("version 3 is active, with the content of version 1"),
-        "{reverted:?}"
-    );
+    reverted.ensure_stderr("version 3 is active, with the content of version 1")?;
     ensure!(active_routing_config(&addr).await? == before);
 
     // The version history survives a restart.
@@ -220,10 +195,7 @@ async fn config_show_reports_source_of_each_value() -> anyhow::Result<()> {
             .contains(&format!("{path}:2:1: unknown key nmae")),
         "{wrong:?}"
     );
-    ensure!(
-        wrong.stderr.contains("reason: CONFIG_INVALID\ntry: "),
-        "{wrong:?}"
-    );
+    wrong.ensure_stderr("reason: CONFIG_INVALID\ntry: ")?;
     Ok(())
 }
 

@@ -16,7 +16,7 @@ use testkit::cluster::ClusterSetup;
 use tokio::process::Command;
 
 use crate::support::people::{self, opening, reason, refusal};
-use crate::support::{TestCluster, binary, data, wait_until, with_timeout};
+use crate::support::{CommandOutput, TestCluster, binary, data, wait_until, with_timeout};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn supervisor_actions_on_any_node_reach_agents() -> anyhow::Result<()> {
@@ -48,15 +48,8 @@ struct TestSupervisor {
     addresses: String,
 }
 
-/// The output and exit code of a CLI command.
-struct CliOutput {
-    stdout: String,
-    stderr: String,
-    code: Option<i32>,
-}
-
 impl TestSupervisor {
-    async fn run(&self, line: &str) -> anyhow::Result<CliOutput> {
+    async fn run(&self, line: &str) -> anyhow::Result<CommandOutput> {
         let (command, quoted) = line.split_once(" --reason ").unwrap_or((line, ""));
         let mut run = Command::new(binary());
         run.args(command.split_whitespace());
@@ -65,7 +58,7 @@ impl TestSupervisor {
         }
         run.args(["--addr", &self.addresses]).stdin(Stdio::null());
         let ended = with_timeout("a command to exit", run.output()).await??;
-        Ok(CliOutput {
+        Ok(CommandOutput {
             stdout: String::from_utf8(ended.stdout)?,
             stderr: String::from_utf8(ended.stderr)?,
             code: ended.status.code(),
@@ -400,24 +393,12 @@ async fn cli_explains_and_requires_confirmation(
         Some(2),
         "there is no terminal to confirm on"
     );
-    assert!(
-        unconfirmed
-            .stderr
-            .contains("try: the same command with --yes")
-    );
+    unconfirmed.ensure_stderr("try: the same command with --yes")?;
     let command = format!("conversation assign {id} --to-agent ben --yes --reason jetzt");
     let busy = tester.run(&command).await?;
     assert_eq!(busy.code, Some(5));
-    assert!(
-        busy.stderr.contains("reason: AGENT_NOT_READY"),
-        "{}",
-        busy.stderr
-    );
-    assert!(
-        busy.stderr.contains("try: antiphon agent explain ben"),
-        "{}",
-        busy.stderr
-    );
+    busy.ensure_stderr("reason: AGENT_NOT_READY")?;
+    busy.ensure_stderr("try: antiphon agent explain ben")?;
     let command =
         format!("conversation assign {id} --to-agent ben --wait --yes --reason er weiss mehr");
     let kept = tester.run(&command).await?;

@@ -42,6 +42,14 @@ pub struct CommandOutput {
     pub stderr: String,
 }
 
+impl CommandOutput {
+    /// Fails unless standard error contains `text`.
+    pub fn ensure_stderr(&self, text: &str) -> anyhow::Result<()> {
+        anyhow::ensure!(self.stderr.contains(text), "expected {text:?} in {self:?}");
+        Ok(())
+    }
+}
+
 /// Runs an `antiphon` command to completion, with no stdin for confirmation prompts.
 pub async fn run(arguments: &[&str]) -> anyhow::Result<CommandOutput> {
     let mut command = Command::new(binary());

@@ -252,8 +252,8 @@ impl ScenarioReport {
             push_line(format!("  skipped: {}", self.skipped));
             return text;
         }
-        for short in &self.deviations {
-            push_line(format!("  deviation from the scorecard: {short}"));
+        for deviation in &self.deviations {
+            push_line(format!("  deviation from the scorecard: {deviation}"));
         }
         push_line("  client calls:".to_owned());
         self.clients
@@ -285,7 +285,31 @@ impl ScenarioReport {
                 push_line(format!("  {what}: {}", format_recovery_times(served)));
             }
         }
+        push_line(self.cluster_text());
+        push_line(self.unreported_failures_text());
+        self.optional_metrics_text()
+            .into_iter()
+            .for_each(&mut push_line);
+        for check in &self.checks_passed {
+            push_line(format!("  {check}"));
+        }
+        for violation in &self.violation_details {
+            push_line(format!("  VIOLATION {violation}"));
+        }
         push_line(format!(
+            "  requirements: {}",
+            verdict(&self.required_missed)
+        ));
+        push_line(match self.has_goal {
+            true => format!("  goal: {}", verdict(&self.goal_missed)),
+            false => "  goal: none".to_owned(),
+        });
+        text
+    }
+
+    /// Summarizes leader changes, fencing and cluster health in one line.
+    fn cluster_text(&self) -> String {
+        format!(
             "  leader changes {} {:?}, stale-epoch actions accepted {}, minority writes accepted \
              {}, reads failed {}, crashed {:?}, converged {}, all healthy {}, p99 at unaffected \
              sites {}",
@@ -299,26 +323,7 @@ impl ScenarioReport {
             after(self.healthy_ms),
             self.unaffected_p99_ratio
                 .map_or("not measured".to_owned(), |ratio| format!("{ratio:.2} x")),
-        ));
-        push_line(self.unreported_failures_text());
-        self.optional_metrics_text()
-            .into_iter()
-            .for_each(&mut push_line);
-        for proof in &self.checks_passed {
-            push_line(format!("  {proof}"));
-        }
-        for seen in &self.violation_details {
-            push_line(format!("  VIOLATION {seen}"));
-        }
-        push_line(format!(
-            "  requirements: {}",
-            verdict(&self.required_missed)
-        ));
-        push_line(match self.has_goal {
-            true => format!("  goal: {}", verdict(&self.goal_missed)),
-            false => "  goal: none".to_owned(),
-        });
-        text
+        )
     }
 }
 

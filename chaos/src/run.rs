@@ -480,26 +480,18 @@ impl<'r> ScenarioRun<'r> {
 
     /// Computes the metrics, checks the history and builds the output.
     async fn finish(mut self, lasted_us: u64) -> RunOutput {
-        let judgement = self.checker.check_history();
-        let violations = self.checker.violations();
-        let seen = violations.iter().map(|violation| violation.to_string());
-        self.report.violation_details.extend(seen);
-        let undecided = judgement.undecided.len();
-        self.report.checks_passed.push(format!(
-            "linearizability checked for {} calls to {} conversations, {undecided} undecided",
-            judgement.calls, judgement.conversations
-        ));
+        self.check_history();
         let calls = self.checker.history(|history| history.calls().to_vec());
         let histories = CustomerHistories::from_calls(&calls);
-        let kept = metrics::durability(&calls);
+        let durability = metrics::durability(&calls);
         let report = &mut self.report;
         report.rounds = self.timeline.rounds.len();
         report.conversations = self
             .checker
-            .guarantees(|promises| promises.conversations().len());
-        report.acknowledged = kept.acknowledged;
-        report.lost = kept.lost;
-        report.duplicates = kept.duplicates;
+            .guarantees(|guarantees| guarantees.conversations().len());
+        report.acknowledged = durability.acknowledged;
+        report.lost = durability.lost;
+        report.duplicates = durability.duplicates;
         report.double_owners = metrics::double_owners(&calls);
         report.order_changed = histories.order_changed(&self.timeline);
         report.served_again_ms = histories.recovery_times(&self.timeline, RecoveryScope::Connected);
@@ -520,8 +512,8 @@ impl<'r> ScenarioRun<'r> {
             metrics::continued_after_sync_failure(&self.monitor.samples(), &self.timeline);
         let logs = self.injector.logs();
         let is_reported = |(node, words): &&(String, &str)| {
-            let mut said = logs.iter();
-            said.any(|(name, said)| name == node && said.contains(words))
+            let mut output = logs.iter();
+            output.any(|(name, output)| name == node && output.contains(words))
         };
         let damaged = self.timeline.damaged.iter();
         report.undetected = damaged.filter(|damaged| !is_reported(damaged)).count();
@@ -556,6 +548,19 @@ impl<'r> ScenarioRun<'r> {
             events: self.events,
             lasted_us,
         }
+    }
+
+    /// Checks the history of client calls and adds the result to the report.
+    fn check_history(&mut self) {
+        let verdict = self.checker.check_history();
+        let violations = self.checker.violations();
+        let seen = violations.iter().map(|violation| violation.to_string());
+        self.report.violation_details.extend(seen);
+        let undecided = verdict.undecided.len();
+        self.report.checks_passed.push(format!(
+            "linearizability checked for {} calls to {} conversations, {undecided} undecided",
+            verdict.calls, verdict.conversations
+        ));
     }
 
     fn record_event(&mut self, label: String) {

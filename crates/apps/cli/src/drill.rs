@@ -183,17 +183,26 @@ async fn run_site_drill(args: DrillSiteArgs, terminal: Terminal) -> Result<Exit,
         probe_results,
         (&before, &during),
     );
-    let records = DrillHistory::new(args.record);
-    let last = records.last(&record);
-    match connection.output {
+    print_and_save(
+        &record,
+        &DrillHistory::new(args.record),
+        connection.output,
+        site,
+    );
+    exit_status(&record, is_recovered, unread)
+}
+
+/// Prints the result of a drill, compared with the previous one, and adds it to the history.
+fn print_and_save(record: &DrillRecord, history: &DrillHistory, output: OutputFormat, site: &str) {
+    let last = history.last(record);
+    match output {
         OutputFormat::Json => outln!("{:#}", serde_json::json!(record)),
         OutputFormat::Table => out!("{}", record.render(last.as_ref())),
     }
-    records.append(&record);
+    history.append(record);
     if record.has_moved_cells() {
         eprintln!("other sites now lead its cells; to fail back, run: antiphon site resume {site}");
     }
-    exit_status(&record, is_recovered, unread)
 }
 
 /// Converts a failure to start the drill into a CLI error. If the outcome is unknown, tries to end

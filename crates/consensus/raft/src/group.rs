@@ -156,7 +156,7 @@ async fn start(
     let identity = Arc::clone(&host.transport.identity);
     let shared = ReplicaShared::new();
     let log = spec.wal.group(spec.group);
-    let place = ReplicaContext {
+    let context = ReplicaContext {
         group: spec.group,
         name: spec.name,
         span: host.transport.env.raft.span().clone(),
@@ -164,36 +164,27 @@ async fn start(
         log: log.clone(),
         compute: host.transport.env.compute.clone(),
     };
-    check_purged(&place).await?;
-    let config = identity
-        .profile
-        .config(&identity.cluster_id, spec.options.trailing_entries);
+    check_purged(&context).await?;
+    let profile = identity.profile;
+    let config = profile.config(&identity.cluster_id, spec.options.trailing_entries);
     let config = Arc::new(config.validate().map_err(|error| error.to_string())?);
     let peers =
         PeerClientFactory::new(host.transport.clone(), spec.group.0).with_log(log.clone(), &shared);
-    *shared.skipped.lock() = skip::committed_skips(&log)
-        .await
-        .map_err(|error| error.to_string())?;
-    let replica = Replica::new(machine, place.clone(), Arc::clone(&shared));
+    let skips = skip::committed_skips(&log).await;
+    *shared.skipped.lock() = skips.map_err(|error| error.to_string())?;
+    let replica = Replica::new(machine, context.clone(), Arc::clone(&shared));
     let log = Log::new(log, Arc::clone(&shared));
     let starting = RaftInstance::new(identity.node_id, config, peers, log, replica);
-    let starting = host
-        .tick_schedule
-        .scope(Arc::clone(&shared.tick_pause), starting);
+    let tick_pause = Arc::clone(&shared.tick_pause);
+    let starting = host.tick_schedule.scope(tick_pause, starting);
     let raft = starting.await.map_err(|error| error.to_string())?;
     // This cannot fail, because a replica is started only once.
     let _ = shared.raft_metrics.set(raft.metrics());
-    host.transport.register_group(
-        spec.group.0,
-        GroupRpcHandler::new(
-            raft.clone(),
-            place.clone(),
-            Arc::clone(&shared),
-            identity.profile,
-        ),
-    );
-    let group_log = place.log.clone();
-    let maintenance = GroupMaintenance::new(&host, &raft, &shared, place, spec.wal, &spec.options);
+    let handler = GroupRpcHandler::new(raft.clone(), context.clone(), Arc::clone(&shared), profile);
+    host.transport.register_group(spec.group.0, handler);
+    let group_log = context.log.clone();
+    let maintenance =
+        GroupMaintenance::new(&host, &raft, &shared, context, spec.wal, &spec.options);
     let (leadership_tx, leadership) = watch::channel(Leadership::default());
     let leadership_task = maintenance::publish_leadership(
         raft.clone(),
@@ -204,22 +195,17 @@ async fn start(
     let election_task =
         election_priority::run(raft.clone(), Arc::clone(&shared), host.transport.clone());
     let executor = host.transport.env.raft.clone();
+    let tasks = [
+        executor.spawn("raft-leadership", leadership_task),
+        executor.spawn("raft-succession", election_task),
+        executor.spawn("raft-upkeep", maintenance.clone().run()),
+    ];
     Ok(Arc::new(RunningGroup {
         group: spec.group,
         node: identity.node_id,
         proposals: Arc::new(Semaphore::new(spec.options.proposals_max)),
         leadership,
-        _tasks: [
-            executor
-                .spawn("raft-leadership", leadership_task)
-                .abort_on_drop(),
-            executor
-                .spawn("raft-succession", election_task)
-                .abort_on_drop(),
-            executor
-                .spawn("raft-upkeep", maintenance.clone().run())
-                .abort_on_drop(),
-        ],
+        _tasks: tasks.map(|task| task.abort_on_drop()),
         maintenance,
         raft,
         shared,

@@ -383,9 +383,7 @@ impl ControlStateMachine {
             ControlEvent::CellAbandoned { cell, by } => {
                 parts.abandon_cells(&[*cell].into(), Some(by))
             }
-            ControlEvent::NewClusterForced(force_new_cluster) => {
-                self.force_new_cluster(force_new_cluster)
-            }
+            ControlEvent::NewClusterForced(forced) => self.force_new_cluster(forced),
             ControlEvent::LayoutStaged(staged) => parts.layouts.stage(staged.as_ref()),
             ControlEvent::LayoutApplied(layout) => {
                 let sites = |cell: &CellRecord| cell.members.keys().cloned().collect();
@@ -404,16 +402,10 @@ impl ControlStateMachine {
                     site.rtt_ms.clone_from(rtt_ms);
                 }
             }
-            ControlEvent::Drained {
-                target: scope,
-                drained,
-            } => self.drain(scope, drained.as_ref()),
+            ControlEvent::Drained { target, drained } => self.drain(target, drained.as_ref()),
             ControlEvent::RequestRecorded { scope, record } => {
-                parts
-                    .requests
-                    .entry(*scope)
-                    .or_default()
-                    .insert(record.clone());
+                let requests = parts.requests.entry(*scope).or_default();
+                requests.insert(record.clone());
             }
         }
     }

@@ -120,23 +120,12 @@ fn alarm_message(event: &Event) -> Option<AlarmMessage> {
             ),
             format!("antiphon conversation unquarantine {conversation} --reason TEXT"),
         ),
-        // The attribute is not logged, because only users with access to the conversation may see
-        // it.
         Event::RoutingDecided {
             conversation,
             decision,
-        } if decision.method == RoutingMethod::UnknownDetailsDropped => (
-            CUSTOMER_TRIGGERED_KIND,
-            format!(
-                "conversation {conversation} was opened without a customer attribute that its \
-                 client sent but the routing configuration does not declare; no intake rule can \
-                 match the attribute"
-            ),
-            format!(
-                "run `antiphon conversation explain {conversation}` to see the attribute, then \
-                 declare it in the routing configuration or change the client"
-            ),
-        ),
+        } if decision.method == RoutingMethod::UnknownDetailsDropped => {
+            return Some(unknown_attribute_message(*conversation));
+        }
         _ => return None,
     };
     Some(AlarmMessage {
@@ -144,6 +133,23 @@ fn alarm_message(event: &Event) -> Option<AlarmMessage> {
         description,
         next_step,
     })
+}
+
+/// Reports an undeclared attribute without naming it, because only users with access to the
+/// conversation may see it.
+fn unknown_attribute_message(conversation: types::ids::ConversationId) -> AlarmMessage {
+    AlarmMessage {
+        kind: CUSTOMER_TRIGGERED_KIND,
+        description: format!(
+            "conversation {conversation} was opened without a customer attribute that its \
+             client sent but the routing configuration does not declare; no intake rule can \
+             match the attribute"
+        ),
+        next_step: format!(
+            "run `antiphon conversation explain {conversation}` to see the attribute, then \
+             declare it in the routing configuration or change the client"
+        ),
+    }
 }
 
 #[cfg(test)]

@@ -422,20 +422,7 @@ impl Router {
                 }
             }
             (RouterAction::QueryLoad(cell, kinds), ActionOutcome::Load(loads)) => {
-                let mut report = LoadReport {
-                    at_ms: at.now_ms,
-                    idle: BTreeMap::new(),
-                    costs_ms: BTreeMap::new(),
-                    queues: BTreeMap::new(),
-                };
-                for (kind, load) in kinds.into_iter().zip(loads) {
-                    let of = (kind.queue.clone(), kind.residency.clone());
-                    report.queues.insert(of, QueueLoad::from_cell_load(load));
-                    if let Some(cost_ms) = load.cost_ms {
-                        report.costs_ms.insert(kind.clone(), cost_ms);
-                    }
-                    report.idle.insert(kind, load.idle);
-                }
+                let report = Self::load_report(kinds, loads, at.now_ms);
                 self.reports.insert(cell, report);
                 let took_ms = at.now_ms.saturating_sub(since_ms);
                 self.round_trips_ms.insert(cell, took_ms);
@@ -444,6 +431,25 @@ impl Router {
             }
             _ => {}
         }
+    }
+
+    /// Combines a cell's loads with the work categories that they were requested for.
+    fn load_report(kinds: Vec<WorkCategory>, loads: Vec<CellLoad>, at_ms: u64) -> LoadReport {
+        let mut report = LoadReport {
+            at_ms,
+            idle: BTreeMap::new(),
+            costs_ms: BTreeMap::new(),
+            queues: BTreeMap::new(),
+        };
+        for (kind, load) in kinds.into_iter().zip(loads) {
+            let of = (kind.queue.clone(), kind.residency.clone());
+            report.queues.insert(of, QueueLoad::from_cell_load(load));
+            if let Some(cost_ms) = load.cost_ms {
+                report.costs_ms.insert(kind.clone(), cost_ms);
+            }
+            report.idle.insert(kind, load.idle);
+        }
+        report
     }
 }
 

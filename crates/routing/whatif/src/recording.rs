@@ -187,26 +187,19 @@ impl Recorder {
         let history = self.cells.values();
         records.extend(history.flat_map(|history| history.refused.values()));
         records.sort_by_key(|record| record.arrived_ms);
-        let read_cells = reroute_with.map(intake_matcher);
+        let matcher = reroute_with.map(intake_matcher);
         for record in records {
-            let profile_key = (
-                &record.inputs,
-                read_cells.as_ref().map(|read_cells| read_cells(record)),
-            );
-            let contact = *contacts
-                .entry(profile_key)
-                .or_insert_with_key(|profile_key| {
-                    workload.contacts.push(contact(profile_key.clone(), &cells));
-                    workload.contacts.len() - 1
-                });
+            let matches = matcher.as_ref().map(|matcher| matcher(record));
+            let entry = contacts.entry((&record.inputs, matches));
+            let contact = *entry.or_insert_with_key(|key| {
+                workload.contacts.push(contact(key.clone(), &cells));
+                workload.contacts.len() - 1
+            });
             let arrived_ms = record.arrived_ms.unwrap_or(0);
             let arrival = (arrived_ms - self.recorded_period.start, contact);
             let (customer, script) = sampler.customer(record, arrival);
-            let agent = record
-                .agent
-                .as_ref()
-                .and_then(|name| agents.get(name))
-                .copied();
+            let agent = record.agent.as_ref();
+            let agent = agent.and_then(|name| agents.get(name)).copied();
             for (name, busy_ms) in record.timeline.busy_ms() {
                 if let Some(agent) = agents.get(name) {
                     actual.busy_ms[*agent] += busy_ms;

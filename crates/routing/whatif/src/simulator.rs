@@ -460,7 +460,7 @@ impl Simulator<'_> {
         let outcome = match &action {
             RouterAction::QueryLoad(to, kinds) => {
                 let cell = &self.cells[there(*to)].cell;
-                let rooms = kinds.iter().map(|kind| {
+                let loads = kinds.iter().map(|kind| {
                     let kind = (
                         &kind.queue,
                         &kind.channel,
@@ -469,7 +469,7 @@ impl Simulator<'_> {
                     );
                     cell.state().cell_load_for(kind, now)
                 });
-                ActionOutcome::Load(rooms.collect())
+                ActionOutcome::Load(loads.collect())
             }
             RouterAction::Reserve(request) => {
                 let to = there(request.offer.agent_cell);
@@ -490,19 +490,19 @@ impl Simulator<'_> {
                 let to = there(message.offer.agent_cell);
                 action_outcome(&self.propose(to, Command::ReleaseReservation(*message)))
             }
-            RouterAction::ReportPresence(to, away) => action_outcome(
-                &self.propose(there(*to), Command::RemoteAgentPresence(away.clone())),
+            RouterAction::ReportPresence(to, presence) => action_outcome(
+                &self.propose(there(*to), Command::RemoteAgentPresence(presence.clone())),
             ),
             RouterAction::QueryPresence(to, request) => {
                 for request in request {
                     let there = self.cells[there(*to)].cell.state();
-                    let whereabouts = there.presence_report(request.clone(), now);
+                    let report = there.presence_report(request.clone(), now);
                     if self.cells[from]
                         .cell
                         .state()
-                        .remote_lease_report_has_effect(&whereabouts)
+                        .remote_lease_report_has_effect(&report)
                     {
-                        drop(self.propose(from, Command::RemoteAgentPresence(whereabouts)));
+                        drop(self.propose(from, Command::RemoteAgentPresence(report)));
                     }
                 }
                 ActionOutcome::Done
@@ -513,14 +513,21 @@ impl Simulator<'_> {
             RouterAction::SetShift(set) => {
                 action_outcome(&self.propose(from, Command::SetShift(set.clone())))
             }
-            RouterAction::SetOverflow(widened) => {
-                action_outcome(&self.propose(from, Command::OverflowQueue(widened.clone())))
+            RouterAction::SetOverflow(overflow) => {
+                action_outcome(&self.propose(from, Command::OverflowQueue(overflow.clone())))
             }
             RouterAction::AbandonRequest(offer) => {
                 action_outcome(&self.propose(from, Command::CancelRemoteRequest(*offer)))
             }
         };
-        let back_ms = self.config.latency.map_or(0, |latency| match &action {
+        let back_ms = self.reply_latency_ms(&action);
+        let event = SimulationEvent::ActionReturns(from, Box::new((action, outcome)));
+        self.event_queue.schedule(self.now_ms + back_ms, event);
+    }
+
+    /// Returns how long the outcome of `action` takes to reach the router, in milliseconds.
+    fn reply_latency_ms(&self, action: &RouterAction) -> u64 {
+        self.config.latency.map_or(0, |latency| match action {
             RouterAction::CreateRequest(_)
             | RouterAction::AbandonRequest(_)
             | RouterAction::SetOverflow(_)
@@ -531,9 +538,7 @@ impl Simulator<'_> {
             RouterAction::Reserve(_) | RouterAction::ReleaseReservation(_) => {
                 latency.round_trip_ms / 2 + latency.commit_ms
             }
-        });
-        let event = SimulationEvent::ActionReturns(from, Box::new((action, outcome)));
-        self.event_queue.schedule(self.now_ms + back_ms, event);
+        })
     }
 
     /// Logs the result of a router action in the originating cell and reports it to the router.

@@ -319,12 +319,8 @@ impl FaultInjector {
             }
             FaultKind::Blackout | FaultKind::SitePower => {
                 for index in without_power(cluster, fault) {
-                    cluster.terminate(
-                        world,
-                        index,
-                        Termination::PowerCut,
-                        &unsynced(fault.draw ^ index as u64),
-                    );
+                    let unsynced = unsynced(fault.draw ^ index as u64);
+                    cluster.terminate(world, index, Termination::PowerCut, &unsynced);
                 }
             }
             FaultKind::Restart => cluster.stop(node),
@@ -355,10 +351,8 @@ impl FaultInjector {
             | FaultKind::DiskFull => disk(cluster, fault),
             FaultKind::Drain => {
                 let site = SITES[cluster.nodes()[node].site];
-                drop(
-                    self.drains
-                        .spawn(world, cluster, move |ctx| load::drain(ctx, site)),
-                );
+                let drain = move |ctx| load::drain(ctx, site);
+                drop(self.drains.spawn(world, cluster, drain));
             }
             FaultKind::Isolate
             | FaultKind::SiteCut

@@ -92,28 +92,30 @@ impl RunParams {
     /// Derives the parameters from the seed and run length in `options`.
     #[must_use]
     pub fn draw(options: &RunOptions) -> Self {
-        let random = Random::from_seed(options.seed ^ 0x5eed);
+        let independent = |salt: u64| Random::from_seed(options.seed ^ salt);
+        let random = independent(0x5eed);
         let between = |min: u64, max: u64| min + random.below(max - min + 1);
         let night = options.hours >= NIGHT_HOURS;
         let far = random.below(4) == 0 || night;
         let sites = between(3, 4 + u64::from(random.below(4) == 0)) as usize;
-        let nodes = (0..sites).map(|_| 1 + usize::from(random.below(4) == 0));
-        let sites: Vec<usize> = nodes.collect();
+        let sites = Vec::from_iter((0..sites).map(|_| 1 + usize::from(random.below(4) == 0)));
         // A cluster needs three sites to bootstrap, so only an additional node can join late.
         let spare = sites.len() > 3 || sites.last().is_some_and(|nodes| *nodes > 1);
-        // Most contact centers are quiet most of the time. Quiet runs exercise idle behavior and
-        // timeouts.
+        // Contact centers are quiet most of the time. Quiet runs exercise idling and timeouts.
         let quiet = random.below(3) == 0 || night;
         let snapshot_log_mib = u32::from(random.below(3) == 0);
         let keep_entries = [0, 20, 1_000][random.below(3) as usize];
         let nodes = sites.iter().sum();
         let clock_offsets_ms = draw_clock_errors(options.seed ^ 0xc10c, nodes, CLOCK_OFFSET_MS_MAX);
         let drifts_ppm = draw_clock_errors(options.seed ^ 0xd41f, nodes, DRIFT_PPM_MAX);
-        let one_cell = Random::from_seed(options.seed ^ 0xce11).below(2) == 0;
-        let closed = Random::from_seed(options.seed ^ 0xab5e).below(2 * sites.len() as u64);
-        let is_crowded =
-            !night && Random::from_seed(options.seed ^ 0xc40d).below(CROWDED_ONE_IN) == 0;
+        let one_cell = independent(0xce11).below(2) == 0;
+        let closed = independent(0xab5e).below(2 * sites.len() as u64);
+        let is_crowded = !night && independent(0xc40d).below(CROWDED_ONE_IN) == 0;
         let unstaffed = Some(closed as usize).filter(|site| !one_cell && *site < sites.len());
+        let (profile, delay_us, jitter_us_max) = match far {
+            true => (TimingProfile::Global, (20_000, 110_000), 20_000),
+            false => (TimingProfile::Lan, (200, 2_000), 1_000),
+        };
         Self {
             seed: options.seed,
             fault_phase_ms: (options.hours * HOUR_MS) as u64,
@@ -127,17 +129,9 @@ impl RunParams {
                 (false, true) => between(2, 5),
                 (false, false) => between(1, 5),
             },
-            profile: if far {
-                TimingProfile::Global
-            } else {
-                TimingProfile::Lan
-            },
-            delay_us: if far { (20_000, 110_000) } else { (200, 2_000) },
-            jitter_us: if far {
-                between(0, 20_000)
-            } else {
-                between(0, 1_000)
-            },
+            profile,
+            delay_us,
+            jitter_us: between(0, jitter_us_max),
             window: 1 << between(14, 19),
             customers: match between(2, 6) as usize {
                 _ if is_crowded => CROWD_CUSTOMERS,

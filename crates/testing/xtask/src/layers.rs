@@ -177,7 +177,7 @@ pub const CONFINED_PACKAGES: &[ConfinedPackage] = &[
     },
     ConfinedPackage {
         package: "anyhow",
-        allowed_in: &["cli", "testing/"],
+        allowed_in: &["cli", "cli-kit", "testing/"],
         sections: Sections::Product,
         reason: "callers need typed errors in order to handle them",
     },

@@ -36,20 +36,12 @@ async fn prune_deletes_expired_files_then_evicts_to_size_limit() {
         }]
     };
     let pruned = archive.prune(policy(200, 400)).await.unwrap();
-    assert_eq!(
-        (&pruned.days[..], pruned.records),
-        (&[DAY, DAY + 1][..], 36)
-    );
-    let expired_upto = archive.status().await;
-    assert_eq!(
-        expired_upto.segment_bytes,
-        before.segment_bytes - pruned.bytes
-    );
-    assert_eq!(
-        (expired_upto.files, expired_upto.records),
-        (before.files - pruned.files, 54)
-    );
-    assert_eq!(expired_upto.oldest_day, Some(DAY + 2));
+    assert_eq!(pruned.days, [DAY, DAY + 1]);
+    assert_eq!(pruned.records, 36);
+    let after = archive.status().await;
+    assert_eq!(after.segment_bytes, before.segment_bytes - pruned.bytes);
+    assert_eq!(after.files, before.files - pruned.files);
+    assert_eq!((after.records, after.oldest_day), (54, Some(DAY + 2)));
     assert_eq!(archive.get(CELL, 101).await.unwrap(), None);
     let figures = archive
         .report_totals(CELL, Dimension::Queue, 0..=DAY + 1)
@@ -69,10 +61,7 @@ async fn prune_deletes_expired_files_then_evicts_to_size_limit() {
         ..options
     };
     let (archive, report) = open_report(&disk, options).await;
-    assert_eq!(
-        (report.files, report.notices),
-        (expired_upto.files, Vec::new())
-    );
+    assert_eq!((report.files, report.notices), (after.files, Vec::new()));
     let pruned = archive.prune(policy(200, 400)).await.unwrap();
     assert_eq!(pruned.days, [DAY + 2, DAY + 3]);
     assert_eq!(archive.evicted_upto(CELL), 318);

@@ -119,11 +119,8 @@ async fn archive_survives_deleted_or_overwritten_index_files() {
         let (of, any) = (b"web/customer-1", SearchScope::default());
         let found =
             retry_while_rebuilding(async || archive.by_customer(of, any.clone(), page).await).await;
-        let wanted = all
-            .iter()
-            .rev()
-            .filter(|record| record.conversation % 5 == 1)
-            .take(3);
+        let matching = all.iter().filter(|record| record.conversation % 5 == 1);
+        let wanted = matching.rev().take(3);
         assert!(found.unwrap().records.iter().eq(wanted), "round {round}");
         let figures = retry_while_rebuilding(async || {
             archive
@@ -145,12 +142,17 @@ async fn archive_survives_deleted_or_overwritten_index_files() {
     );
     let status = archive.status().await;
     assert_eq!((status.records, status.damages), (upto - 1, 0));
+    assert!(damaged_indexes(&dir) <= 2);
+    archive.close().await;
+}
+
+/// Counts the damaged indexes that the archive has set aside.
+fn damaged_indexes(dir: &TempDir) -> usize {
     let kept = fs::read_dir(dir.path()).unwrap().filter(|entry| {
         let name = entry.as_ref().unwrap().file_name();
         name.to_str().unwrap().starts_with("index.damaged-")
     });
-    assert!(kept.count() <= 2);
-    archive.close().await;
+    kept.count()
 }
 
 #[tokio::test]

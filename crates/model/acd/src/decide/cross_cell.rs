@@ -303,18 +303,18 @@ pub(super) fn confirm_release(batch: &mut EventBatch<'_>, offer: OfferId) -> Com
 
 pub(super) fn reserve(
     batch: &mut EventBatch<'_>,
-    asked: &Reserve,
+    request: &Reserve,
 ) -> Result<CommandResult, Refusal> {
-    let (state, offer) = (batch.state, asked.offer);
+    let (state, offer) = (batch.state, request.offer);
     check_targets_this_cell(state, offer)?;
     let of_cell = state.cross_cell.reservations.get(&offer.cell);
-    let is_settled = of_cell.is_some_and(|of_cell| of_cell.is_released(offer.n));
-    if is_settled && !mutant_enabled(Mutant::SettledSlotTakenAgain) {
+    let is_released = of_cell.is_some_and(|of_cell| of_cell.is_released(offer.n));
+    if is_released && !mutant_enabled(Mutant::SettledSlotTakenAgain) {
         return Ok(CommandResult::Reservation(
             ReservationReply::AlreadyReleased,
         ));
     }
-    if let Some(answer) = state.existing_reply(asked, state.meta.now) {
+    if let Some(answer) = state.existing_reply(request, state.meta.now) {
         return Ok(CommandResult::Reservation(answer));
     }
     if state.cross_cell.reservation(offer).is_some() {
@@ -333,41 +333,39 @@ pub(super) fn reserve(
             retry_after_ms: BUSY_RETRY_MS,
         });
     }
-    let slot = select_reservation(state, asked)?;
+    let slot = select_reservation(state, request)?;
     // A cell that lost part of its log may report as released a reservation that is still held
     // here. The periodic comparison between the cells releases it.
     let held = of_cell.and_then(InboundReservations::lowest_open_number);
-    let settled_below = asked
-        .released_below
-        .min(offer.n)
-        .min(held.unwrap_or(u64::MAX));
-    if let Some(place) = queue_position(state, asked).filter(|_| slot.is_none()) {
-        if let Some((n, _)) = eviction_candidate(state, asked) {
+    let lowest_open = offer.n.min(held.unwrap_or(u64::MAX));
+    let released_below = request.released_below.min(lowest_open);
+    if let Some(position) = queue_position(state, request).filter(|_| slot.is_none()) {
+        if let Some((n, _)) = eviction_candidate(state, request) {
             // Evict the last queued request. Its cell learns that the request is released and tries
             // other cells.
             batch.push(Event::ReservationAnswered {
                 offer: OfferId { n, ..offer },
-                released_below: settled_below,
+                released_below,
                 reservation: None,
             });
         }
         batch.push(Event::RemoteRequestQueued {
             offer,
-            released_below: settled_below,
-            request: Box::new(place),
+            released_below,
+            request: Box::new(position),
         });
         return Ok(CommandResult::Reservation(ReservationReply::Queued));
     }
     let answer = match &slot {
         Some(slot) => slot.reply(),
-        None if is_target_present(state, &asked.criteria.selector) => {
+        None if is_target_present(state, &request.criteria.selector) => {
             ReservationReply::NoAgentAvailable
         }
         None => ReservationReply::AgentAbsent,
     };
     batch.push(Event::ReservationAnswered {
         offer,
-        released_below: settled_below,
+        released_below,
         reservation: slot.map(Box::new),
     });
     Ok(CommandResult::Reservation(answer))

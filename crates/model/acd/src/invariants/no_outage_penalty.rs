@@ -120,13 +120,7 @@ impl Invariant for NoOutagePenalty {
                 offer,
                 outcome: ReservationOutcome::Missed,
             } => {
-                let mut missed = self.missed.iter();
-                if !missed.any(|(_, queue)| !self.spiking.contains(queue)) {
-                    let what = format!(
-                        "offer {offer} was counted as missed, but the agent was not at fault"
-                    );
-                    return fail(ViolationSubject::Cell, what);
-                }
+                return self.check_remote_miss(*offer);
             }
             Event::ReservationReleased {
                 offer,
@@ -148,12 +142,10 @@ impl Invariant for NoOutagePenalty {
                 return check_lost(known, at, *conversation, &hold.agent);
             }
             Event::ItemAdded { conversation, item } if is_agent_lost_requeue(&item.kind) => {
-                let seen = known.tracked(conversation.index);
-                let holder = seen.and_then(|seen| seen.taken.first());
-                return match holder {
-                    Some((agent, ..)) => check_lost(known, at, *conversation, agent),
-                    None => Ok(()),
-                };
+                let tracked = known.tracked(conversation.index);
+                if let Some((agent, ..)) = tracked.and_then(|tracked| tracked.taken.first()) {
+                    return check_lost(known, at, *conversation, agent);
+                }
             }
             Event::AgentChanged { agent } => {
                 self.check_missed(agent)?;
@@ -310,6 +302,16 @@ fn lost_timeout_ms(at: &AppliedEntry<'_>, found: &Conversation) -> Option<u64> {
 }
 
 impl NoOutagePenalty {
+    /// Checks that a remote offer that counts as missed was the agent's fault.
+    fn check_remote_miss(&self, offer: OfferId) -> CheckResult {
+        let mut missed = self.missed.iter();
+        if missed.any(|(_, queue)| !self.spiking.contains(queue)) {
+            return Ok(());
+        }
+        let what = format!("offer {offer} was counted as missed, but the agent was not at fault");
+        fail(ViolationSubject::Cell, what)
+    }
+
     /// Checks that an agent's miss count grows only if an offer expired in the same entry and the
     /// agent was responsible.
     fn check_missed(&self, agent: &Agent) -> CheckResult {

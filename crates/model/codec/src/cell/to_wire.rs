@@ -51,7 +51,7 @@ fn command(command: &Command) -> Stored {
         Command::Open(cmd) => Stored::Open(open(cmd)),
         Command::Classify(cmd) => Stored::Classify(classify(cmd)),
         Command::Send(cmd) => Stored::Send(send(cmd)),
-        Command::CustomerPresence(seen) => Stored::CustomerPresence(customer_presence(seen)),
+        Command::CustomerPresence(cmd) => Stored::CustomerPresence(customer_presence(cmd)),
         Command::Close(cmd) => Stored::Close(close(cmd)),
         Command::Rate(cmd) => Stored::Rate(rate(cmd)),
         Command::HandOff(cmd) => Stored::HandOff(hand_off(cmd)),
@@ -59,18 +59,18 @@ fn command(command: &Command) -> Stored {
         Command::LogOut(cmd) => Stored::LogOut(log_out(cmd)),
         Command::SetStatus(cmd) => Stored::SetStatus(set_status(cmd)),
         Command::SetNextStatus(cmd) => Stored::SetNextStatus(set_status(cmd)),
-        Command::ReassignAgent(act) => {
-            Stored::ReassignAgent(assignment::reassign_agent_to_wire(act))
+        Command::ReassignAgent(cmd) => {
+            Stored::ReassignAgent(assignment::reassign_agent_to_wire(cmd))
         }
         Command::Lease(changed) => Stored::Lease(lease(changed)),
         Command::AckOffer(shown) => Stored::OfferShown(offer_ref(shown)),
         Command::Accept(cmd) => Stored::Accept(accept(cmd)),
         Command::Decline(cmd) => Stored::Decline(decline(cmd)),
         Command::Note(cmd) => Stored::Note(note(cmd)),
-        Command::Hold(act) => Stored::Hold(owner_action(act)),
-        Command::Resume(act) => Stored::Resume(owner_action(act)),
+        Command::Hold(cmd) => Stored::Hold(owner_action(cmd)),
+        Command::Resume(cmd) => Stored::Resume(owner_action(cmd)),
         Command::Transfer(cmd) => Stored::Transfer(transfer(cmd)),
-        Command::FinishWrapUp(act) => Stored::FinishWrapUp(owner_action(act)),
+        Command::FinishWrapUp(cmd) => Stored::FinishWrapUp(owner_action(cmd)),
         Command::Unquarantine(cmd) => Stored::Unquarantine(unquarantine(cmd)),
         Command::ArchivedUpto(next) => Stored::ArchivedUpto(archived_upto(next)),
         Command::Checkpoint(found) => Stored::Checkpoint(checkpoint_to_wire(*found)),
@@ -78,35 +78,43 @@ fn command(command: &Command) -> Stored {
         Command::Assign(cmd) => Stored::Assign(assign(cmd)),
         Command::PauseQueue(cmd) => Stored::PauseQueue(queue_action(cmd)),
         Command::ResumeQueue(cmd) => Stored::ResumeQueue(queue_action(cmd)),
-        Command::SetShift(set) => Stored::SetShift(pb::SetShift {
-            agent: set.agent.to_string(),
-            shift: shift(set.shift).into(),
-            blocked_queues: set.no_time_queues.iter().map(ToString::to_string).collect(),
-        }),
-        Command::OverflowQueue(act) => Stored::OverflowQueue(pb::OverflowQueue {
-            queue: act.queue.to_string(),
-            config_version: act.config_version.0,
-            steps: act.steps.into(),
-            residency: residency_to_wire(&act.within),
-        }),
-        Command::RequestRemoteAgent(act) => {
-            Stored::StartRemoteRequest(cross_cell::request_remote_agent_to_wire(act))
+        Command::SetShift(set) => Stored::SetShift(set_shift(set)),
+        Command::OverflowQueue(cmd) => Stored::OverflowQueue(overflow_queue(cmd)),
+        Command::RequestRemoteAgent(cmd) => {
+            Stored::StartRemoteRequest(cross_cell::request_remote_agent_to_wire(cmd))
         }
-        Command::RemoteRequestAnswered(said) => {
-            Stored::RemoteRequestAnswered(cross_cell::remote_request_answered_to_wire(said))
+        Command::RemoteRequestAnswered(cmd) => {
+            Stored::RemoteRequestAnswered(cross_cell::remote_request_answered_to_wire(cmd))
         }
         Command::CancelRemoteRequest(offer) => Stored::AbandonRemoteRequest(offer_to_wire(*offer)),
         Command::RemoteRequestReleased(offer) => Stored::ReservationReleased(offer_to_wire(*offer)),
         Command::Reserve(cmd) => Stored::ReserveAgent(cross_cell::reserve_to_wire(cmd)),
-        Command::ReleaseReservation(said) => {
-            Stored::ReleaseReservation(cross_cell::release_reservation_to_wire(*said))
+        Command::ReleaseReservation(cmd) => {
+            Stored::ReleaseReservation(cross_cell::release_reservation_to_wire(*cmd))
         }
-        Command::RemoteAgentPresence(away) => {
-            Stored::RemoteAgentPresence(cross_cell::remote_agent_presence_to_wire(away))
+        Command::RemoteAgentPresence(cmd) => {
+            Stored::RemoteAgentPresence(cross_cell::remote_agent_presence_to_wire(cmd))
         }
         Command::GiveRegion(region) => Stored::HandOverRegion(give_region(region)),
         Command::TakeRegion(taken) => Stored::TakeOverRegion(migration::take_region_to_wire(taken)),
         Command::GiveAgents(given) => Stored::HandOverAgents(migration::give_agents_to_wire(given)),
+    }
+}
+
+fn overflow_queue(cmd: &acd::command::OverflowQueue) -> pb::OverflowQueue {
+    pb::OverflowQueue {
+        queue: cmd.queue.to_string(),
+        config_version: cmd.config_version.0,
+        steps: cmd.steps.into(),
+        residency: residency_to_wire(&cmd.within),
+    }
+}
+
+fn set_shift(set: &acd::command::SetShift) -> pb::SetShift {
+    pb::SetShift {
+        agent: set.agent.to_string(),
+        shift: shift(set.shift).into(),
+        blocked_queues: set.no_time_queues.iter().map(ToString::to_string).collect(),
     }
 }
 

@@ -53,8 +53,8 @@ impl<'d> TomlReader<'d> {
             text,
             errors: Vec::new(),
             offsets: BTreeMap::new(),
-#[cfg(test)]
-accepted_keys: Vec::new(),
+            #[cfg(test)]
+            accepted_keys: Vec::new(),
         }
     }
 
@@ -118,8 +118,11 @@ accepted_keys: Vec::new(),
 
     /// Records an error for every key of `section` that is not in `known`.
     pub(super) fn reject_unknown_keys(&mut self, section: &TomlSection<'_>, known: &[&str]) {
-#[cfg(test)]
-self.accepted_keys.push((section.path.clone(), known.iter().map(|&key| key.into()).collect()));
+        #[cfg(test)]
+        self.accepted_keys.push((
+            section.path.clone(),
+            known.iter().map(|&key| key.into()).collect(),
+        ));
         for (key, _) in section.table.iter() {
             if known.contains(&key) {
                 continue;

@@ -88,7 +88,7 @@ fn head(stored: &pb::ControlHead) -> DecodeResult<ControlState> {
     Ok(control_state)
 }
 
-fn load(control_state: &mut ControlState, record: Body) -> DecodeResult<()> {
+fn load(state: &mut ControlState, record: Body) -> DecodeResult<()> {
     match record {
         Body::Head(_) | Body::Tail(_) => {
             return Err(corrupt_snapshot("there is more than one head record"));
@@ -103,28 +103,22 @@ fn load(control_state: &mut ControlState, record: Body) -> DecodeResult<()> {
                 drained: site.drained.as_ref().map(drained).transpose()?,
                 rtt_ms: site_rtts(&site.rtts)?,
             };
-            control_state.sites.insert(name(&site.site, "site")?, found);
+            state.sites.insert(name(&site.site, "site")?, found);
         }
-        Body::Node(stored) => drop(
-            control_state
-                .nodes
-                .insert(NodeId(stored.id), node(&stored)?),
-        ),
+        Body::Node(stored) => drop(state.nodes.insert(NodeId(stored.id), node(&stored)?)),
         Body::Cell(stored) => {
             let id = CellId(stored.id);
-            control_state.cells.insert(id, cell(&stored)?);
+            state.cells.insert(id, cell(&stored)?);
             let stranded = stored.former_accounts.iter();
             let stranded = stranded.map(|account| name(account, "cell.former_accounts"));
             let stranded = stranded.collect::<DecodeResult<BTreeSet<_>>>()?;
             if !stranded.is_empty() {
-                control_state.residual_accounts.insert(id, stranded);
+                state.residual_accounts.insert(id, stranded);
             }
         }
         Body::AbandonedCell(stored) => {
             let abandoned = abandoned_cell(&stored)?;
-            control_state
-                .abandoned_cells
-                .insert(CellId(stored.id), abandoned);
+            state.abandoned_cells.insert(CellId(stored.id), abandoned);
         }
         Body::Buckets(stored) => {
             let cells = buckets(&stored.runs)?;
@@ -134,32 +128,27 @@ fn load(control_state: &mut ControlState, record: Body) -> DecodeResult<()> {
                 previous_cells: stored.former_cells.iter().copied().map(CellId).collect(),
             };
             if lineage != RegionLineage::default() {
-                control_state.lineages.insert(region.clone(), lineage);
+                state.lineages.insert(region.clone(), lineage);
             }
-            control_state.buckets.regions.insert(region, cells);
+            state.buckets.regions.insert(region, cells);
         }
         Body::AgentPlacement(stored) => {
             let placement = AgentPlacement {
                 cell: CellId(stored.cell),
                 since: LogIndex(stored.since),
             };
-            control_state
+            state
                 .agent_placements
                 .insert(name(&stored.agent, "agent_placement.agent")?, placement);
         }
-        Body::RoutingConfig(stored) => control_state
+        Body::RoutingConfig(stored) => state
             .routing_configs
             .push(Arc::new(routing_config(&stored)?)),
-        Body::Layout(stored) => control_state.layouts.applied.push(layout(&stored)?),
-        Body::StagedLayout(stored) => control_state.layouts.staged = Some(layout(&stored)?),
+        Body::Layout(stored) => state.layouts.applied.push(layout(&stored)?),
+        Body::StagedLayout(stored) => state.layouts.staged = Some(layout(&stored)?),
         Body::Request(stored) => {
             let (scope, row) = request(&stored)?;
-            control_state
-                .requests
-                .entry(scope)
-                .or_default()
-                .records
-                .push(row);
+            state.requests.entry(scope).or_default().records.push(row);
         }
     }
     Ok(())

@@ -21,9 +21,9 @@ use crate::ids::request_id_to_wire;
 
 pub(super) type Record = pb::ControlRecord;
 
-pub(super) fn records(control_state: &ControlState) -> Vec<Record> {
-    let head = std::iter::once(Body::Head(head(control_state)));
-    let sites = control_state.sites.iter().map(|(id, site)| {
+pub(super) fn records(state: &ControlState) -> Vec<Record> {
+    let head = std::iter::once(Body::Head(head(state)));
+    let sites = state.sites.iter().map(|(id, site)| {
         Body::Site(pb::ControlSite {
             site: id.to_string(),
             time_zone: site.time_zone.clone(),
@@ -35,44 +35,30 @@ pub(super) fn records(control_state: &ControlState) -> Vec<Record> {
             rtts: site_rtts(&site.rtt_ms),
         })
     });
-    let nodes = control_state
-        .nodes
-        .iter()
-        .map(|(id, value)| Body::Node(node(*id, value)));
-    let cells = control_state.cells.iter().map(|(id, value)| {
-        let stranded = control_state
-            .residual_accounts
-            .get(id)
-            .into_iter()
-            .flatten();
+    let nodes = state.nodes.iter();
+    let nodes = nodes.map(|(id, value)| Body::Node(node(*id, value)));
+    let cells = state.cells.iter().map(|(id, value)| {
+        let stranded = state.residual_accounts.get(id).into_iter().flatten();
         Body::Cell(pb::ControlCell {
             former_accounts: stranded.map(ToString::to_string).collect(),
             ..cell(*id, value)
         })
     });
-    let abandoned = control_state.abandoned_cells.iter();
+    let abandoned = state.abandoned_cells.iter();
     let abandoned =
         abandoned.map(|(id, abandoned)| Body::AbandonedCell(abandoned_cell(*id, abandoned)));
-    let buckets = control_state.buckets.regions.iter().map(|(region, cells)| {
-        let lineage = control_state
-            .lineages
-            .get(region)
-            .cloned()
-            .unwrap_or_default();
+    let buckets = state.buckets.regions.iter().map(|(region, cells)| {
+        let lineage = state.lineages.get(region).cloned().unwrap_or_default();
         Body::Buckets(pb::ControlBuckets {
             region: region.to_string(),
             runs: runs(cells),
             successor: lineage.successor.map(|cell| cell.0),
-            former_cells: lineage
-                .previous_cells
-                .into_iter()
-                .map(|cell| cell.0)
-                .collect(),
+            former_cells: lineage.previous_cells.iter().map(|cell| cell.0).collect(),
         })
     });
-    let placements = control_state.agent_placements.iter();
+    let placements = state.agent_placements.iter();
     let placements = placements.map(|(agent, value)| Body::AgentPlacement(placement(agent, value)));
-    let plans = control_state.routing_configs.iter().map(|stored| {
+    let plans = state.routing_configs.iter().map(|stored| {
         Body::RoutingConfig(pb::ControlRoutingConfig {
             version: stored.version.0,
             wall_ms: stored.wall_ms,
@@ -80,13 +66,13 @@ pub(super) fn records(control_state: &ControlState) -> Vec<Record> {
             config: Some(crate::routing_config::plan_to_wire(&stored.plan)),
         })
     });
-    let layouts = &control_state.layouts;
+    let layouts = &state.layouts;
     let staged = layouts
         .staged
         .iter()
         .map(|it| Body::StagedLayout(layout(it)));
     let layouts = layouts.applied.iter().map(|it| Body::Layout(layout(it)));
-    let requests = control_state.requests.iter().flat_map(|(scope, requests)| {
+    let requests = state.requests.iter().flat_map(|(scope, requests)| {
         let rows = requests.records.iter();
         rows.map(|row| Body::Request(request(*scope, row)))
     });

@@ -265,13 +265,13 @@ impl SequentialModel for ConversationModel {
         }
     }
 
-    fn step(
-        &self,
-        state: &ConversationModelState,
-        op: &ConversationOp,
-    ) -> Option<ConversationModelState> {
+    fn step(&self, state: &Self::State, op: &ConversationOp) -> Option<Self::State> {
         let open = state.end == EndState::Open;
         let is_current = |epoch: u64| epoch >= state.epoch;
+        let at_epoch = |epoch| Self::State {
+            epoch,
+            ..state.clone()
+        };
         match *op {
             // A retry with the same request ID gets the original response, whatever has happened
             // since.
@@ -282,7 +282,7 @@ impl SequentialModel for ConversationModel {
                 epoch,
             } => {
                 let fits = open && rank == state.stored && sequence > state.last;
-                (fits && epoch.is_none_or(is_current)).then(|| ConversationModelState {
+                (fits && epoch.is_none_or(is_current)).then(|| Self::State {
                     stored: rank + 1,
                     last: sequence,
                     epoch: epoch.unwrap_or(state.epoch),
@@ -296,35 +296,27 @@ impl SequentialModel for ConversationModel {
                 epoch,
             } => {
                 let end = end_as_read(state, last, ended)?;
-                (stored == state.stored && epoch.is_none_or(is_current)).then(|| {
-                    ConversationModelState {
-                        stored,
-                        last,
-                        epoch: epoch.unwrap_or(state.epoch),
-                        end,
-                    }
+                (stored == state.stored && epoch.is_none_or(is_current)).then(|| Self::State {
+                    stored,
+                    last,
+                    epoch: epoch.unwrap_or(state.epoch),
+                    end,
                 })
             }
             ConversationOp::Accept { epoch } => {
-                (open && epoch > state.epoch).then(|| ConversationModelState {
-                    epoch,
-                    ..state.clone()
-                })
+                (open && epoch > state.epoch).then(|| at_epoch(epoch))
             }
             ConversationOp::AgentAction { epoch, transfers } => {
-                (open && is_current(epoch)).then(|| ConversationModelState {
-                    epoch: epoch + u64::from(transfers),
-                    ..state.clone()
-                })
+                (open && is_current(epoch)).then(|| at_epoch(epoch + u64::from(transfers)))
             }
             ConversationOp::End { epoch } => {
-                (open && epoch.is_none_or(is_current)).then(|| ConversationModelState {
+                (open && epoch.is_none_or(is_current)).then(|| Self::State {
                     epoch: epoch.unwrap_or(state.epoch) + 1,
                     end: EndState::Ended,
                     ..state.clone()
                 })
             }
-            ConversationOp::Ended => Some(ConversationModelState {
+            ConversationOp::Ended => Some(Self::State {
                 end: if open { EndState::Ended } else { state.end },
                 ..state.clone()
             }),
@@ -333,21 +325,13 @@ impl SequentialModel for ConversationModel {
                 Some(state.clone())
             }
             ConversationOp::Listing(Listing::Absent) => self.step(state, &ConversationOp::Ended),
-            ConversationOp::Listing(Listing::Listed {
-                ended: false,
-                epoch,
-            }) => (open && epoch.is_none_or(is_current)).then(|| ConversationModelState {
-                epoch: epoch.unwrap_or(state.epoch),
-                ..state.clone()
-            }),
-            ConversationOp::Listing(Listing::Listed { ended: true, epoch }) => {
-                let state = self.step(state, &ConversationOp::Ended)?;
-                epoch
-                    .is_none_or(is_current)
-                    .then(|| ConversationModelState {
-                        epoch: epoch.unwrap_or(state.epoch),
-                        ..state
-                    })
+            ConversationOp::Listing(Listing::Listed { ended, epoch }) => {
+                let state = match ended {
+                    true => self.step(state, &ConversationOp::Ended)?,
+                    false => open.then(|| state.clone())?,
+                };
+                let epoch = epoch.unwrap_or(state.epoch);
+                is_current(epoch).then_some(Self::State { epoch, ..state })
             }
         }
     }

@@ -13,6 +13,7 @@ use crate::tree::TextFile;
 /// Crates whose code never runs inside a node.
 pub const NON_NODE_CRATES: &[&str] = &[
     "crates/apps/cli/",
+    "crates/apps/cli-kit/",
     "crates/base/mutants/",
     "crates/routing/whatif/",
     "crates/testing/",
