@@ -6,6 +6,8 @@
 
 pub mod errors;
 pub mod limits;
+#[cfg(test)]
+mod reference_test;
 pub mod validate;
 
 /// The Raft group ID of the control group.

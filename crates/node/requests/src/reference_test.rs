@@ -1,0 +1,129 @@
+//! Generates `docs/reference/api.md` and `errors.md` from the protobuf descriptors.
+
+use prost_reflect::{DescriptorPool, EnumDescriptor, FieldDescriptor, FileDescriptor, Kind};
+use proto_api::v1::ErrorReason;
+use testkit::reference::{assert_page, table_cell};
+
+const GENERATED: &str =
+    "<!-- Generated from proto/antiphon by `UPDATE_DOCS=1 cargo test -p requests reference`. -->";
+const ERROR_REASON: &str = "antiphon.api.v1.ErrorReason";
+/// The descriptor path of a file's `package` statement.
+const PACKAGE_PATH: &[i32] = &[2];
+
+#[test]
+fn api_page_is_current() {
+    let pool = DescriptorPool::decode(proto_api::DESCRIPTORS).unwrap();
+    let common = pool.get_file_by_name("antiphon/api/v1/common.proto");
+    let intro = comment(&common.unwrap(), PACKAGE_PATH);
+    let mut page = format!("# API reference\n\n{GENERATED}\n\n{intro}\n\n## Services\n");
+    for service in pool.services() {
+        let file = service.parent_file();
+        let about = comment(&file, service.path());
+        page += &format!("\n### {}\n\n{about}\n", service.full_name());
+        for method in service.methods() {
+            let stream = |is_stream| if is_stream { "stream of " } else { "" };
+            page += &format!(
+                "\n#### {}.{}\n\nRequest: {}{}. Response: {}{}.\n\n{}\n",
+                service.name(),
+                method.name(),
+                stream(method.is_client_streaming()),
+                link(method.input().full_name()),
+                stream(method.is_server_streaming()),
+                link(method.output().full_name()),
+                comment(&file, method.path()),
+            );
+        }
+    }
+    page += "\n## Messages\n";
+    for message in pool.all_messages().filter(|one| !one.is_map_entry()) {
+        let about = comment(&message.parent_file(), message.path());
+        page += &format!("\n### {}\n\n{about}\n", short_name(message.full_name()));
+        if message.fields().len() > 0 {
+            page += "\n| Field | Type | Description |\n| --- | --- | --- |\n";
+            page.extend(message.fields().map(|field| field_row(&field)));
+        }
+    }
+    page += "\n## Enums\n";
+    page.extend(pool.all_enums().map(|one| enum_section(&one)));
+    assert_page("api.md", &page);
+}
+
+#[test]
+fn errors_page_is_current() {
+    let pool = DescriptorPool::decode(proto_api::DESCRIPTORS).unwrap();
+    let reasons = pool.get_enum_by_name(ERROR_REASON).unwrap();
+    let file = reasons.parent_file();
+    let mut page = format!(
+        "# Error reasons\n\n{GENERATED}\n\n{}\n\n\
+         | Reason | gRPC code | Meaning |\n| --- | --- | --- |\n",
+        comment(&file, reasons.path())
+    );
+    for value in reasons.values() {
+        let code = crate::errors::code(ErrorReason::try_from(value.number()).unwrap());
+        page += &format!(
+            "| `{}` | {code:?} ({}) | {} |\n",
+            value.name().trim_start_matches("ERROR_REASON_"),
+            i32::from(code),
+            table_cell(&comment(&file, value.path()))
+        );
+    }
+    assert_page("errors.md", &page);
+}
+
+fn field_row(field: &FieldDescriptor) -> String {
+    let kind = match (field.kind(), field.containing_oneof()) {
+        (Kind::Message(entry), _) if field.is_map() => format!(
+            "map from {} to {}",
+            type_name(entry.map_entry_key_field().kind()),
+            type_name(entry.map_entry_value_field().kind())
+        ),
+        (kind, _) if field.is_list() => format!("repeated {}", type_name(kind)),
+        (kind, Some(oneof)) if oneof.is_synthetic() => format!("optional {}", type_name(kind)),
+        (kind, Some(oneof)) => format!("{} (oneof `{}`)", type_name(kind), oneof.name()),
+        (kind, None) => type_name(kind),
+    };
+    let about = table_cell(&comment(&field.parent_file(), field.path()));
+    format!("| `{}` | {kind} | {about} |\n", field.name())
+}
+
+fn enum_section(descriptor: &EnumDescriptor) -> String {
+    let (file, name) = (descriptor.parent_file(), descriptor.full_name());
+    let heading = format!("\n### {}\n\n", short_name(name));
+    if name == ERROR_REASON {
+        return heading + "See [Error reasons](errors.md).\n";
+    }
+    let rows = descriptor.values().map(|value| {
+        let about = table_cell(&comment(&file, value.path()));
+        format!("| `{}` | {about} |\n", value.name())
+    });
+    format!(
+        "{heading}{}\n\n| Value | Description |\n| --- | --- |\n{}",
+        comment(&file, descriptor.path()),
+        rows.collect::<String>()
+    )
+}
+
+fn type_name(kind: Kind) -> String {
+    match kind {
+        Kind::Message(message) => link(message.full_name()),
+        Kind::Enum(descriptor) => link(descriptor.full_name()),
+        scalar => format!("{scalar:?}"),
+    }
+}
+
+fn link(full_name: &str) -> String {
+    let name = short_name(full_name);
+    format!("[{name}](#{})", name.replace('.', "").to_lowercase())
+}
+
+fn short_name(full_name: &str) -> &str {
+    full_name.trim_start_matches("antiphon.api.v1.")
+}
+
+/// Returns the comment above the element at `path`.
+fn comment(file: &FileDescriptor, path: &[i32]) -> String {
+    let source = file.file_descriptor_proto().source_code_info.as_ref();
+    let location = source.unwrap().location.iter().find(|at| at.path == path);
+    let text = location.unwrap().leading_comments();
+    text.replace("\n ", "\n").trim().to_owned()
+}
