@@ -4,7 +4,7 @@
 //! only. Requests above the size limits in `limits` get a typed refusal. gRPC-Web is available to
 //! the allowed origins.
 //!
-//! The `server` crate accepts the connections, using the `limits::SERVER_*` constants.
+//! The `listener` crate accepts the connections, using the `limits::SERVER_*` constants.
 
 mod cors;
 mod decode_errors;
@@ -13,41 +13,17 @@ use grpc::api::v1::agent_service_server::AgentServiceServer;
 use grpc::api::v1::cluster_service_server::ClusterServiceServer;
 use grpc::api::v1::conversation_service_server::ConversationServiceServer;
 use grpc::api::v1::supervisor_service_server::SupervisorServiceServer;
+use listener::Health;
 use prost::Message;
 use prost_types::FileDescriptorSet;
-use requests::limits;
-use tonic::server::NamedService;
+use requests::metrics::MetricsLayer;
+use requests::{PUBLIC_PACKAGE, limits};
 use tonic::service::Routes;
-use tonic_health::ServingStatus;
-use tonic_health::server::{HealthReporter, HealthService};
 use tonic_web::GrpcWebLayer;
 
 use self::cors::OriginFilterLayer;
 use self::decode_errors::DecodeErrorsLayer;
 use crate::edge::{AgentApi, ClusterApi, ConversationApi, Edge, SupervisorApi};
-use crate::metrics::MetricsLayer;
-
-/// The only protobuf package exposed through reflection.
-pub(crate) const PUBLIC_PACKAGE: &str = "antiphon.api.v1";
-/// The health check name that reports whether the process is running and responsive.
-const LIVENESS: &str = "liveness";
-/// The health check name that reports whether the node accepts client calls.
-const READINESS: &str = "readiness";
-
-type ConversationsServer = ConversationServiceServer<ConversationApi>;
-type AgentsServer = AgentServiceServer<AgentApi>;
-type SupervisorServer = SupervisorServiceServer<SupervisorApi>;
-type ClusterServer = ClusterServiceServer<ClusterApi>;
-
-/// The health check names that follow readiness. The empty name stands for the whole server.
-const READY_NAMES: [&str; 6] = [
-    "",
-    READINESS,
-    ConversationsServer::NAME,
-    AgentsServer::NAME,
-    SupervisorServer::NAME,
-    ClusterServer::NAME,
-];
 
 /// An error building the routes, caused by an invalid embedded protobuf schema.
 #[derive(Debug, thiserror::Error)]
@@ -58,40 +34,6 @@ pub enum RoutesError {
     /// The reflection service rejected the descriptors.
     #[error("failed to build the gRPC reflection service")]
     Reflection(#[from] tonic_reflection::server::Error),
-}
-
-/// The status that a node reports to gRPC health checks. Cheap to clone.
-#[derive(Clone)]
-pub struct Health {
-    reporter: HealthReporter,
-}
-
-impl Health {
-    /// Creates a health status that is live but not ready.
-    pub async fn new() -> Self {
-        let health = Self {
-            reporter: HealthReporter::new(),
-        };
-        health
-            .reporter
-            .set_service_status(LIVENESS, ServingStatus::Serving)
-            .await;
-        health.set_ready(false).await;
-        health
-    }
-
-    /// Sets whether the node accepts calls. Set it to true when the node starts serving and to
-    /// false when it drains.
-    pub async fn set_ready(&self, ready: bool) {
-        let status = if ready {
-            ServingStatus::Serving
-        } else {
-            ServingStatus::NotServing
-        };
-        for name in READY_NAMES {
-            self.reporter.set_service_status(name, status).await;
-        }
-    }
 }
 
 /// Builds the routes for all services of the API listener. `origins` lists the browser origins that
@@ -113,7 +55,7 @@ pub fn routes(edge: &Edge, health: &Health, origins: &[String]) -> Result<Routes
     let cluster = ClusterServiceServer::new(ClusterApi(edge.clone()))
         .max_decoding_message_size(limits::RECEIVE_CLUSTER_BYTES_MAX)
         .max_encoding_message_size(limits::SEND_BYTES_MAX);
-    let health = HealthService::from_health_reporter(health.reporter.clone());
+    let health = health.service();
     let public = public_schema()?;
     let reflection = tonic_reflection::server::Builder::configure()
         .register_file_descriptor_set(public.clone())

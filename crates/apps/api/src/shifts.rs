@@ -135,7 +135,7 @@ fn shift_warnings(hours: Hours, now_ms: u64) -> impl Iterator<Item = String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config_diff::parse;
+    use requests::config_diff::parse;
 
     /// Replaces `from` with `to` in the sample configuration and returns the source line and
     /// message of the resulting error.

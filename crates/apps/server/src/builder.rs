@@ -7,57 +7,59 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::metrics::RpcMetrics;
-use api::{Edge, EdgeDeps, Health, RoutesError, StreamRegistry};
+use api::{Edge, EdgeDeps, RoutesError, StreamRegistry};
+use archive::NodeArchive;
+use bootstrap::NodeError;
+use cells::calendar::CalendarClock;
+use cells::group_markers::{self, GroupStartContext};
+use cells::intake_hook::IntakeHookClient;
+use cells::leader_balancer::LeaderBalancer;
+use cells::quorum_probe::QuorumProbe;
+use cells::shard_map::{ControlShardMap, ControlSync};
+use cells::{CellManager, CellManagerDeps};
 use config::{Config, LiveConfig};
-use platform::{CancellationSource, Env, Listener};
+use control_plane::handler::ControlHandler;
+use control_plane::observations::PeerObservations;
+use control_plane::reconcile::{Reconciler, ReconcilerState};
+use control_plane::sites::SiteMonitor;
+use control_plane::watcher::{self, AdvertisedAddresses};
+use control_plane::{BootstrapSpec, Proposer};
+use control_state::{
+    CONTROL_GROUP, CONTROL_NAME, ControlMachine, ControlStateWatch, RoutingConfigWatch,
+    control_machine,
+};
+use forward::connected_edges::{ConnectedEdges, EdgeLocation};
+use forward::link::LinkIdentity;
+use forward::route::IsCurrent;
+use forward::serve::ForwardHandler;
+use forward::{CELL_PROPAGATION_WAIT, Forwarder, ForwarderDeps};
+use listener::{
+    Health, ListenAddresses, ListenerLimits, ListenerRole, RuntimeLimits, Server, ServiceSet,
+};
+use node_admin::drill::DrillRegistry;
+use node_admin::isolation::NetworkIsolation;
+use node_admin::{LocalNodeAdmin, NodeAdminDeps};
+use platform::{CancellationSource, CancellationToken, Env, Listener};
 use ports::Group;
 use raft::{Directory, GroupHandle, GroupSpec, Host, Member, Profile};
+use requests::metrics::RpcMetrics;
+use spool::{Spool, SpoolDeps};
+use status::cluster::{ClusterView, NodeRealtimeStats};
+use status::metrics::{MetricsCollector, NodeLabels};
+use status::readiness::{ReadinessMonitor, ReadinessState};
+use status::{NodeStatus, StatusAggregator};
 use storage::{GroupId, NodeIdentity};
+use telemetry::http_admin;
+use telemetry::log::LogHandles;
+use telemetry::traces::Telemetry;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::service::Routes;
 use types::ids::{NodeId, SiteId};
+use verify::live::{LocalVerification, VerifyJobs, VerifySources};
 
-use crate::admin::{LocalNodeAdmin, NodeAdminDeps};
-use crate::archive::NodeArchive;
-use crate::bootstrap::BootstrapSpec;
-use crate::calendar::CalendarClock;
-use crate::cells::{CellManager, CellManagerDeps};
-use crate::cluster::{ClusterView, NodeRealtimeStats};
-use crate::control::handler::ControlHandler;
-use crate::control::reconcile::{Reconciler, ReconcilerState};
-use crate::control::sites::SiteMonitor;
-use crate::control::{
-    CONTROL_GROUP, CONTROL_NAME, ControlMachine, ControlStateWatch, Proposer, RoutingConfigWatch,
-    control_machine,
-};
-use crate::control_watcher;
 use crate::drain;
-use crate::drill::DrillRegistry;
-use crate::error::NodeError;
-use crate::forward::connected_edges::{ConnectedEdges, EdgeLocation};
-use crate::forward::link::LinkIdentity;
-use crate::forward::route::IsCurrent;
-use crate::forward::serve::ForwardHandler;
-use crate::forward::{CELL_PROPAGATION_WAIT, Forwarder, ForwarderDeps};
-use crate::group_markers::{self, GroupStartContext};
-use crate::intake_hook::IntakeHookClient;
-use crate::isolation::NetworkIsolation;
-use crate::join::AdvertisedAddresses;
-use crate::leader_balancer::LeaderBalancer;
-use crate::listener::{ListenerLimits, ListenerRole, Server, ServiceSet};
-use crate::metrics::{MetricsCollector, NodeLabels};
-use crate::readiness::{QuorumProbe, ReadinessMonitor, ReadinessState};
-use crate::shard_map::{ControlShardMap, ControlSync};
-use crate::spool::{Spool, SpoolDeps};
-use crate::start::{BoundListeners, ListenAddresses, NodeStorage, RunningNode};
-use crate::status::{NodeStatus, PeerObservations, StatusAggregator};
-use crate::verify::coordinator::LocalVerification;
-use crate::verify::live::{VerifyJobs, VerifySources};
-use telemetry::http_admin;
-use telemetry::log::LogHandles;
-use telemetry::traces::Telemetry;
+use crate::start::{BoundListeners, NodeStorage, RunningNode};
 
 /// The local control group replica, the Raft host that runs it, and watches on its state.
 struct ControlPlane {
@@ -234,6 +236,7 @@ fn services(
         (control, &forwarder, &drills),
         &spool,
     );
+    let registry = streams.clone();
     let node_status = Arc::new(NodeStatus {
         env: env.clone(),
         node: identity.node_id,
@@ -242,7 +245,7 @@ fn services(
         group: control.group.clone(),
         forwarder: forwarder.clone(),
         cells: cells.clone(),
-        streams: streams.clone(),
+        open_streams: Box::new(move || registry.count()),
         wal: storage.wal.clone(),
         observations: PeerObservations::default(),
         calendar,
@@ -325,7 +328,7 @@ fn build_cells(
         connected_edges: connected_edges.clone(),
         control: control.state.clone(),
         plan: control.plan.clone(),
-        interrupted_after_ms: crate::forward::millis(control.profile.election_max()),
+        interrupted_after_ms: forward::millis(control.profile.election_max()),
         options: storage.group_options.clone(),
         hook: deps.hook.clone(),
         calendar: calendar.clone(),
@@ -405,7 +408,9 @@ async fn serve_clients(
         node_status: services.node_status.clone(),
         realtime_stats: stats_source.clone(),
     });
-    let rpc = Arc::new(RpcMetrics::new().map_err(RoutesError::from)?);
+    let rpc = Arc::new(
+        RpcMetrics::new().map_err(|error| NodeError::Routes(RoutesError::from(error).into()))?,
+    );
     let edge = Edge::new(EdgeDeps {
         leader_client: Arc::new(services.spool.clone()),
         cluster: cluster.clone(),
@@ -426,7 +431,8 @@ async fn serve_clients(
     let age = Duration::from_secs(config.limits.connection_age_s);
     let callers = ListenerRole::Clients(ServiceSet {
         metrics: Some(rpc.clone()),
-        routes: api::routes(&edge, &health, &config.cors.allowed_origins)?,
+        routes: api::routes(&edge, &health, &config.cors.allowed_origins)
+            .map_err(|error| NodeError::Routes(error.into()))?,
         executor: env.edge.clone(),
     });
     let bounds = ListenerLimits::api(connections, age);
@@ -488,7 +494,7 @@ pub(crate) async fn build_node(
     let peer = serve_peers(env, listeners.peer, &control, &inner);
     let client_services =
         serve_clients((config, env), listeners.api, (&storage, &control, &inner)).await?;
-    let readiness_state = ReadinessState::new();
+    let readiness_state = ReadinessState::default();
     let admin = serve_admin(
         (config, env),
         listeners.admin,
@@ -516,7 +522,6 @@ pub(crate) async fn build_node(
         wal: storage.wal.clone(),
         stop,
         forwarder: inner.forwarder.clone(),
-        #[cfg(test)]
         telemetry: telemetry.clone(),
         data: parking_lot::Mutex::new(Some(storage.data)),
         identity: storage.identity,
@@ -541,7 +546,7 @@ pub(crate) async fn build_node(
     let aggregator = client_services.aggregator;
     let watching = aggregator.watch_peers(observations.clone(), control.profile, token.clone());
     env.edge.spawn("peer monitor", watching).detach();
-    let settings = control_watcher::apply_config_changes(
+    let settings = apply_config_changes(
         running.live.subscribe(),
         running.clone(),
         running.stop.token(),
@@ -582,7 +587,7 @@ fn spawn_control_watchers(
 ) {
     let (local_id, stop) = (running.identity.node_id, &running.stop);
     let quorum_probe = control.quorum_probe(&running.cells);
-    let addresses = control_watcher::sync_peer_addresses(
+    let addresses = watcher::sync_peer_addresses(
         control.state.clone(),
         local_id,
         control.directory,
@@ -590,7 +595,7 @@ fn spawn_control_watchers(
         stop.token(),
     );
     env.edge.spawn("address watcher", addresses).detach();
-    let announce = control_watcher::announce(
+    let announce = watcher::announce(
         env.clone(),
         control.state.clone(),
         local_id,
@@ -608,23 +613,30 @@ fn spawn_control_watchers(
                 error = node.cells.clone().watch_control_state() => error,
             };
             tracing::error!(at_node = node.identity.node_name, %error, "the node has failed: it cannot start one of its cell replicas");
-            node.failure.send_replace(Some(Arc::new(error)));
+            node.failure.send_replace(Some(Arc::new(error.into())));
         })
         .detach();
+    let cluster = running.cluster.clone();
     let balancer = LeaderBalancer {
         node: NodeId(local_id),
         group: running.control.clone(),
         cells: running.cells.clone(),
         control: control.state.clone(),
         forwarder,
-        cluster: running.cluster.clone(),
+        is_moving_clients: Box::new(move || cluster.is_moving_clients()),
     };
     env.raft.spawn("leads", balancer.run(stop.token())).detach();
     let drain_watcher =
         drain::watch_operator_drains(running.clone(), control.state.clone(), stop.token());
     env.edge.spawn("drain watcher", drain_watcher).detach();
     let readiness = ReadinessMonitor {
-        node: running.clone(),
+        identity: running.identity.clone(),
+        readiness_state: running.readiness_state.clone(),
+        health: running.health.clone(),
+        cluster: running.cluster.clone(),
+        group: running.control.clone(),
+        cells: running.cells.clone(),
+        wal: running.wal.clone(),
         quorum_probe,
         control: control.state,
         control_sync,
@@ -633,4 +645,29 @@ fn spawn_control_watchers(
     env.edge
         .spawn("readiness", readiness.run(stop.token()))
         .detach();
+}
+
+/// Applies reloaded connection limits to the API server until `stop` is canceled.
+async fn apply_config_changes(
+    mut config: watch::Receiver<Config>,
+    node: Arc<RunningNode>,
+    stop: CancellationToken,
+) {
+    loop {
+        let room = connection_limits(&config.borrow_and_update());
+        node.api.set_limits(room);
+        tokio::select! {
+            biased;
+            () = stop.cancelled() => return,
+            changed = config.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+/// Returns the client connection limits from the configuration.
+fn connection_limits(config: &Config) -> RuntimeLimits {
+    RuntimeLimits {
+        connections: usize::try_from(config.limits.connections).unwrap_or(usize::MAX),
+        max_age: Some(Duration::from_secs(config.limits.connection_age_s)),
+    }
 }

@@ -5,79 +5,23 @@
 
 mod wan;
 
-#[cfg(test)]
-mod abandon_cell_test;
-#[cfg(test)]
-mod archive_lost_test;
-#[cfg(test)]
-mod archive_repair_test;
-#[cfg(test)]
-pub(crate) mod archive_test;
-#[cfg(test)]
-pub(crate) mod canary_test;
-#[cfg(test)]
-pub(crate) mod cells_test;
-#[cfg(test)]
-mod control_lost_test;
-#[cfg(test)]
-mod dev_test;
-#[cfg(test)]
-pub(crate) mod divergence_test;
-#[cfg(test)]
-mod drain_test;
-#[cfg(test)]
-mod drill_test;
-#[cfg(test)]
-mod flood_test;
-#[cfg(test)]
-mod garbage_test;
-#[cfg(test)]
-mod hostile_test;
-#[cfg(test)]
-mod isolated_test;
-#[cfg(test)]
-mod late_site_test;
-#[cfg(test)]
-mod members_test;
-#[cfg(test)]
-mod reasons_test;
-#[cfg(test)]
-mod recover_test;
-#[cfg(test)]
-mod replace_test;
-#[cfg(test)]
-mod sites_test;
-#[cfg(test)]
-mod skip_test;
-#[cfg(test)]
-mod spool_order_test;
-#[cfg(test)]
-mod stubs_test;
-#[cfg(test)]
-pub(crate) mod talk_test;
-#[cfg(test)]
-mod tracing_test;
-#[cfg(test)]
-mod upgrade_test;
-
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bootstrap::{InitOptions, NodeError, init};
 use config::{API_PORT, Config, IntakeConfig, LayeredConfig, TelemetryConfig};
 use futures::future::{join_all, select_all, try_join_all};
+use node_admin::ProcessHandles;
 use platform::Env;
 use platform::memory::{MemoryDisk, MemoryIndexes};
 use storage::archive::ArchiveOptions;
+use telemetry::log::LogContext;
 use topology::ControlState;
 use tracing::Instrument;
 
 use crate::TimingProfile;
-use crate::admin::ProcessHandles;
-use crate::bootstrap::{InitOptions, init};
-use crate::error::NodeError;
 use crate::start::{Node, archive_options, run_with_archive_options};
-use telemetry::log::LogContext;
 
 pub use wan::{WanLinks, one_way};
 
@@ -224,7 +168,7 @@ pub async fn dev(env: Env, options: DevOptions) -> Result<DevCluster, NodeError>
 }
 
 /// Like `dev`, but derives each node's archive limits from its configuration with `archive`.
-pub(crate) async fn dev_with(
+pub async fn dev_with(
     env: Env,
     options: DevOptions,
     archive: fn(&Config) -> ArchiveOptions,
@@ -299,7 +243,8 @@ fn node_env(env: &Env, options: &DevOptions, links: &WanLinks, config: &Config) 
     node
 }
 
-fn config(options: &DevOptions, at: usize) -> Config {
+/// Returns the configuration of the node at index `at` in [`SITES`].
+pub fn config(options: &DevOptions, at: usize) -> Config {
     let (site, region) = SITES[at];
     let mut config = Config::default();
     config.cluster.name = "dev".to_owned();

@@ -3,12 +3,16 @@
 //! Shutdown clears readiness, transfers leaderships, tells streams to reconnect elsewhere, and then
 //! closes the remaining connections. It finishes within the drain deadline regardless of what
 //! clients and peers do. An operator drain moves clients to other nodes but keeps the node running.
-//! The `api` crate sends the final stream messages, and the `listener` module manages connections.
+//! The `api` crate sends the final stream messages, and the `listener` crate manages connections.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use cells::leader_balancer::transfer_to_successor;
+use control_state::{CONTROL_NAME, ControlStateWatch};
+use forward::Forwarder;
 use futures::future::join_all;
+use listener::Server;
 use platform::CancellationToken;
 use ports::{Group, StateMachine, TransferLeadershipError};
 use raft::GroupHandle;
@@ -16,10 +20,6 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use topology::ControlState;
 use types::ids::{NodeId, SiteId};
 
-use crate::control::{CONTROL_NAME, ControlStateWatch};
-use crate::forward::Forwarder;
-use crate::leader_balancer::transfer_to_successor;
-use crate::listener::Server;
 use crate::start::RunningNode;
 
 /// Timeout for a leadership transfer. A transfer takes one election, so exceeding this means that
@@ -99,7 +99,7 @@ impl RunningNode {
 }
 
 /// Moves clients to other nodes whenever an operator drains this node, until `stop` is canceled.
-/// The `leader_balancer` module transfers its leaderships.
+/// `cells::leader_balancer` transfers its leaderships.
 pub(crate) async fn watch_operator_drains(
     node: Arc<RunningNode>,
     control: ControlStateWatch,

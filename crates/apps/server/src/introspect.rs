@@ -3,13 +3,14 @@
 //!
 //! Inspection has no side effects and does not wait on the node's executors, so results may be
 //! slightly stale. `inject_call` and `propose_late` simulate delayed messages, which have no effect
-//! on a correct node. Operators and clients use the `status` module and the `api` crate instead.
+//! on a correct node. Operators and clients use the `status` and `api` crates instead.
 
 use std::sync::Arc;
 
 use acd::Cell;
 use acd::command::{Command, Entry};
 use bytes::Bytes;
+use control_state::CONTROL_GROUP;
 use ports::{Group, GroupStatus, Halt, Leadership};
 use proto_internal::raft::v1::ForwardCall;
 use raft::{ReplicaProgress, decode_command};
@@ -17,7 +18,6 @@ use storage::{ChainHash, EntryStorage, GroupId, LogRecord, Wal, WalError, WalHea
 use topology::ControlState;
 use types::ids::{CellId, ConversationId, LogIndex, NodeId};
 
-use crate::control::CONTROL_GROUP;
 use crate::start::RunningNode;
 
 /// A point-in-time observation of one replica.

@@ -10,59 +10,24 @@
 //!
 //! The binary, the `dev` cluster, the tests and the simulator all use the same `run` function. A
 //! node performs I/O only through its `Env` and spawns tasks only on that environment's executors.
-//! Consensus is in the `raft` crate, the state machines are in `acd` and `topology`, and the client
-//! API is in `api`.
+//! The components are in the crates under `crates/node`, and the client API is in `api`.
 
-mod admin;
-mod archive;
-mod bootstrap;
 mod builder;
-mod calendar;
-mod cells;
-mod cluster;
-mod control;
-mod control_watcher;
-mod drain;
-mod drill;
-mod error;
-mod files;
-mod forward;
-mod group_markers;
-mod intake_hook;
-mod introspect;
-mod isolation;
-mod join;
-mod leader_balancer;
-mod listener;
-mod members;
-mod metrics;
-mod readiness;
-mod recover;
-mod replace;
-mod shard_map;
-mod skip;
-mod spool;
-mod start;
-mod status;
-mod verify;
-mod voters;
-
 pub mod dev;
+mod drain;
+mod introspect;
+mod start;
 
-#[cfg(test)]
-mod start_test;
-
-pub use admin::ProcessHandles;
-pub use bootstrap::{InitOptions, init};
-pub use control::CONTROL_NAME;
-pub use error::NodeError;
-pub use introspect::{NodeInspector, ReplicaObservation};
-pub use metrics::reference_markdown as metrics_reference;
-pub use recover::{
+pub use bootstrap::recover::{
     RecoverError, Recovered, RecoveryPlan, SurvivingReplica, plan_recovery, recover,
 };
+pub use bootstrap::{InitOptions, NodeError, init};
+pub use control_state::CONTROL_NAME;
+pub use introspect::{NodeInspector, ReplicaObservation};
+pub use node_admin::ProcessHandles;
 pub use spool::SpoolStore;
-pub use start::{ListenAddresses, Node, production, run, run_in_process};
+pub use start::{Node, archive_options, production, run, run_in_process};
+pub use status::metrics::reference_markdown as metrics_reference;
 pub use status::timing_profiles;
 pub use topology::command::TimingProfile;
 pub use verify::{
@@ -70,6 +35,3 @@ pub use verify::{
     ReplayResult, ReplayStats, RuleViolation, Verifier, VerifyError, VerifyReport,
     verify_directory,
 };
-
-/// The release version that this node reports to its peers.
-pub const VERSION: &str = env!("CARGO_PKG_VERSION");

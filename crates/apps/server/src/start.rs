@@ -10,43 +10,32 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{Health, StreamRegistry};
+use api::StreamRegistry;
+use bootstrap::{NodeError, check_identity, join, replace, wal_options};
+use cells::CellManager;
+use cells::intake_hook::IntakeHookClient;
 use config::{Config, ConfigError, LayeredConfig, LiveConfig, RaftConfig, ReloadResult};
+use control_plane::watcher::AdvertisedAddresses;
+use control_state::{ControlMachine, ControlStateWatch};
+use forward::Forwarder;
+use listener::{Health, ListenAddresses, Server};
+use node_admin::isolation::NetworkIsolation;
+use node_admin::{LocalNodeAdmin, ProcessHandles};
 use platform::real::{Production, Threads};
 use platform::{CancellationSource, Env, Listener};
 use ports::Group;
 use proto_api::v1::NodeView;
 use raft::{GroupHandle, GroupOptions, Host};
+use spool::{Spool, SpoolStore};
+use status::cluster::ClusterView;
+use status::readiness::ReadinessState;
 use storage::archive::{Archive, ArchiveOptions, SledIndexes};
-use storage::{DataDir, JournalOptions, NodeIdentity, SnapshotStore, Wal, WalOptions};
+use storage::{DataDir, NodeIdentity, SnapshotStore, Wal};
+use telemetry::traces::{Telemetry, TraceOptions};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::admin::{LocalNodeAdmin, ProcessHandles};
-use crate::bootstrap::check_identity;
 use crate::builder::{NodeDeps, build_node};
-use crate::cells::CellManager;
-use crate::cluster::ClusterView;
-use crate::control::{ControlMachine, ControlStateWatch};
-use crate::error::NodeError;
-use crate::forward::Forwarder;
-use crate::intake_hook::IntakeHookClient;
-use crate::isolation::NetworkIsolation;
-use crate::join::{self, AdvertisedAddresses};
-use crate::listener::Server;
-use crate::readiness::ReadinessState;
-use crate::replace;
-use crate::spool::{Spool, SpoolStore};
-use telemetry::traces::{Telemetry, TraceOptions};
-
-/// Log segments smaller than this many MiB indicate a test or `dev` cluster, which also gets
-/// smaller caches.
-const SMALL_SEGMENT_MIB: u32 = 8;
-
-/// Free disk space that the audit journal must leave, in log segments. With 64 MiB segments this is
-/// 4 GiB: enough for the next snapshot of a million conversations plus the data archived between
-/// two sweeps.
-const JOURNAL_RESERVED_SEGMENTS: u64 = 64;
 
 /// A handle to a running node. Dropping the handle does not stop the node.
 #[derive(Clone)]
@@ -73,24 +62,12 @@ pub(crate) struct RunningNode {
     pub(crate) wal: Wal,
     pub(crate) stop: CancellationSource,
     pub(crate) forwarder: Forwarder,
-    #[cfg(test)]
     pub(crate) telemetry: Telemetry,
     pub(crate) node_admin: LocalNodeAdmin,
     pub(crate) spool: Spool,
     pub(crate) live: LiveConfig,
     /// Holds the data directory lock until shutdown completes.
     pub(crate) data: parking_lot::Mutex<Option<DataDir>>,
-}
-
-/// The addresses on which a node listens.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ListenAddresses {
-    /// The address of the client API.
-    pub api: SocketAddr,
-    /// The address for traffic between nodes.
-    pub peer: SocketAddr,
-    /// The address of the admin HTTP server, if it is enabled.
-    pub admin: Option<SocketAddr>,
 }
 
 impl Node {
@@ -114,7 +91,7 @@ impl Node {
     }
 
     /// Returns a watch on the local control state.
-    pub(crate) fn control(&self) -> ControlStateWatch {
+    pub fn control(&self) -> ControlStateWatch {
         self.running.cluster.watch_control()
     }
 
@@ -135,8 +112,7 @@ impl Node {
     }
 
     /// Returns the manager of this node's cell replicas.
-    #[cfg(test)]
-    pub(crate) fn cells(&self) -> &crate::cells::CellManager {
+    pub fn cells(&self) -> &cells::CellManager {
         &self.running.cells
     }
 
@@ -171,13 +147,13 @@ impl Node {
         self.running.drain(deadline).await;
     }
 
-    #[cfg(test)]
-    pub(crate) fn wal(&self) -> &Wal {
+    /// Returns the node's write-ahead log, for tests that inspect it.
+    pub fn wal(&self) -> &Wal {
         &self.running.wal
     }
 
-    #[cfg(test)]
-    pub(crate) fn telemetry(&self) -> &Telemetry {
+    /// Returns the node's trace exporter, for tests that inspect it.
+    pub fn telemetry(&self) -> &Telemetry {
         &self.running.telemetry
     }
 
@@ -297,7 +273,14 @@ async fn start(
     let storage = open(config, env, &listeners.advertised, archive).await?;
     let dir = storage.dir.clone();
     let running = build_node((config, env), (listeners, storage), telemetry, deps, stop).await?;
-    replace::spawn_tasks(env, dir, &running);
+    replace::spawn_tasks(
+        env,
+        dir,
+        running.identity.clone(),
+        running.cluster.watch_control(),
+        running.forwarder.clone(),
+        running.stop.token(),
+    );
     Ok(Node { running })
 }
 
@@ -396,7 +379,7 @@ async fn open(
         }
         opened => opened?,
     };
-    let archive = crate::archive::open(env, &dir, archive_options).await?;
+    let archive = archive::open(env, &dir, archive_options).await?;
     let spool_store = Arc::new(SpoolStore::open(env, &dir).await?);
     Ok(NodeStorage {
         dir,
@@ -444,29 +427,10 @@ fn group_options(config: &RaftConfig) -> GroupOptions {
 }
 
 /// Returns the archive's retention limits from the configuration.
-pub(crate) fn archive_options(config: &Config) -> ArchiveOptions {
+pub fn archive_options(config: &Config) -> ArchiveOptions {
     ArchiveOptions {
         archive_days: config.storage.archive_retention_days,
         archive_max_bytes: u64::from(config.storage.archive_max_gib) << 30,
         ..ArchiveOptions::default()
-    }
-}
-
-pub(crate) fn wal_options(config: &Config) -> WalOptions {
-    let mib = config.limits.log_segment_mib;
-    let base = if mib < SMALL_SEGMENT_MIB {
-        WalOptions::small()
-    } else {
-        WalOptions::default()
-    };
-    let segment_bytes = config.limits.log_segment_bytes();
-    WalOptions {
-        segment_bytes,
-        journal: Some(JournalOptions {
-            days: config.storage.journal_retention_days,
-            max_bytes: u64::from(config.storage.journal_max_gib) << 30,
-            free_bytes_min: JOURNAL_RESERVED_SEGMENTS * segment_bytes,
-        }),
-        ..base
     }
 }

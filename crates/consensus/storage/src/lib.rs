@@ -19,6 +19,7 @@
 
 pub mod archive;
 mod data_dir;
+pub mod files;
 mod frame;
 pub mod metrics;
 mod snapshot;

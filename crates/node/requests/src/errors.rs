@@ -283,3 +283,12 @@ pub fn forming(group: &str) -> Refusal {
 mod acd_refusals_test;
 #[cfg(test)]
 mod errors_test;
+
+/// Builds the refusal for a node that belongs to a different cluster.
+#[must_use]
+pub fn wrong_cluster(ours: &str, theirs: &str) -> Refusal {
+    let message = format!(
+        "cluster ID mismatch: this is cluster {ours}, but the request is for cluster {theirs}"
+    );
+    refusal(ErrorReason::WrongCluster, message)
+}

@@ -1,6 +1,6 @@
 //! The size limits, timeouts and retry hints of the API, each with its rationale.
 //!
-//! These constants bound the queues, fields, pages and waits of the API. The `server` crate
+//! These constants bound the queues, fields, pages and waits of the API. The `listener` crate
 //! configures the listener from the `SERVER_*` constants.
 
 use std::time::Duration;

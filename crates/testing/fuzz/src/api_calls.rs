@@ -4,7 +4,7 @@
 //! log entry must round-trip. Applying commands is fuzzed in `state_machines`.
 
 use acd::command::{AgentStatus, Command, Entry};
-use api::convert;
+use cell_handlers::convert;
 use platform::trace::TraceContext;
 use prost::Message;
 use proto_api::v1::{AgentSessionRequest, Refusal, agent_session_request};
@@ -169,13 +169,13 @@ fn convert_at_leader(request: Request) -> Option<Result<Command, Refusal>> {
         Request::PauseQueue(pause) => convert::pause(pause),
         Request::ResumeQueue(resume) => convert::resume(resume),
         Request::SearchArchive(search) => {
-            if let Ok(query) = api::archive_query(&search) {
+            if let Ok(query) = cell_handlers::archive_query(&search) {
                 assert!(query.size <= requests::limits::ARCHIVE_PAGE.max);
             }
             return None;
         }
         Request::ListConversations(list) => {
-            drop(api::PageCursor::parse(&list.page_token));
+            drop(cell_handlers::PageCursor::parse(&list.page_token));
             return None;
         }
         _ => return None,

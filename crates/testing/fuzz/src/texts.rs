@@ -52,7 +52,7 @@ pub fn routing_config(data: &[u8]) {
         assert!(faults.iter().all(|fault| (1..=lines).contains(&fault.line)));
     }
     // The node's parser also validates hours, time zones, patterns and phrases.
-    match api::config_diff::parse(text) {
+    match requests::config_diff::parse(text) {
         Ok(plan) => assert_eq!(
             validated.as_ref(),
             Ok(&plan),
@@ -164,8 +164,11 @@ pub fn tokens(data: &[u8]) {
         requests::validate::conversation(text),
         requests::validate::offer(text),
     ));
-    if let Ok(Some(place)) = api::PageCursor::parse(text) {
-        assert_eq!(api::PageCursor::parse(&place.token()), Ok(Some(place)));
+    if let Ok(Some(place)) = cell_handlers::PageCursor::parse(text) {
+        assert_eq!(
+            cell_handlers::PageCursor::parse(&place.token()),
+            Ok(Some(place))
+        );
     }
     let cells = [1, 2, u32::MAX].map(CellId);
     if let Ok(places) = merge_pages::cell_cursors(&cells, text) {
@@ -179,7 +182,7 @@ pub fn tokens(data: &[u8]) {
         page_token: text.to_owned(),
         ..SearchArchiveRequest::default()
     };
-    if let Ok(query) = api::archive_query(&search) {
+    if let Ok(query) = cell_handlers::archive_query(&search) {
         assert_eq!(query.after.is_none(), text.is_empty());
     }
     if let Ok(TraceParent::Sampled(trace)) = text.parse() {

@@ -8,6 +8,7 @@ use proto_api::v1::agent_session_request::Request as Action;
 use proto_api::v1::*;
 use proto_internal::raft::v1::AgentActionResponse;
 use requests::errors::{field_invalid, internal, status};
+use requests::metrics::trace_parent;
 use requests::validate;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -16,7 +17,6 @@ use super::agent_stream::AgentStreamKind;
 use super::calls::{ask, call_options};
 use super::stream::{self, Responses};
 use crate::grpc_web::inbound_stream;
-use crate::metrics::trace_parent;
 
 /// Implements `AgentService` on one node.
 #[derive(Clone)]

@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use cell_handlers::action_refused;
 use futures::future::BoxFuture;
 use futures::{FutureExt, Stream, StreamExt};
 use platform::mailbox;
@@ -33,7 +34,6 @@ use tokio::time::{Sleep, sleep, timeout};
 use types::ids::CellId;
 
 use super::Edge;
-use super::agent_stream::refused;
 use super::delivered::DeliveredWork;
 
 /// Maximum number of actions for remote cells that are buffered in one pass over the client's
@@ -407,7 +407,7 @@ impl RemoteCellStream {
             return;
         };
         let request_id = validate::action_fields(action).request_id.to_owned();
-        let refuse = |why| refused(action, why).response;
+        let refuse = |why| action_refused(action, why).response;
         let full = || exhausted("pending actions", limits::STREAM_ACTIONS_MAX);
         let rejection = match &self.state {
             RemoteStreamState::Open { .. } if self.pending.len() >= limits::STREAM_ACTIONS_MAX => {

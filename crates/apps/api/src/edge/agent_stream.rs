@@ -3,12 +3,11 @@
 //! A refused action does not end the stream, and its text is returned as a draft. Responses are
 //! numbered from 1 in delivery order. `stream` moves the messages and `leader` handles them.
 
+use cell_handlers::action_refused;
 use ports::OpenedStream;
 use proto_api::v1::agent_session_request::Request;
 use proto_api::v1::agent_session_response::Response;
-use proto_api::v1::{
-    ActionRefused, AgentSessionRequest, AgentSessionResponse, Interrupted, Refusal, StreamEnded,
-};
+use proto_api::v1::{AgentSessionRequest, AgentSessionResponse, Interrupted, Refusal, StreamEnded};
 use proto_internal::raft::v1::{
     ForwardStreamRequest, forward_stream_request, forward_stream_response,
 };
@@ -16,9 +15,8 @@ use requests::errors::{field_invalid, stream_protocol};
 use requests::validate;
 use types::ids::CellId;
 
-use super::Edge;
-use super::agent_fan_in;
 use super::stream::{EndKind, InboundVerdict, StreamKind};
+use super::{Edge, agent_fan_in};
 
 /// The edge's state for an agent stream.
 #[derive(Default)]
@@ -81,7 +79,7 @@ impl StreamKind for AgentStreamKind {
             Ok(()) => {
                 InboundVerdict::Forward(forward_stream_request::Request::AgentSession(message))
             }
-            Err(refusal) => InboundVerdict::Refuse(refused(request, refusal)),
+            Err(refusal) => InboundVerdict::Refuse(action_refused(request, refusal)),
         }
     }
 
@@ -148,17 +146,6 @@ fn check_same_agent(params: &AgentStreamParams, request: &Request) -> Result<(),
             params.agent
         ),
     ))
-}
-
-/// Builds the response to a refused action. The action's text is returned as a draft.
-pub(crate) fn refused(request: &Request, refusal: Refusal) -> AgentSessionResponse {
-    let fields = validate::action_fields(request);
-    response(Response::Refused(ActionRefused {
-        request_id: fields.request_id.to_owned(),
-        refusal: Some(refusal),
-        conversation_id: fields.conversation_id.to_owned(),
-        draft: fields.draft.to_owned(),
-    }))
 }
 
 fn response(response: Response) -> AgentSessionResponse {

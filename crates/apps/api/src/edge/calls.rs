@@ -28,7 +28,7 @@ impl Edge {
         request: ForwardedRequest,
         CallOptions { time, trace }: CallOptions,
     ) -> Result<forward_reply::Response, Refusal> {
-        let is_read_only = is_read(&request);
+        let is_read_only = requests::is_read(&request);
         let deadline_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let call = ForwardCall {
             group,
@@ -51,34 +51,6 @@ impl Edge {
             .retry(limits::RETRY_QUORUM_MS)),
         }
     }
-}
-
-/// Returns true if a call does not change state and is therefore always safe to retry after a lost
-/// response.
-pub fn is_read(request: &ForwardedRequest) -> bool {
-    matches!(
-        request,
-        ForwardedRequest::Indicator(_)
-            | ForwardedRequest::GetTranscript(_)
-            | ForwardedRequest::ListEarlier(_)
-            | ForwardedRequest::ListQueues(_)
-            | ForwardedRequest::GetQueue(_)
-            | ForwardedRequest::ListAgents(_)
-            | ForwardedRequest::GetAgent(_)
-            | ForwardedRequest::ListConversations(_)
-            | ForwardedRequest::GetConversation(_)
-            | ForwardedRequest::SearchArchive(_)
-            | ForwardedRequest::GetReport(_)
-            | ForwardedRequest::ExplainConversation(_)
-            | ForwardedRequest::ExplainAgent(_)
-            | ForwardedRequest::GetRoutingConfig(_)
-            | ForwardedRequest::ListRoutingConfigs(_)
-            | ForwardedRequest::GetLayout(_)
-            | ForwardedRequest::NodeStatus(_)
-            | ForwardedRequest::GetLogLevel(_)
-            | ForwardedRequest::GetSupportBundle(_)
-            | ForwardedRequest::ListSpooledMessages(_)
-    )
 }
 
 /// The timeout and trace context for a call forwarded on behalf of a client.

@@ -7,12 +7,12 @@
 use grpc::api::v1::cluster_service_server::ClusterService;
 use proto_api::v1::*;
 use requests::errors::status;
-use requests::{CONTROL_GROUP, limits, validate};
+use requests::{CONTROL_GROUP, config_diff, limits, validate};
 use tonic::{Request, Response, Status};
 
 use super::Edge;
 use super::calls::{ask, call_options};
-use crate::{config_diff, shifts};
+use crate::shifts;
 
 /// Implements `ClusterService` on one node.
 #[derive(Clone)]

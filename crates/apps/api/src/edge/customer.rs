@@ -10,6 +10,7 @@ use proto_api::v1::{
     SendRequest, SendResponse, StreamConversationRequest, StreamConversationResponse,
 };
 use requests::errors::status;
+use requests::metrics::trace_parent;
 use requests::validate;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -18,7 +19,6 @@ use super::calls::{ask, call_options};
 use super::customer_stream::CustomerStreamKind;
 use super::stream::{self, Responses};
 use crate::grpc_web::inbound_stream;
-use crate::metrics::trace_parent;
 
 /// Implements `ConversationService` on one node.
 #[derive(Clone)]

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
+use cell_handlers::{CellLocator, SingleCell, StatsSource};
 use futures::{Stream, StreamExt};
 use platform::{Executor, mailbox};
 use ports::{
@@ -19,11 +20,12 @@ use proto_api::v1::{
     VerifyCellResponse,
 };
 use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest, forward_call};
+use requests::StatsDetail;
 use tokio::sync::watch;
 use tonic::Status;
 use types::ids::CellId;
 
-use super::{CellLocator, Edge, EdgeDeps, SingleCell, StatsDetail, StatsSource, StreamRegistry};
+use super::{Edge, EdgeDeps, StreamRegistry};
 
 /// The leader's ends of a forwarded stream.
 pub(crate) struct LeaderEnds {
@@ -210,7 +212,7 @@ pub(crate) fn edge_with_locator(locator: Arc<dyn CellLocator>) -> (Edge, Arc<Fak
         stats_source: fake.clone(),
         locator,
         streams: StreamRegistry::new(2),
-        rpc: Arc::new(crate::metrics::RpcMetrics::new().expect("compiled in")),
+        rpc: Arc::new(requests::metrics::RpcMetrics::new().expect("compiled in")),
         tracer: platform::Tracer::default(),
         clock: Arc::new(platform::memory::ManualClock::default()),
     });

@@ -11,14 +11,14 @@ use proto_api::v1::{
     ErrorReason, RealtimeStats, StreamEnded, WatchRealtimeStatsRequest, WatchRealtimeStatsResponse,
 };
 use requests::errors::{node_draining, status};
-use requests::limits;
+use requests::{StatsDetail, limits};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tonic::Status;
 
+use super::Edge;
 use super::registry::StreamPermit;
 use super::stream::Responses;
-use super::{Edge, StatsDetail};
 
 /// Starts a stream that sends at most one update per requested interval (0 selects the default).
 ///

@@ -7,6 +7,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use cell_handlers::convert;
 use futures::future::join_all;
 use grpc::api::v1::supervisor_service_server::SupervisorService;
 use proto_api::v1::*;
@@ -17,12 +18,11 @@ use requests::{limits, validate};
 use tonic::{Request, Response, Status};
 use types::ids::CellId;
 
-use super::Edge;
 use super::calls::{CallOptions, ask, call_options};
 use super::merge_pages::{self, CellPage};
-use super::stats_stream;
 use super::stream::Responses;
-use crate::{convert, shifts};
+use super::{Edge, stats_stream};
+use crate::shifts;
 
 /// Implements `SupervisorService` on one node.
 #[derive(Clone)]

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body::Body as _;
+use listener::Health;
 use ports::StreamResponse;
 use prost::Message;
 use proto_api::v1::stream_conversation_request::Request as CustomerRequest;
@@ -18,7 +19,7 @@ use tower::Service;
 
 use super::*;
 use crate::edge::fake;
-use crate::{Health, routes};
+use crate::routes;
 
 /// Returns the next data frame of a response body, or `None` if none arrives within one second.
 async fn next_frame(body: &mut Body) -> Option<Bytes> {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cell_handlers::CellLocator;
 use grpc::api::v1::supervisor_service_server::SupervisorService;
 use proto_api::v1::*;
 use proto_internal::raft::v1::forward_reply::Response as Answer;
@@ -10,8 +11,8 @@ use tonic::Request;
 use types::ids::CellId;
 
 use super::Kind;
+use crate::edge::SupervisorApi;
 use crate::edge::fake::edge_with_locator;
-use crate::edge::{CellLocator, SupervisorApi};
 
 /// Three cells. The first is the home cell of every agent.
 struct ThreeCells;

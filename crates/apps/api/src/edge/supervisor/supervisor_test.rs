@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use cell_handlers::CellLocator;
 use proto_internal::raft::v1::forward_reply::Response as ForwardedResponse;
 use requests::errors::{acd_refusal, not_leader, outcome_unknown};
 use tonic_types::StatusExt;
 
 use super::*;
-use crate::edge::CellLocator;
 use crate::edge::fake::{FakeDeps, edge_with_locator};
 
 /// Three cells. An agent's home cell is the number at the end of the agent's name.

@@ -1,0 +1,392 @@
+//! Decides, on a cell's leader, which sealed conversations can be evicted from the cell state.
+//!
+//! The leader polls the voters for the digest of their archived copy and compares it with its own
+//! state, so a faulty archive on the leader does not block eviction. The leader's copy is read back
+//! from disk like any other. Each peer has one second to respond. The candidate range stays fixed
+//! until it has been evicted.
+//!
+//! The quorum rules are in `quorum` and the request handlers are in `peer_rpc`. The `actors` crate
+//! proposes the eviction.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use acd::archive::{ArchiveRecord, ArchivedUpto};
+use acd::checkpoint::Digest;
+use acd::conversation::Conversation;
+use actors::{CellReplica, EvictableRange};
+use futures::future::join_all;
+use ports::Group;
+use proto_internal::raft::v1::{ArchiveDigestRequest, forward_call, forward_reply};
+use storage::archive::{ArchiveError, ChainError, Hash16, SealPosition};
+use tokio::time::sleep;
+use types::ids::{LogIndex, NodeId};
+
+use super::CellArchive;
+use super::peer_rpc::PEER_CALL_TIMEOUT;
+use super::quorum::{RangeDigest, VoterReport, can_evict, chain_hashes, quorum_day};
+use super::record::record_hash;
+
+/// Interval at which the leader polls the voters.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Maximum number of conversations that one log entry evicts. Evicting this many takes
+/// milliseconds.
+const EVICTION_BATCH_MAX: usize = 2_048;
+
+/// Background task that polls the voters and publishes the range that is safe to evict.
+pub(crate) struct EvictionPoller {
+    archive: CellArchive,
+    group: raft::GroupHandle<CellReplica>,
+    candidate: Option<EvictionCandidate>,
+    /// Number of rounds for which the current candidate has been polled.
+    rounds: u32,
+}
+
+/// A range that is due for eviction, as recorded in the leader's state.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct EvictionCandidate {
+    after: LogIndex,
+    upto: LogIndex,
+    hashes: Arc<[Hash16]>,
+    /// Digest and count of `hashes`.
+    range_digest: RangeDigest,
+}
+
+impl EvictionCandidate {
+    fn new(after: LogIndex, upto: LogIndex, hashes: Vec<Hash16>) -> Self {
+        Self {
+            after,
+            upto,
+            range_digest: RangeDigest::from_hashes(&hashes),
+            hashes: hashes.into(),
+        }
+    }
+}
+
+impl EvictionPoller {
+    pub(crate) fn new(archive: CellArchive, group: raft::GroupHandle<CellReplica>) -> Self {
+        Self {
+            archive,
+            group,
+            candidate: None,
+            rounds: 0,
+        }
+    }
+
+    /// Polls the voters periodically until the node stops.
+    pub(crate) async fn run(mut self) {
+        let stop = self.archive.shared.node_archive.stop.clone();
+        // Clear any result left by a previous run of this task that panicked.
+        self.archive.shared.safe.send_replace(None);
+        while stop
+            .run_until_cancelled(sleep(POLL_INTERVAL))
+            .await
+            .is_some()
+            && stop.run_until_cancelled(self.round()).await.is_some()
+        {}
+    }
+
+    /// Runs one polling round. It always replaces the published result, because an older result may
+    /// refer to a different state.
+    async fn round(&mut self) {
+        let leadership = *self.group.leadership().borrow();
+        let safe = match leadership.is_self && !self.archive.is_halted() {
+            true => self.find_evictable(leadership.term).await,
+            false => {
+                self.candidate = None;
+                None
+            }
+        };
+        self.archive.shared.safe.send_replace(safe);
+    }
+
+    /// Polls the voters and returns the range that can be evicted, if a quorum has archived it.
+    async fn find_evictable(&mut self, term: u64) -> Option<EvictableRange> {
+        let candidate = self.next_candidate().await;
+        let has_expired = self.archive.has_expired_ranges();
+        if candidate.hashes.is_empty() && !has_expired {
+            return None;
+        }
+        let reports = self.poll_voters(&candidate).await;
+        self.rounds = self.rounds.saturating_add(1);
+        let day = quorum_day(&reports)?;
+        let keep_from_day =
+            day.saturating_sub(self.archive.shared.node_archive.options.archive_days);
+        let record = self.archive.archive_record();
+        if record.upto != candidate.after {
+            return None;
+        }
+        let next = match candidate.hashes.is_empty() {
+            true => expiry_command(&record, candidate.upto, keep_from_day)?,
+            false if can_evict(candidate.range_digest, &reports, self.rounds) => {
+                eviction_command(&record, &candidate, (day, keep_from_day))
+            }
+            false => return None,
+        };
+        Some(EvictableRange {
+            term,
+            after: candidate.after,
+            next,
+        })
+    }
+
+    /// Returns the current candidate if it has not been evicted yet. Otherwise, builds a new one
+    /// from the conversations sealed so far.
+    async fn next_candidate(&mut self) -> EvictionCandidate {
+        let after = self.archive.evicted_upto();
+        if let Some(candidate) = &self.candidate
+            && candidate.after == after
+        {
+            return candidate.clone();
+        }
+        let (after, upto, sealed) = self.archive.shared.view.with(|cell, applied| {
+            let after = cell.state().meta().archive.upto;
+            let sealed = cell
+                .state()
+                .sealed_between(after, applied, EVICTION_BATCH_MAX + 1);
+            (after, applied, sealed)
+        });
+        let upto = match sealed.last() {
+            // Conversations sealed by the same log entry are evicted together.
+            Some((last, _)) if sealed.len() > EVICTION_BATCH_MAX => LogIndex(last.0 - 1),
+            Some((last, _)) => *last,
+            None => upto,
+        };
+        let sealed = sealed.into_iter().filter(|(index, _)| *index <= upto);
+        let sealed: Vec<_> = sealed.map(|(_, conversation)| conversation).collect();
+        let candidate =
+            EvictionCandidate::new(after, upto, self.archive.compute_hashes(sealed).await);
+        self.candidate = (!candidate.hashes.is_empty()).then(|| candidate.clone());
+        self.rounds = 0;
+        candidate
+    }
+
+    async fn poll_voters(&self, candidate: &EvictionCandidate) -> Vec<VoterReport> {
+        let voters = self.group.status().voters;
+        let reports = voters
+            .iter()
+            .map(|voter| self.voter_report(*voter, candidate));
+        join_all(reports).await
+    }
+
+    /// Fetches one voter's report. The local node is checked in the same way as the peers.
+    async fn voter_report(&self, voter: u64, candidate: &EvictionCandidate) -> VoterReport {
+        let node_archive = &self.archive.shared.node_archive;
+        let expected = candidate.range_digest;
+        let (after, upto) = (candidate.after.0, candidate.upto.0);
+        let (range_digest, day) = match voter == node_archive.node {
+            true => {
+                let range_digest = self.archive.read_range_digest(after, upto);
+                (range_digest.await, Some(node_archive.today()))
+            }
+            false => {
+                let request = forward_call::Request::ArchiveDigest(ArchiveDigestRequest {
+                    after,
+                    upto,
+                    count: expected.count,
+                    digest: expected.digest.to_vec().into(),
+                });
+                parse_report(
+                    self.archive
+                        .call_peer(voter, request, PEER_CALL_TIMEOUT)
+                        .await,
+                )
+            }
+        };
+        if voter == node_archive.node
+            && range_digest.is_some_and(|range_digest| range_digest != expected)
+        {
+            self.archive.request_rewrite();
+        }
+        VoterReport {
+            site: self.archive.site_of(voter),
+            range_digest,
+            day,
+        }
+    }
+}
+
+fn parse_report(answer: Option<forward_reply::Response>) -> (Option<RangeDigest>, Option<u32>) {
+    let Some(forward_reply::Response::ArchiveDigest(holds)) = answer else {
+        return (None, None);
+    };
+    let digest = holds.digest.as_ref().try_into().ok();
+    let held = digest.filter(|_| holds.written).map(|digest| RangeDigest {
+        digest,
+        count: holds.count,
+    });
+    (held, Some(holds.day))
+}
+
+/// Builds the command that evicts a range. If `day` is earlier than the day of the last range, the
+/// last range is extended.
+fn eviction_command(
+    record: &ArchiveRecord,
+    candidate: &EvictionCandidate,
+    (day, keep_from_day): (u32, u32),
+) -> ArchivedUpto {
+    let day = record.ranges.last().map_or(day, |last| last.day.max(day));
+    let start = record.digest_before(day).0;
+    ArchivedUpto {
+        upto: candidate.upto,
+        count: candidate.range_digest.count,
+        day,
+        digest: Digest(chain_hashes(start, &candidate.hashes)),
+        keep_from_day,
+    }
+}
+
+/// Builds the command that expires old ranges when there is nothing to evict. It extends the last
+/// range by zero conversations.
+fn expiry_command(
+    record: &ArchiveRecord,
+    upto: LogIndex,
+    keep_from_day: u32,
+) -> Option<ArchivedUpto> {
+    let (first, last) = (record.ranges.first()?, record.ranges.last()?);
+    (first.day < keep_from_day && record.upto < upto).then_some(ArchivedUpto {
+        upto,
+        count: 0,
+        day: last.day,
+        digest: last.digest,
+        keep_from_day,
+    })
+}
+
+impl CellArchive {
+    /// Returns the cell state's record of the ranges that have been evicted.
+    pub fn archive_record(&self) -> ArchiveRecord {
+        let view = &self.shared.view;
+        view.with(|cell, _| cell.state().meta().archive.clone())
+    }
+
+    /// Returns the log index up to which sealed conversations have been evicted from the cell
+    /// state.
+    pub(super) fn evicted_upto(&self) -> LogIndex {
+        let view = &self.shared.view;
+        view.with(|cell, _| cell.state().meta().archive.upto)
+    }
+
+    /// Returns true if the cell state lists ranges that are past retention according to the local
+    /// clock.
+    fn has_expired_ranges(&self) -> bool {
+        let oldest = self.archive_record().ranges.first().map(|range| range.day);
+        oldest.is_some_and(|day| day < self.shared.node_archive.oldest_retained_day())
+    }
+
+    /// Computes the hash that each conversation has as an archive record.
+    pub(super) async fn compute_hashes(&self, sealed: Vec<Arc<Conversation>>) -> Vec<Hash16> {
+        let compute = &self.shared.node_archive.env.compute;
+        let hash = move || {
+            sealed
+                .iter()
+                .map(|conversation| record_hash(conversation))
+                .collect()
+        };
+        compute.run(hash).await
+    }
+
+    /// Reads a range that has not been evicted yet back from the local archive and returns its
+    /// digest. Returns `None` if the range is not fully written or cannot be read.
+    pub(super) async fn read_range_digest(&self, after: u64, upto: u64) -> Option<RangeDigest> {
+        let written = self.shared.verified.lock().written();
+        if after < written.after || written.upto < upto {
+            return None;
+        }
+        let cell = self.shared.cell.0;
+        match self
+            .shared
+            .node_archive
+            .store
+            .chain(cell, after, upto, [0; 16])
+            .await
+        {
+            Ok(chained) => Some(RangeDigest {
+                digest: chained.digest,
+                count: chained.count,
+            }),
+            Err(error) => {
+                tracing::warn!(cell, after, upto, %error, "failed to read back an archive range");
+                // Only missing records need a rewrite. It would not help with a busy store or a
+                // failing disk.
+                if matches!(error, ChainError::Missing { .. }) {
+                    self.request_rewrite();
+                }
+                None
+            }
+        }
+    }
+
+    /// Discards all local records from position `from` to position `to`, inclusive.
+    pub async fn discard(&self, from: SealPosition, to: SealPosition) -> Result<(), ArchiveError> {
+        let store = &self.shared.node_archive.store;
+        store.discard(self.shared.cell.0, from, to).await
+    }
+
+    fn site_of(&self, node: u64) -> String {
+        let control = self.shared.node_archive.control.latest();
+        let known = control.nodes.get(&NodeId(node));
+        known.map(|node| node.site.to_string()).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use acd::archive::ArchivedRange;
+
+    use super::*;
+
+    fn record(days: &[u32]) -> ArchiveRecord {
+        let range = |(at, day): (usize, &u32)| ArchivedRange {
+            after: LogIndex(at as u64 * 10),
+            upto: LogIndex(at as u64 * 10 + 10),
+            day: *day,
+            count: 1,
+            digest: Digest([at as u8 + 1; 16]),
+        };
+        ArchiveRecord {
+            upto: LogIndex(days.len() as u64 * 10),
+            ranges: days.iter().enumerate().map(range).collect(),
+        }
+    }
+
+    fn candidate() -> EvictionCandidate {
+        EvictionCandidate::new(LogIndex(20), LogIndex(30), vec![[7; 16], [8; 16]])
+    }
+
+    #[test]
+    fn digest_continues_within_a_day_and_restarts_on_a_new_day() {
+        let record = record(&[100, 101]);
+        let same = eviction_command(&record, &candidate(), (101, 11));
+        assert_eq!(same.digest.0, chain_hashes([2; 16], &candidate().hashes));
+        let next = eviction_command(&record, &candidate(), (102, 12));
+        assert_eq!((next.day, next.keep_from_day), (102, 12));
+        assert_eq!(next.digest.0, candidate().range_digest.digest);
+    }
+
+    #[test]
+    fn earlier_day_extends_the_last_range() {
+        let record = record(&[100, 101]);
+        let next = eviction_command(&record, &candidate(), (0, 0));
+        assert_eq!((next.day, next.keep_from_day), (101, 0));
+        assert_eq!(next.digest.0, chain_hashes([2; 16], &candidate().hashes));
+    }
+
+    #[test]
+    fn old_ranges_expire_without_an_eviction() {
+        let record = record(&[100, 101]);
+        assert_eq!(
+            expiry_command(&record, LogIndex(25), 100),
+            None,
+            "no range has expired"
+        );
+        assert_eq!(
+            expiry_command(&record, LogIndex(20), 101),
+            None,
+            "the log has not advanced"
+        );
+        let next =
+            expiry_command(&record, LogIndex(25), 101).expect("one range should have expired");
+        assert_eq!((next.count, next.day, next.digest.0), (0, 101, [2; 16]));
+    }
+}

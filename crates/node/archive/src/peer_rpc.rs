@@ -1,0 +1,200 @@
+//! Node-to-node archive RPCs: client helpers and request handlers.
+//!
+//! A response contains at most one page, and a node never vouches for data that it cannot read. The
+//! `forward` crate provides the transport. The `eviction`, `read` and `anti_entropy` modules use
+//! the responses.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::stream::FuturesUnordered;
+use proto_internal::raft::v1::{
+    ArchiveCopyRequest, ArchiveCopyResponse, ArchiveDigestRequest, ArchiveDigestResponse,
+    ArchiveFindRequest, ArchiveFindResponse, ArchiveGetRequest, ArchiveGetResponse, ArchiveHash,
+    ArchiveHashesRequest, ArchiveHashesResponse, forward_call, forward_reply,
+};
+use storage::archive::{RecordHash, SealPosition};
+
+use super::CellArchive;
+use super::quorum::RangeDigest;
+use super::report;
+use super::search::query;
+
+/// Timeout for an archive request to a peer.
+pub(super) const PEER_CALL_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl CellArchive {
+    /// Sends a request about this cell's archive to one peer. Returns `None` if the call fails or
+    /// times out.
+    pub(super) async fn call_peer(
+        &self,
+        peer: u64,
+        request: forward_call::Request,
+        within: Duration,
+    ) -> Option<forward_reply::Response> {
+        let forwarder = &self.shared.node_archive.forwarder;
+        forwarder
+            .call_node(peer, self.shared.cell.0, request, within)
+            .await
+    }
+
+    /// Sends a request to all other members concurrently and yields the responses as they arrive. A
+    /// cell has at most five members.
+    pub(super) fn call_peers(
+        &self,
+        request: &forward_call::Request,
+    ) -> FuturesUnordered<impl Future<Output = Option<forward_reply::Response>>> {
+        let peers = self.peers().into_iter();
+        peers
+            .map(|peer| self.call_peer(peer, request.clone(), PEER_CALL_TIMEOUT))
+            .collect()
+    }
+
+    /// Reports the digest of the local copy of a range that is still in this node's state.
+    ///
+    /// If the digest differs from the leader's, this triggers a rewrite, which checks the archive
+    /// against this node's own state only.
+    async fn handle_holds(&self, req: &ArchiveDigestRequest) -> ArchiveDigestResponse {
+        let day = self.shared.node_archive.today();
+        let evicted_upto = self.evicted_upto().0;
+        let held = match evicted_upto <= req.after && req.after <= req.upto {
+            true => self.read_range_digest(req.after, req.upto).await,
+            false => None,
+        };
+        let Some(held) = held else {
+            return ArchiveDigestResponse {
+                day,
+                ..ArchiveDigestResponse::default()
+            };
+        };
+        let expected = req
+            .digest
+            .as_ref()
+            .try_into()
+            .ok()
+            .map(|digest| RangeDigest {
+                digest,
+                count: req.count,
+            });
+        if expected.is_some_and(|expected| expected != held) {
+            self.request_rewrite();
+        }
+        ArchiveDigestResponse {
+            written: true,
+            count: held.count,
+            digest: Bytes::copy_from_slice(&held.digest),
+            day,
+        }
+    }
+
+    async fn handle_get(&self, req: &ArchiveGetRequest) -> Option<ArchiveGetResponse> {
+        let cell = self.shared.cell.0;
+        let before = self.coverage(req.upto);
+        let found = self
+            .shared
+            .node_archive
+            .store
+            .get(cell, req.conversation)
+            .await;
+        let after = self.coverage(req.upto);
+        let lost = self.is_lost(req.conversation);
+        let record = match found {
+            Err(_) if lost => Bytes::new(),
+            found => found.ok()?.map(|record| record.blob).unwrap_or_default(),
+        };
+        Some(ArchiveGetResponse {
+            lost: lost && record.is_empty(),
+            record,
+            complete: before.complete && after.complete,
+            dropped_upto: after.dropped_upto,
+        })
+    }
+
+    async fn handle_find(&self, req: &ArchiveFindRequest) -> Option<ArchiveFindResponse> {
+        let found = self.search_local(&query(req), req.upto).await;
+        found.ok().map(ArchiveFindResponse::from)
+    }
+
+    async fn handle_hashes(&self, req: &ArchiveHashesRequest) -> Option<ArchiveHashesResponse> {
+        let after = SealPosition {
+            sealed: req.sealed,
+            conversation: req.conversation,
+        };
+        let (store, cell) = (&self.shared.node_archive.store, self.shared.cell.0);
+        // Records that are still in the state may not have been written yet.
+        let current = req.upto <= self.evicted_upto().0 && !self.is_halted();
+        let page = store.hashes(cell, after, req.upto).await.ok()?;
+        let next = page.next.unwrap_or(after);
+        let to_proto = |hashed: &RecordHash| ArchiveHash {
+            sealed: hashed.at.sealed,
+            conversation: hashed.at.conversation,
+            hash: hashed
+                .hash
+                .map(|hash| Bytes::copy_from_slice(&hash))
+                .unwrap_or_default(),
+        };
+        Some(ArchiveHashesResponse {
+            hashes: page.hashes.iter().map(to_proto).collect(),
+            current,
+            more: page.next.is_some(),
+            sealed: next.sealed,
+            conversation: next.conversation,
+            // Read this after the page, so that records dropped in the meantime are not mistaken
+            // for lost ones.
+            dropped_upto: store.evicted_upto(cell),
+        })
+    }
+
+    async fn handle_copy(&self, req: &ArchiveCopyRequest) -> Option<ArchiveCopyResponse> {
+        let after = SealPosition {
+            sealed: req.sealed,
+            conversation: req.conversation,
+        };
+        let cell = self.shared.cell.0;
+        let page = self
+            .shared
+            .node_archive
+            .store
+            .in_seal_order(cell, after, req.upto)
+            .await
+            .ok()?;
+        let next = page.next.unwrap_or(after);
+        Some(ArchiveCopyResponse {
+            records: page.records.into_iter().map(|record| record.blob).collect(),
+            more: page.next.is_some(),
+            sealed: next.sealed,
+            conversation: next.conversation,
+        })
+    }
+}
+
+/// Handles an archive request from a peer. Returns `None` if it is not an archive request or cannot
+/// be answered.
+pub async fn handle_request(
+    archive: &CellArchive,
+    request: &forward_call::Request,
+) -> Option<forward_reply::Response> {
+    use forward_call::Request;
+    use forward_reply::Response;
+    match request {
+        Request::ArchiveDigest(req) => {
+            Some(Response::ArchiveDigest(archive.handle_holds(req).await))
+        }
+        Request::ArchiveGet(req) => archive.handle_get(req).await.map(Response::ArchiveGet),
+        Request::ArchiveCoverage(req) => archive
+            .stored_extent(req.upto)
+            .map(|held| Response::ArchiveCoverage(held.into())),
+        Request::ArchiveFind(req) => archive.handle_find(req).await.map(Response::ArchiveFind),
+        Request::ArchiveReport(req) => {
+            let query = report::query(req);
+            let sums = archive.aggregate_local(&query, req.upto);
+            sums.await.ok().map(Response::ArchiveReport)
+        }
+        Request::ArchiveHashes(req) => archive
+            .handle_hashes(req)
+            .await
+            .map(Response::ArchiveHashes),
+        Request::ArchiveCopy(req) => archive.handle_copy(req).await.map(Response::ArchiveCopy),
+        _ => None,
+    }
+}

@@ -1,0 +1,182 @@
+//! Errors that prevent a node from starting.
+//!
+//! Each message states what failed and what to do next. Problems on a running node are reported by
+//! the `status` crate.
+
+use std::io;
+use std::net::SocketAddr;
+
+use config::ConfigProblem;
+
+/// An error from bootstrapping a cluster, joining one or starting a node.
+#[derive(Debug, thiserror::Error)]
+pub enum NodeError {
+    /// The node configuration is invalid.
+    #[error("invalid node configuration: {}", list(.0))]
+    Config(Vec<ConfigProblem>),
+    /// The data directory could not be opened or claimed.
+    #[error(transparent)]
+    DataDir(#[from] storage::DataDirError),
+    /// `init` was run on a data directory that already belongs to a cluster.
+    #[error(
+        "data directory {dir} is already initialized for node {node} of cluster {cluster}; start \
+         that node with `antiphon serve`, or use an empty directory"
+    )]
+    AlreadyInitialized {
+        /// The path of the data directory.
+        dir: String,
+        /// The name of the node that owns the directory.
+        node: String,
+        /// The ID of that node's cluster.
+        cluster: String,
+    },
+    /// The data directory is not initialized, and no seed nodes are configured.
+    #[error(
+        "data directory {dir} does not belong to a cluster yet; create a cluster with `antiphon \
+         init`, or join one by setting cluster.join = [\"host:7401\"]"
+    )]
+    NoCluster {
+        /// The path of the data directory.
+        dir: String,
+    },
+    /// The configuration does not match the node identity stored in the data directory.
+    #[error(
+        "{key} is \"{configured}\" in the configuration but \"{kept}\" in data directory {dir}; \
+         a data directory belongs to one node, so correct the setting or use a different \
+         directory"
+    )]
+    IdentityMismatch {
+        /// The configuration key that differs.
+        key: &'static str,
+        /// The value in the configuration.
+        configured: String,
+        /// The value stored in the data directory.
+        kept: String,
+        /// The path of the data directory.
+        dir: String,
+    },
+    /// The routing configuration passed to `init` is invalid.
+    #[error("invalid routing configuration: {}", .0.join("; "))]
+    RoutingConfig(Vec<String>),
+    /// A listen address could not be bound.
+    #[error("{key} = {address} could not be bound: {}", why(.source))]
+    Listen {
+        /// The configuration key that sets the address.
+        key: &'static str,
+        /// The address that could not be bound.
+        address: SocketAddr,
+        /// The operating system error.
+        source: io::Error,
+    },
+    /// The seed nodes belong to a different cluster than the data directory.
+    #[error(
+        "data directory {dir} and the seed nodes in cluster.join belong to different clusters \
+         ({message}); use an empty directory to join the seeds' cluster, or remove them from \
+         cluster.join"
+    )]
+    ClusterMismatch {
+        /// The path of the data directory.
+        dir: String,
+        /// The error message from the seed node.
+        message: String,
+    },
+    /// The cluster rejected the join request, and retrying will not help.
+    #[error("the cluster refused this node's join request: {reason}: {message}")]
+    JoinRefused {
+        /// The stable, machine-readable reason code.
+        reason: String,
+        /// The human-readable explanation.
+        message: String,
+    },
+    /// No seed node accepted the join request before the timeout.
+    #[error(
+        "could not join the cluster through {seeds} within {waited_s} s (last error: {last}); check \
+     that these are the peer addresses of running nodes and that the cluster has a quorum"
+    )]
+    JoinTimedOut {
+        /// The seed addresses, separated by commas.
+        seeds: String,
+        /// The time spent retrying, in seconds.
+        waited_s: u64,
+        /// The error from the last attempt.
+        last: String,
+    },
+    /// A replica could not be started.
+    #[error(transparent)]
+    Replica(#[from] cells::group_markers::ReplicaStartError),
+    /// The node's data is corrupt, and the node was already replaced once for corruption on this
+    /// disk.
+    #[error(
+        "{damage}. Data on this disk was corrupted before, so the node will not be replaced \
+         automatically again. Check the disk; if it is healthy, remove {folder} (the previously \
+         corrupted data) and restart the node"
+    )]
+    RepeatedCorruption {
+        /// A description of the current corruption.
+        damage: String,
+        /// The directory that holds the previously corrupted data.
+        folder: String,
+    },
+    /// The write-ahead log could not be opened.
+    #[error(transparent)]
+    Log(#[from] storage::WalOpenError),
+    /// The snapshot store could not be opened.
+    #[error(transparent)]
+    Snapshots(#[from] storage::SnapshotError),
+    /// A Raft group failed to start.
+    #[error(transparent)]
+    Group(#[from] raft::StartError),
+    /// A Raft group's membership could not be initialized.
+    #[error("failed to initialize a Raft group: {0}")]
+    Members(#[from] raft::MembershipError),
+    /// An I/O operation failed.
+    #[error("I/O error: {0}")]
+    Disk(#[from] io::Error),
+    /// The gRPC services could not be built.
+    #[error(transparent)]
+    Routes(Box<dyn std::error::Error + Send + Sync>),
+}
+
+fn list(problems: &[ConfigProblem]) -> String {
+    problems
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join("; ")
+}
+
+/// Returns actionable advice for common bind errors, and the operating system's message for all
+/// others.
+fn why(error: &io::Error) -> String {
+    match error.kind() {
+        io::ErrorKind::AddrInUse => {
+            "the port is in use by another process; stop it or choose another port".to_owned()
+        }
+        io::ErrorKind::AddrNotAvailable => "this machine has no interface with that address".to_owned(),
+        io::ErrorKind::PermissionDenied => {
+            "permission denied; ports below 1024 require elevated privileges, so choose a higher port".to_owned()
+        }
+        _ => error.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn port_in_use_advice_is_not_duplicated() {
+        let os_message =
+            "port 7400 of 127.0.0.1 is in use by another process; stop it or choose another port";
+        let error = NodeError::Listen {
+            key: "listen.api",
+            address: SocketAddr::from(([127, 0, 0, 1], 7400)),
+            source: io::Error::new(io::ErrorKind::AddrInUse, os_message),
+        };
+        assert_eq!(
+            error.to_string(),
+            "listen.api = 127.0.0.1:7400 could not be bound: the port is in use by another \
+             process; stop it or choose another port"
+        );
+    }
+}

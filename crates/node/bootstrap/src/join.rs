@@ -1,0 +1,186 @@
+//! Joins an existing cluster through any of its nodes.
+//!
+//! Joining is idempotent: the same data directory always gets the same node ID. A permanent refusal
+//! is reported immediately, without retries. The `topology` crate allocates node IDs, and
+//! `control_plane::reconcile` adds the node to the control group.
+
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use acd::version::NEWEST_VERSION;
+use config::Config;
+use control_plane::BootstrapSpec;
+use control_plane::watcher::AdvertisedAddresses;
+use forward::link;
+use grpc::raft::v1::forward_service_client::ForwardServiceClient;
+use platform::Env;
+use proto_api::v1::NodeView;
+use proto_internal::raft::v1::{JoinRequest, JoinResponse};
+use storage::{NodeIdentity, files};
+use tokio::time::{Instant, timeout};
+use tonic::{Code, Status};
+use tonic_types::StatusExt;
+
+use crate::NodeError;
+
+/// The file that stores the join request ID, so that a retry after a crash gets the same node ID.
+const REQUEST_FILE: &str = "join-request";
+/// How long to keep retrying, for example when the node is started before the rest of its cluster.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for one join attempt at one seed.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(12);
+/// Timeout for checking a seed's cluster ID at startup. A running seed responds within this time.
+const SEED_CHECK_TIMEOUT: Duration = Duration::from_millis(400);
+/// The reason code returned by a node that belongs to a different cluster.
+const WRONG_CLUSTER: &str = "WRONG_CLUSTER";
+/// Delay between rounds of attempts over all seeds.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+
+/// Joins the cluster. Returns the identity to store and the initial list of members.
+pub async fn join(
+    config: &Config,
+    env: &Env,
+    dir: &Path,
+    advertised: &AdvertisedAddresses,
+) -> Result<(NodeIdentity, Vec<NodeView>), NodeError> {
+    // Remove any bootstrap file left by an `init` that was interrupted before it claimed the
+    // directory.
+    BootstrapSpec::remove(env, dir).await?;
+    let request = JoinRequest {
+        request_id: request_id(env, dir).await?,
+        node: config.node_name(),
+        site: config.site.name.clone(),
+        region: config.site.region.clone(),
+        api_address: advertised.api.clone(),
+        peer_address: advertised.peer.clone(),
+        cluster_id: String::new(),
+        profile: config.cluster.profile.clone(),
+        version: control_state::VERSION.to_owned(),
+        machine_version: NEWEST_VERSION.0,
+    };
+    let joined = join_with_retries(config, env, &request).await?;
+    let identity = NodeIdentity {
+        cluster_id: joined.cluster_id,
+        node_id: joined.node_id,
+        node_name: request.node,
+        site: request.site,
+        region: request.region,
+        profile: joined.profile,
+    };
+    Ok((identity, joined.nodes))
+}
+
+/// Checks that the configured seeds belong to the same cluster as the data directory. Seeds that do
+/// not respond in time are ignored, because the first node to come up must be able to start.
+///
+/// # Errors
+/// Fails if a seed belongs to a different cluster.
+pub async fn check_same_cluster(
+    config: &Config,
+    env: &Env,
+    identity: &NodeIdentity,
+) -> Result<(), NodeError> {
+    let pending_request = config.cluster.join.iter().map(|seed| {
+        let request = JoinRequest {
+            cluster_id: identity.cluster_id.clone(),
+            ..JoinRequest::default()
+        };
+        timeout(SEED_CHECK_TIMEOUT, send_join(env, seed, request))
+    });
+    for answer in futures::future::join_all(pending_request).await {
+        if let Ok(Err(status)) = answer
+            && reason(&status) == WRONG_CLUSTER
+        {
+            return Err(NodeError::ClusterMismatch {
+                dir: config.node.data_dir.clone(),
+                message: status.message().to_owned(),
+            });
+        }
+    }
+    Ok(())
+}
+
+/// Returns the join request ID stored in a directory, if any.
+pub(crate) async fn pending_request(env: &Env, dir: &Path) -> io::Result<Option<String>> {
+    let stored = files::read(env, &dir.join(REQUEST_FILE)).await?;
+    Ok(stored.map(|stored| String::from_utf8_lossy(&stored).trim().to_owned()))
+}
+
+/// Deletes the stored join request ID, so that the next join creates a new node.
+pub(crate) async fn clear_pending_request(env: &Env, dir: &Path) -> io::Result<()> {
+    files::remove(env, dir, REQUEST_FILE).await
+}
+
+async fn request_id(env: &Env, dir: &Path) -> Result<String, NodeError> {
+    if let Some(stored) = pending_request(env, dir).await? {
+        return Ok(stored);
+    }
+    let fresh = env.random.uuid();
+    files::write(env, dir, REQUEST_FILE, fresh.clone().into()).await?;
+    Ok(fresh)
+}
+
+async fn join_with_retries(
+    config: &Config,
+    env: &Env,
+    request: &JoinRequest,
+) -> Result<JoinResponse, NodeError> {
+    let start = Instant::now();
+    let mut last = String::new();
+    while start.elapsed() < JOIN_TIMEOUT {
+        for seed in &config.cluster.join {
+            let failure =
+                match timeout(ATTEMPT_TIMEOUT, send_join(env, seed, request.clone())).await {
+                    Ok(Ok(joined)) => return Ok(joined),
+                    Ok(Err(status)) if is_permanent(&status) => return Err(refused(&status)),
+                    Ok(Err(status)) => format!("{seed}: {}", status.message()),
+                    Err(_) => format!("{seed}: timed out"),
+                };
+            if failure != last {
+                tracing::warn!(reason = failure, "cannot join the cluster yet; retrying");
+                last = failure;
+            }
+        }
+        tokio::time::sleep(env.random.jitter(RETRY_DELAY, 0.5)).await;
+    }
+    let seeds = config.cluster.join.join(", ");
+    Err(NodeError::JoinTimedOut {
+        seeds,
+        waited_s: JOIN_TIMEOUT.as_secs(),
+        last,
+    })
+}
+
+async fn send_join(env: &Env, seed: &str, request: JoinRequest) -> Result<JoinResponse, Status> {
+    let channel = link::channel(env.network.clone(), seed.to_owned());
+    let channel = channel
+        .await
+        .map_err(|error| Status::unavailable(link::root_cause(&error)))?;
+    let joined = ForwardServiceClient::new(channel).join(request).await?;
+    Ok(joined.into_inner())
+}
+
+/// Returns true if the error is permanent, so that a retry would fail the same way.
+fn is_permanent(status: &Status) -> bool {
+    matches!(
+        status.code(),
+        Code::FailedPrecondition
+            | Code::AlreadyExists
+            | Code::InvalidArgument
+            | Code::PermissionDenied
+    )
+}
+
+/// Returns the refusal's reason code, or the gRPC code if there is none.
+fn reason(status: &Status) -> String {
+    let info = status.get_details_error_info();
+    info.map_or_else(|| format!("{:?}", status.code()), |info| info.reason)
+}
+
+fn refused(status: &Status) -> NodeError {
+    NodeError::JoinRefused {
+        reason: reason(status),
+        message: status.message().to_owned(),
+    }
+}

@@ -1,0 +1,143 @@
+//! Gives a data directory its place in a cluster.
+//!
+//! [`init`] bootstraps a new cluster, [`join`] adds a node to an existing one, and [`replace`]
+//! rejoins under a new ID after the node's data was corrupted. [`recover`] works offline, and
+//! rebuilds a cluster that has permanently lost its quorum. [`NodeError`] describes why a node
+//! cannot start.
+//!
+//! A cluster is bootstrapped exactly once. The bootstrap node applies the initial routing
+//! configuration even if it restarts partway through; `control_plane::reconcile` proposes the
+//! commands.
+
+mod error;
+pub mod join;
+pub mod recover;
+pub mod replace;
+
+pub use error::NodeError;
+
+use std::path::Path;
+
+use config::Config;
+use control_plane::BootstrapSpec;
+use platform::Env;
+use storage::{DataDir, JournalOptions, NodeIdentity, WalOptions};
+use topology::command::{FIRST_NODE, TimingProfile};
+
+/// Options for bootstrapping a cluster.
+#[derive(Debug, Clone, Default)]
+pub struct InitOptions {
+    /// The cluster-wide timing profile. If `None`, the profile in the node configuration is used,
+    /// which defaults to `lan`.
+    pub profile: Option<TimingProfile>,
+    /// The initial routing configuration as TOML. If `None`, the sample configuration is used.
+    pub routing_config: Option<String>,
+    /// If true, all sites share one cell, so each queue has a single global order. Otherwise each
+    /// site gets its own cell, which operates independently. Cannot be changed later.
+    pub one_cell: bool,
+}
+
+/// Bootstraps a new cluster in an empty data directory. Call `run` afterward to start its first
+/// node.
+///
+/// # Errors
+/// See [`NodeError`]. Nothing is written if the node configuration or the routing configuration is
+/// invalid.
+pub async fn init(
+    config: &Config,
+    env: &Env,
+    options: InitOptions,
+) -> Result<NodeIdentity, NodeError> {
+    let problems = config.problems();
+    if !problems.is_empty() {
+        return Err(NodeError::Config(problems));
+    }
+    let floor = options
+        .routing_config
+        .unwrap_or_else(|| control_plane::sample_routing_config().to_owned());
+    control_plane::handler::validate_routing_config(&floor).map_err(NodeError::RoutingConfig)?;
+    let dir = config.node.data_dir.clone();
+    let mut data = DataDir::open(env, Path::new(&dir)).await?;
+    if let Some(identity) = data.identity() {
+        let (node, cluster) = (identity.node_name.clone(), identity.cluster_id.clone());
+        return Err(NodeError::AlreadyInitialized { dir, node, cluster });
+    }
+    let spec = BootstrapSpec {
+        cluster_name: config.cluster.name.clone(),
+        floor,
+        one_cell: options.one_cell,
+    };
+    spec.store(env, data.path()).await?;
+    let configured = TimingProfile::from_name(&config.cluster.profile);
+    let identity = NodeIdentity {
+        cluster_id: env.random.uuid(),
+        node_id: FIRST_NODE.0,
+        node_name: config.node_name(),
+        site: config.site.name.clone(),
+        region: config.site.region.clone(),
+        profile: options
+            .profile
+            .or(configured)
+            .unwrap_or(TimingProfile::Lan)
+            .to_string(),
+    };
+    data.claim(identity.clone()).await?;
+    Ok(identity)
+}
+
+/// Checks that the configured site, node name and timing profile match the identity stored in the
+/// data directory.
+pub fn check_identity(config: &Config, identity: &NodeIdentity) -> Result<(), NodeError> {
+    let each = [
+        ("site.name", &config.site.name, &identity.site),
+        ("node.name", &config.node.name, &identity.node_name),
+        (
+            "cluster.profile",
+            &config.cluster.profile,
+            &identity.profile,
+        ),
+    ];
+    for (key, configured, stored) in each {
+        let is_replacement = key == "node.name" && replace::is_replacement_name(configured, stored);
+        // An empty value means that the key is not set.
+        if !configured.is_empty() && configured != stored && !is_replacement {
+            let dir = config.node.data_dir.clone();
+            return Err(NodeError::IdentityMismatch {
+                key,
+                configured: configured.clone(),
+                kept: stored.clone(),
+                dir,
+            });
+        }
+    }
+    Ok(())
+}
+
+/// Log segments smaller than this many MiB indicate a test or `dev` cluster, which also gets
+/// smaller caches.
+const SMALL_SEGMENT_MIB: u32 = 8;
+
+/// Free disk space that the audit journal must leave, in log segments. With 64 MiB segments this is
+/// 4 GiB: enough for the next snapshot of a million conversations plus the data archived between
+/// two sweeps.
+const JOURNAL_RESERVED_SEGMENTS: u64 = 64;
+
+/// Returns the segment size and journal limits of the write-ahead log from the configuration.
+pub fn wal_options(config: &Config) -> WalOptions {
+    let mib = config.limits.log_segment_mib;
+    let base = if mib < SMALL_SEGMENT_MIB {
+        WalOptions::small()
+    } else {
+        WalOptions::default()
+    };
+    let segment_bytes = config.limits.log_segment_bytes();
+    WalOptions {
+        segment_bytes,
+        journal: Some(JournalOptions {
+            days: config.storage.journal_retention_days,
+            max_bytes: u64::from(config.storage.journal_max_gib) << 30,
+            free_bytes_min: JOURNAL_RESERVED_SEGMENTS * segment_bytes,
+        }),
+        ..base
+    }
+}

@@ -1,0 +1,275 @@
+//! Disaster recovery: rebuilds a cluster from one surviving node after the quorum is permanently
+//! lost.
+//!
+//! Nothing is modified until the whole data directory has been verified, and an interrupted
+//! recovery can be run again from the start. The cluster gets a new ID, so nodes of the old cluster
+//! are refused if they return. Cells without a replica on this node are abandoned and listed by
+//! name. The operator must confirm that the other nodes are really gone.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use cells::members::member;
+use config::Config;
+use control_state::{CONTROL_GROUP, CONTROL_NAME};
+use platform::Env;
+use raft::{Member, force_new_cluster};
+use storage::{DataDir, DataDirError, GroupId, Wal, WalOpenError};
+use topology::command::{ClusterId, ForceNewCluster};
+use topology::state::CellRecord;
+use topology::{ControlCommand, ControlEntry, ControlState};
+use types::ids::{CellId, NodeId};
+use verify::{DirectoryReport, VerifyError, VerifyReport, verify_directory};
+
+use crate::wal_options;
+
+/// A summary of one replica on the surviving node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SurvivingReplica {
+    /// The group name: `control` or the name of a cell.
+    pub group: String,
+    /// The index of the replica's last log entry.
+    pub last_index: u64,
+    /// The timestamp of the last entry that has one, in Unix milliseconds. Writes acknowledged
+    /// after this time are lost.
+    pub until_wall_ms: u64,
+    /// The number of open conversations.
+    pub conversations: u64,
+}
+
+/// The data that a recovery from this node would keep and lose.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RecoveryPlan {
+    /// The name of the surviving node.
+    pub node: String,
+    /// The replicas that are kept.
+    pub groups: Vec<SurvivingReplica>,
+    /// The names of the cells that have no replica on this node. Their customers start new
+    /// conversations in a surviving cell.
+    pub lost_cells: Vec<String>,
+}
+
+/// The result of a recovery: a new single-node cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Recovered {
+    /// The new cluster ID.
+    pub cluster_id: String,
+    /// The surviving node and the data that was kept.
+    pub plan: RecoveryPlan,
+}
+
+/// The reason that a cluster cannot be recovered from this node.
+#[derive(Debug, thiserror::Error)]
+pub enum RecoverError {
+    /// The data directory could not be read for verification.
+    #[error(transparent)]
+    Verify(#[from] VerifyError),
+    /// A replica failed verification.
+    #[error(
+        "{group} failed verification {breach}; try recovering from another node, which may have an intact copy"
+    )]
+    VerificationFailed {
+        /// The group name: `control` or the name of a cell.
+        group: String,
+        /// The violation and its location.
+        breach: String,
+    },
+    /// The node has no replica of any cell.
+    #[error(
+        "this node has no replica of any cell, so it holds no conversations; recover from another node"
+    )]
+    NoCell,
+    /// The node stopped after receiving a snapshot but before resetting its log to follow that
+    /// snapshot.
+    #[error(
+        "the snapshot of {group} is ahead of its log; start the node once, stop it, and run the \
+         recovery again"
+    )]
+    SnapshotAhead {
+        /// The group name: `control` or the name of a cell.
+        group: String,
+    },
+    /// The node never replicated the cluster's control state.
+    #[error(
+        "this node has no cluster state because it never finished joining; recover from another node"
+    )]
+    NoCluster,
+    /// The data directory could not be opened or updated.
+    #[error(transparent)]
+    Directory(#[from] DataDirError),
+    /// The write-ahead log could not be opened.
+    #[error(transparent)]
+    Log(#[from] WalOpenError),
+    /// Writing to the log failed.
+    #[error("failed to write to the log: {0}")]
+    Io(#[from] std::io::Error),
+}
+
+/// Reports what a recovery from this node would keep and lose, without modifying anything. The node
+/// must be stopped.
+///
+/// # Errors
+/// See [`RecoverError`].
+pub async fn plan_recovery(config: &Config, env: &Env) -> Result<RecoveryPlan, RecoverError> {
+    let report = verify_directory(env.disk.clone(), &PathBuf::from(&config.node.data_dir)).await?;
+    let data = DataDir::open(env, &PathBuf::from(&config.node.data_dir)).await?;
+    Ok(VerifiedDirectory::new(&report, &data)?.to_plan())
+}
+
+/// Turns this node into a single-node cluster with a new cluster ID. The node must be stopped.
+///
+/// # Errors
+/// See [`RecoverError`]. Nothing is modified until the whole data directory has been verified.
+pub async fn recover(config: &Config, env: &Env) -> Result<Recovered, RecoverError> {
+    let dir = PathBuf::from(&config.node.data_dir);
+    let report = verify_directory(env.disk.clone(), &dir).await?;
+    let mut data = DataDir::open(env, &dir).await?;
+    let verified = VerifiedDirectory::new(&report, &data)?;
+    let (wal, _) = Wal::open(env, &data.log_dir(), wal_options(config)).await?;
+    let done = rewrite_groups(&verified, (&mut data, &wal), env).await;
+    wal.close().await;
+    Ok(Recovered {
+        cluster_id: done?,
+        plan: verified.to_plan(),
+    })
+}
+
+/// Writes the new identity and the log entries that make this node the only member. Returns the new
+/// cluster ID.
+async fn rewrite_groups(
+    verified: &VerifiedDirectory<'_>,
+    (data, wal): (&mut DataDir, &Wal),
+    env: &Env,
+) -> Result<String, RecoverError> {
+    verified.check_log(wal)?;
+    let local_member = member(verified.parts, verified.node).ok_or(RecoverError::NoCluster)?;
+    // Change the cluster ID first, so that the old peers are refused. If recovery is interrupted
+    // after this, the node has no quorum and can do no harm.
+    let identity = data.replace_cluster_id(&env.random.uuid()).await?;
+    let refound = ForceNewCluster {
+        cluster: ClusterId::new(&identity.cluster_id).map_err(std::io::Error::other)?,
+        node: verified.node,
+        surviving_cells: verified.surviving_cells(),
+    };
+    let entry = ControlEntry {
+        at: verified.parts.now,
+        wall_ms: env.clock.now_ms(),
+        command: ControlCommand::Refound(refound),
+    };
+    let entry = codec::control::encode_entry(&entry);
+    write_membership(wal, (verified.node.0, local_member), entry).await?;
+    Ok(identity.cluster_id)
+}
+
+/// A data directory whose surviving replicas have passed verification.
+struct VerifiedDirectory<'a> {
+    name: String,
+    node: NodeId,
+    parts: &'a ControlState,
+    groups: &'a [VerifyReport],
+    /// The cells in which this node has no voting replica.
+    lost: BTreeSet<CellId>,
+}
+
+impl<'a> VerifiedDirectory<'a> {
+    fn new(report: &'a DirectoryReport, data: &DataDir) -> Result<Self, RecoverError> {
+        let identity = data.identity().ok_or(RecoverError::NoCluster)?;
+        let node = NodeId(identity.node_id);
+        let control = report.control.as_ref().ok_or(RecoverError::NoCluster)?;
+        let parts = control.state();
+        if parts.cluster.is_none() {
+            return Err(RecoverError::NoCluster);
+        }
+        // Data from a cell that this node had left or was still joining is incomplete and does not
+        // count.
+        let has = |id: CellId, cell: &CellRecord| {
+            cell.is_voter(node) && report.groups.iter().any(|found| found.group == id.0)
+        };
+        let lost = parts.cells.iter().filter(|(id, cell)| !has(**id, cell));
+        let lost: BTreeSet<CellId> = lost.map(|(id, _)| *id).collect();
+        if lost.len() == parts.cells.len() {
+            return Err(RecoverError::NoCell);
+        }
+        let verified = Self {
+            name: identity.node_name.clone(),
+            node,
+            parts,
+            groups: &report.groups,
+            lost,
+        };
+        let broken = verified
+            .surviving_groups()
+            .find_map(|found| Some((found, found.violation.as_ref()?)));
+        match broken {
+            Some((found, breach)) => Err(RecoverError::VerificationFailed {
+                group: verified.name_of(found),
+                breach: breach.to_string(),
+            }),
+            None => Ok(verified),
+        }
+    }
+
+    /// Returns the groups that survive the recovery.
+    fn surviving_groups(&self) -> impl Iterator<Item = &'a VerifyReport> {
+        let is_lost = |found: &&VerifyReport| self.lost.contains(&CellId(found.group));
+        self.groups.iter().filter(move |found| !is_lost(found))
+    }
+
+    fn surviving_cells(&self) -> BTreeSet<CellId> {
+        let all = self.parts.cells.keys().copied();
+        all.filter(|cell| !self.lost.contains(cell)).collect()
+    }
+
+    fn name_of(&self, found: &VerifyReport) -> String {
+        match found.group {
+            CONTROL_GROUP => CONTROL_NAME.to_owned(),
+            cell => self.parts.cell_name(CellId(cell)),
+        }
+    }
+
+    fn check_log(&self, wal: &Wal) -> Result<(), RecoverError> {
+        let is_ahead = |found: &&VerifyReport| {
+            let log = wal.group(GroupId(found.group));
+            log.last().map_or(0, |end| end.index) < found.last
+        };
+        match self.surviving_groups().find(is_ahead) {
+            Some(found) => Err(RecoverError::SnapshotAhead {
+                group: self.name_of(found),
+            }),
+            None => Ok(()),
+        }
+    }
+
+    fn to_plan(&self) -> RecoveryPlan {
+        let summarize = |found: &VerifyReport| SurvivingReplica {
+            group: self.name_of(found),
+            last_index: found.last.saturating_add(found.uncommitted),
+            until_wall_ms: found.last_wall_ms,
+            conversations: found.conversations,
+        };
+        RecoveryPlan {
+            node: self.name.clone(),
+            groups: self.surviving_groups().map(summarize).collect(),
+            lost_cells: self
+                .lost
+                .iter()
+                .map(|cell| self.parts.cell_name(*cell))
+                .collect(),
+        }
+    }
+}
+
+async fn write_membership(
+    wal: &Wal,
+    local_member: (u64, Member),
+    entry: Vec<u8>,
+) -> std::io::Result<()> {
+    for group in wal.groups() {
+        let commands = match group {
+            GroupId(CONTROL_GROUP) => vec![entry.clone().into()],
+            _ => Vec::new(),
+        };
+        force_new_cluster(&wal.group(group), local_member.clone(), commands).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,35 @@
+//! Conversions between API messages and ACD types. No other module does these conversions.
+//!
+//! Every input is either converted or refused with the name of the invalid field; values are never
+//! guessed. Storage formats are in `codec`, and refusals are mapped in `errors`.
+
+mod agents;
+mod commands;
+mod explain;
+mod items;
+mod kpis;
+mod occupancy_report;
+mod recent;
+mod routing_decisions;
+mod state_at;
+mod stats;
+mod summaries;
+mod supervisor;
+
+pub(crate) use agents::agent_stats_rows;
+pub use commands::{AgentIdentity, action, agent_name, close, end, log_in, open, rate, send};
+pub(crate) use explain::{explain_agent, explain_conversation};
+pub(crate) use items::{AuthorCache, item, note};
+pub(crate) use occupancy_report::occupancy_rows;
+pub(crate) use routing_decisions::{CellNameFn, routing_decision};
+pub(crate) use state_at::StateAt;
+pub use stats::merge_stats;
+pub use stats::{merge_queues, merge_report, set_service_levels};
+pub(crate) use stats::{queue_view, queue_views_worst_first, realtime_stats};
+pub(crate) use summaries::{
+    agent_display_name, agent_summary, conversation_state, conversation_summaries,
+    conversation_summary, phase_agent, warning,
+};
+pub use supervisor::{
+    assign, pause, reassign_agent, requeue, resume, set_agent_status, transfer, unquarantine,
+};

@@ -1,0 +1,249 @@
+//! The request handlers that run on a cell's leader.
+//!
+//! A response is sent only after its effect is committed. The actions of one stream are proposed in
+//! the order in which they arrive. Requests come from the `api` crate by way of `forward`.
+//! [`LeaderHandler`] receives them, [`convert`] turns them into ACD commands or reads, and the ACD
+//! makes the decisions.
+
+mod actions;
+mod agent_session;
+mod archive;
+mod calls;
+mod classify;
+mod config_cache;
+pub mod convert;
+mod cross_cell;
+mod customer;
+mod direct_transfer;
+mod last_agent;
+mod lists;
+mod locator;
+mod migration;
+mod opening_hours;
+mod page_token;
+mod peer_cells;
+mod queue_position;
+mod reclassify;
+mod remote_staffing;
+mod routing_hook;
+mod session_view;
+mod stats_source;
+mod stream_driver;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use actors::CellHandle;
+use platform::WallClock;
+use platform::trace::{ActiveSpan, SpanKind, TraceContext};
+use ports::{CallResult, IntakeHook, LeaderClient, OpenedStream};
+use proto_api::v1::{Refusal, agent_session_request, stream_conversation_request};
+use proto_internal::raft::v1::{
+    ForwardCall, ForwardStreamRequest, forward_call, forward_stream_request,
+};
+use requests::errors::{internal, outcome_unknown, stream_protocol};
+use requests::limits;
+use tokio::time::timeout;
+use tracing::Instrument;
+use types::ids::{CellId, NodeId};
+
+use self::classify::SharedClassifier;
+use self::config_cache::ConfigCache;
+use self::opening_hours::OpeningHours;
+use self::peer_cells::PeerCells;
+
+pub use agent_session::action_refused;
+pub use archive::query as archive_query;
+pub use locator::{CellLocator, SingleCell};
+pub use opening_hours::refusal_if_closed;
+pub use page_token::PageCursor;
+pub(crate) use queue_position::QueuePositions;
+pub use queue_position::{EWT_PREDICTIONS, EwtAccuracy};
+pub use stats_source::{LocalStats, StatsSource};
+
+/// Handles forwarded calls and streams for one cell.
+///
+/// If this node is not the cell's leader, requests are refused with `NOT_LEADER`. The `leader`
+/// metadata then holds the leader's node ID, if known.
+#[derive(Clone)]
+pub struct LeaderHandler {
+    pub(crate) cell: CellId,
+    pub(crate) handle: CellHandle,
+    /// Access to the other cells, if there are any.
+    peers: Option<PeerCells>,
+    positions: Arc<QueuePositions>,
+    hours: Arc<ConfigCache<OpeningHours>>,
+    classifier: Arc<ConfigCache<SharedClassifier>>,
+    hook: Option<Arc<dyn IntakeHook>>,
+    /// The clock used to evaluate opening hours.
+    calendar: Arc<dyn WallClock>,
+}
+
+impl LeaderHandler {
+    /// Creates the handler for a cell. Its streams run on the task that polls them.
+    pub fn new(cell: CellId, handle: CellHandle) -> Self {
+        Self {
+            cell,
+            calendar: handle.env().clock.clone(),
+            handle,
+            peers: None,
+            positions: Arc::default(),
+            hours: Arc::default(),
+            classifier: Arc::default(),
+            hook: None,
+        }
+    }
+
+    /// Returns a statistics source backed by this node's replica. `name` is the cell's display
+    /// name.
+    pub fn local_stats(&self, name: &str) -> LocalStats {
+        LocalStats {
+            cell_name: name.to_owned(),
+            view: self.handle.view(),
+            positions: self.positions.clone(),
+        }
+    }
+
+    /// Returns the source of the wait estimates that the cell's customers currently see.
+    pub fn wait_estimator(&self) -> Arc<dyn router::EwtSource> {
+        self.positions.clone()
+    }
+
+    /// Connects the handler to the other cells, so that it can route work to their agents.
+    #[must_use]
+    pub fn with_peers(
+        self,
+        locator: Arc<dyn CellLocator>,
+        leader_client: Arc<dyn LeaderClient>,
+    ) -> Self {
+        let peers = Some(PeerCells {
+            locator,
+            leader_client,
+            staffing_cache: Arc::default(),
+        });
+        Self { peers, ..self }
+    }
+
+    /// Sets the clock used for opening hours, in place of the node's own.
+    #[must_use]
+    pub fn with_calendar(self, calendar: Arc<dyn WallClock>) -> Self {
+        Self { calendar, ..self }
+    }
+
+    /// Sets the routing hook, an external service that routes new conversations.
+    #[must_use]
+    pub fn with_routing_hook(self, hook: Option<Arc<dyn IntakeHook>>) -> Self {
+        Self { hook, ..self }
+    }
+}
+
+impl LeaderHandler {
+    /// Handles a traced call. Its span, log messages and proposals all belong to `trace`.
+    async fn dispatch_traced(
+        &self,
+        request: forward_call::Request,
+        origin: (&str, NodeId),
+        trace: TraceContext,
+    ) -> CallResult {
+        let mut span =
+            self.handle
+                .tracer()
+                .start_child_span(trace, "handle request", SpanKind::Server);
+        // Propagate the trace even if this node does not record spans.
+        let trace = span.as_ref().map_or(trace, ActiveSpan::trace);
+        let traced = Self {
+            handle: self.handle.with_trace(trace),
+            ..self.clone()
+        };
+        let answering = traced
+            .dispatch(request, origin)
+            .instrument(trace.log_span());
+        let answered = answering.await;
+        if let Some(span) = &mut span {
+            span.set_number("antiphon.cell", self.cell.0.into());
+            if let Err(refusal) = &answered {
+                span.set_text("antiphon.reason", refusal.reason().as_str_name());
+            }
+        }
+        answered
+    }
+}
+
+#[async_trait::async_trait]
+impl LeaderClient for LeaderHandler {
+    async fn call(&self, call: ForwardCall) -> CallResult {
+        if call.group != self.cell.0 {
+            return Err(internal("the call was delivered to the wrong cell"));
+        }
+        let Some(request) = call.request else {
+            return Err(internal("the forwarded call has no request"));
+        };
+        let deadline = match call.deadline_ms {
+            0 => limits::UNARY_DEADLINE,
+            requested => Duration::from_millis(requested).min(limits::UNARY_DEADLINE),
+        };
+        let origin = (call.site.as_str(), NodeId(call.edge));
+        let answering = async {
+            match TraceContext::parse_sampled(&call.traceparent) {
+                None => self.dispatch(request, origin).await,
+                Some(trace) => self.dispatch_traced(request, origin, trace).await,
+            }
+        };
+        // An action that times out here may still commit.
+        timeout(deadline, answering)
+            .await
+            .unwrap_or_else(|_| Err(outcome_unknown()))
+    }
+
+    async fn open(&self, first: ForwardStreamRequest) -> Result<OpenedStream, Refusal> {
+        if first.group != self.cell.0 {
+            return Err(internal("the stream was delivered to the wrong cell"));
+        }
+        let edge = NodeId(first.edge);
+        match first.request {
+            Some(forward_stream_request::Request::Conversation(attach)) => match attach.request {
+                Some(stream_conversation_request::Request::Start(begin)) => {
+                    customer::open(self, &begin, edge).await
+                }
+                _ => Err(stream_protocol(
+                    "the first message on this stream must be `begin`",
+                )),
+            },
+            Some(forward_stream_request::Request::AgentSession(work)) => match work.request {
+                Some(agent_session_request::Request::Hello(hello)) => {
+                    agent_session::open(self, &hello, (&first.site, edge)).await
+                }
+                _ => Err(stream_protocol(
+                    "the first message on this stream must be `hello`",
+                )),
+            },
+            Some(forward_stream_request::Request::RemoteAgent(guest)) => {
+                agent_session::open_remote(self, &guest, edge)
+            }
+            None => Err(internal("the forwarded stream has no first message")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod agent_session_test;
+#[cfg(test)]
+mod intake_test;
+#[cfg(test)]
+mod last_agent_test;
+#[cfg(test)]
+mod migration_test;
+#[cfg(test)]
+mod owner_test;
+#[cfg(test)]
+mod queue_position_test;
+#[cfg(test)]
+mod remote_staffing_test;
+#[cfg(test)]
+mod search_test;
+#[cfg(test)]
+mod supervisor_test;
+#[cfg(test)]
+mod test_cell;
+#[cfg(test)]
+mod test_clients;

@@ -1,0 +1,89 @@
+//! Tests for migrated customers who may still have an open conversation in their previous cell.
+
+use std::sync::Arc;
+
+use acd::command::{Command, TakeRegion};
+use acd::version::NEWEST_VERSION;
+use ports::{CallResult, LeaderClient, OpenedStream};
+use proto_api::v1::{ErrorReason, OpenRequest, Refusal};
+use proto_internal::raft::v1::forward_call::Request as Call;
+use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest};
+use requests::errors::{internal, not_leader};
+use tokio::time::{Duration, Instant, sleep};
+use types::ids::CellId;
+
+use super::test_cell::{CELL, TestCell};
+use crate::SingleCell;
+
+/// The SDK's timeout for one attempt minus the edge's deadline margin, in milliseconds.
+const ATTEMPT_MS: u64 = 3_500;
+
+/// A peer cell without a leader. Every call waits until its deadline and then fails.
+struct Leaderless;
+
+#[async_trait::async_trait]
+impl LeaderClient for Leaderless {
+    async fn call(&self, call: ForwardCall) -> CallResult {
+        let most_ms = match call.deadline_ms {
+            0 => 10_000,
+            asked => asked,
+        };
+        sleep(Duration::from_millis(most_ms)).await;
+        Err(not_leader(None))
+    }
+
+    async fn open(&self, _first: ForwardStreamRequest) -> Result<OpenedStream, Refusal> {
+        Err(internal("this fake does not support streams"))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn open_fails_within_one_attempt_if_previous_cell_has_no_leader() {
+    let mut node = TestCell::start().await;
+    let (account, customer) = ("web-cn", "li");
+    let taken = TakeRegion {
+        region: "fra".parse().expect("valid name"),
+        from: CellId(2),
+        customers: vec![(
+            account.parse().expect("valid name"),
+            customer.parse().expect("valid name"),
+        )],
+        is_last_batch: true,
+    };
+    for command in [
+        Command::RaiseVersion(NEWEST_VERSION),
+        Command::TakeRegion(Arc::new(taken)),
+    ] {
+        node.leader
+            .handle
+            .execute(command)
+            .await
+            .expect("the command succeeds");
+    }
+    node.leader = node
+        .leader
+        .with_peers(Arc::new(SingleCell(CELL)), Arc::new(Leaderless));
+    let open = OpenRequest {
+        request_id: "o1".into(),
+        account: account.into(),
+        customer: customer.into(),
+        text: "hello".into(),
+        ..OpenRequest::default()
+    };
+    let call = ForwardCall {
+        group: CELL.0,
+        site: "fra".into(),
+        deadline_ms: ATTEMPT_MS,
+        request: Some(Call::Open(open)),
+        ..ForwardCall::default()
+    };
+    let begun = Instant::now();
+    let refused = node
+        .leader
+        .call(call)
+        .await
+        .expect_err("the previous cell has no leader");
+    assert_eq!(refused.reason(), ErrorReason::QuorumLost, "{refused:?}");
+    assert!(refused.retry_after_ms > 0, "the refusal has a retry hint");
+    assert!(begun.elapsed() <= Duration::from_millis(ATTEMPT_MS / 2));
+}

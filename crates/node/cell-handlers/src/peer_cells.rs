@@ -1,0 +1,59 @@
+//! Calls from a cell's leader to the leaders of other cells.
+//!
+//! All such calls from the request handlers (`migration`, `direct_transfer` and `remote_staffing`)
+//! go through this module. `router` makes its own calls.
+
+use std::sync::{Arc, Mutex};
+
+use ports::{CallResult, LeaderClient};
+use proto_internal::raft::v1::ForwardCall;
+use proto_internal::raft::v1::forward_call::Request;
+use types::ids::CellId;
+
+use super::remote_staffing::StaffingCache;
+use crate::CellLocator;
+
+/// A client for the other cells in the cluster.
+#[derive(Clone)]
+pub(crate) struct PeerCells {
+    pub(crate) locator: Arc<dyn CellLocator>,
+    pub(crate) leader_client: Arc<dyn LeaderClient>,
+    /// A short-lived cache of which queues are staffed in other cells.
+    pub(crate) staffing_cache: Arc<Mutex<StaffingCache>>,
+}
+
+/// The target and options of a call to another cell.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct PeerCall<'a> {
+    /// The cell to call.
+    pub(super) cell: CellId,
+    /// The site of the client that the call is made for, or empty if there is no client.
+    pub(super) site: &'a str,
+    /// The timeout in milliseconds, or 0 for the default.
+    pub(super) timeout_ms: u64,
+}
+
+impl PeerCall<'_> {
+    /// Targets `cell` with the default timeout and no client site.
+    pub(super) fn cell(cell: CellId) -> Self {
+        Self {
+            cell,
+            site: "",
+            timeout_ms: 0,
+        }
+    }
+}
+
+impl PeerCells {
+    /// Sends a request to the leader of another cell and returns its response.
+    pub(super) async fn call(&self, target: PeerCall<'_>, request: Request) -> CallResult {
+        let call = ForwardCall {
+            group: target.cell.0,
+            site: target.site.to_owned(),
+            deadline_ms: target.timeout_ms,
+            request: Some(request),
+            ..ForwardCall::default()
+        };
+        self.leader_client.call(call).await
+    }
+}

@@ -1,0 +1,102 @@
+//! Calls the optional routing hook, an external service that chooses the queue and priority of a
+//! new conversation.
+//!
+//! The hook is called only for new conversations and is bounded by its deadline. A response that
+//! names an unknown queue is ignored. The `cells` crate implements the call, and the ACD decides
+//! which routing input takes precedence.
+
+use acd::command::{Open, RoutingHookResult};
+use acd::state::State;
+use proto_api::hook::v1::{self as hook, Attribute, DecideRequest, DecideResponse};
+use types::ids::QueueId;
+use types::routing_config::Priority;
+
+use super::LeaderHandler;
+
+impl LeaderHandler {
+    /// Returns the routing hook's decision for a new conversation. Returns `None` if no hook is
+    /// configured, it times out, or its response is invalid.
+    pub(super) async fn call_routing_hook(&self, open: &Open) -> Option<Box<RoutingHookResult>> {
+        let service = self.hook.as_ref()?;
+        let view = self.handle.view();
+        let request = view.with(|cell, _| hook_request(cell.state(), open))?;
+        let answer = service.decide(request).await?;
+        match view.with(|cell, _| parse_hook_response(cell.state(), answer)) {
+            Ok(decided) => Some(Box::new(decided)),
+            Err(why) => {
+                service.reject(&why);
+                None
+            }
+        }
+    }
+}
+
+/// Builds the hook request, including only the customer attributes that the routing configuration
+/// declares. Returns `None` if the customer already has an open conversation or the channel account
+/// is unknown.
+fn hook_request(state: &State, open: &Open) -> Option<DecideRequest> {
+    let known = state.customer(&open.account, &open.customer);
+    let current = known.and_then(|known| known.open);
+    let current = current.and_then(|id| state.conversation(id));
+    let last = match current {
+        // A conversation that was opened without a message is sent to the hook again when its first
+        // message arrives.
+        Some(found) if found.unclassified_first_message().is_some() => found.previous,
+        Some(_) => return None,
+        None => known.and_then(|known| known.last).or(open.previous),
+    };
+    let queue = state.queue_for(open)?;
+    let plan = state.routing_config()?;
+    let account = plan.channel_accounts.get(&open.account)?;
+    let attribute = open.attributes.iter();
+    let attribute = attribute.filter(|attribute| plan.check_attribute(attribute).is_ok());
+    let attributes = attribute.map(|attribute| Attribute {
+        name: attribute.name.to_string(),
+        value: attribute.value.to_string(),
+    });
+    // Encrypted text is not sent to the hook.
+    let body = open.body.as_ref().filter(|body| body.key_id == 0);
+    let text = body.and_then(|body| std::str::from_utf8(&body.bytes).ok());
+    Some(DecideRequest {
+        account: open.account.to_string(),
+        channel: account.channel.to_string(),
+        customer: open.customer.to_string(),
+        display_name: open.display_name.clone(),
+        site: open.site.to_string(),
+        language: (open.language.as_ref()).map_or_else(String::new, ToString::to_string),
+        topics: open.topics.clone(),
+        text: text.unwrap_or_default().to_owned(),
+        queue: queue.to_string(),
+        last_conversation_id: last.map_or_else(String::new, |last| last.to_string()),
+        attributes: attributes.collect(),
+    })
+}
+
+fn parse_hook_response(state: &State, answer: DecideResponse) -> Result<RoutingHookResult, String> {
+    let queue =
+        match answer.queue.as_str() {
+            "" => None,
+            named => {
+                let queue = QueueId::new(named).ok();
+                let is_known = |queue: &QueueId| {
+                    let plan = state.routing_config();
+                    plan.is_some_and(|plan| plan.queues.contains_key(queue))
+                };
+                let queue = queue.filter(is_known);
+                Some(queue.ok_or_else(|| {
+                    format!("queue {named:?} is not in the routing configuration")
+                })?)
+            }
+        };
+    let priority = match answer.priority() {
+        hook::Priority::Unspecified => None,
+        hook::Priority::Emergency => Some(Priority::Emergency),
+        hook::Priority::Normal => Some(Priority::Normal),
+        hook::Priority::Background => Some(Priority::Background),
+    };
+    Ok(RoutingHookResult {
+        queue,
+        priority,
+        boost_ms: answer.boost_ms,
+    })
+}

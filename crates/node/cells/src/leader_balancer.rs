@@ -1,0 +1,207 @@
+//! The leader balancer: transfers leadership of Raft groups that another node should lead.
+//!
+//! The balancer runs once a second and on every control state change, and transfers one group at a
+//! time. It never picks a voter that is unresponsive or lagging. A drained node keeps its
+//! leaderships until its clients have moved. The `topology` crate chooses the preferred leader, and
+//! the `server` crate handles shutdown.
+
+use std::time::Duration;
+
+use control_state::{CONTROL_GROUP, CONTROL_NAME, ControlMachine, ControlStateWatch};
+use forward::{Forwarder, millis};
+use futures::future::join_all;
+use platform::CancellationToken;
+use ports::{Group as _, TransferLeadershipError};
+use proto_internal::raft::v1::NodeStatusResponse;
+use raft::{GroupHandle, RunningGroup};
+use tokio::time::{Instant, sleep};
+use topology::ControlState;
+use topology::leadership::{FailbackDamper, next_leader, recommended_transfer};
+use types::ids::{NodeId, SiteId};
+
+use crate::CellManager;
+
+/// Polling interval while the control state does not change.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Timeout for a voter's status response.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Transfers this node's leaderships to the preferred leaders.
+pub struct LeaderBalancer {
+    /// The ID of this node.
+    pub node: NodeId,
+    /// The local replica of the control group.
+    pub group: GroupHandle<ControlMachine>,
+    /// The cell replicas on this node.
+    pub cells: CellManager,
+    /// The control state of the local replica.
+    pub control: ControlStateWatch,
+    /// Sends calls to group leaders and to other nodes.
+    pub forwarder: Forwarder,
+    /// Returns true while a drain is still moving this node's clients to other nodes.
+    pub is_moving_clients: Box<dyn Fn() -> bool + Send + Sync>,
+}
+
+impl LeaderBalancer {
+    /// Runs the balancer until `stop` is canceled.
+    pub async fn run(self, stop: CancellationToken) {
+        stop.run_until_cancelled(self.balance_loop()).await;
+    }
+
+    async fn balance_loop(&self) {
+        let started = Instant::now();
+        let mut control = self.control.clone();
+        let mut damper = FailbackDamper::default();
+        loop {
+            control.latest_and_mark_seen();
+            let now_ms = millis(started.elapsed());
+            // The control group has no home site, because all sites use it equally.
+            self.balance_group(
+                (CONTROL_GROUP, CONTROL_NAME, None),
+                &self.group,
+                &mut damper,
+                now_ms,
+            )
+            .await;
+            for cell in self.cells.all() {
+                let home = self.home_of(cell.id);
+                let group = (cell.id.0, &*cell.name, home);
+                self.balance_group(group, &cell.group, &mut damper, now_ms)
+                    .await;
+            }
+            tokio::select! {
+                biased;
+                changed = control.changed() => if changed.is_err() { return },
+                () = sleep(POLL_INTERVAL) => {}
+            }
+        }
+    }
+
+    fn home_of(&self, cell: types::ids::CellId) -> Option<SiteId> {
+        let parts = self.control.latest();
+        parts.cells.get(&cell).map(|cell| cell.home.clone())
+    }
+
+    async fn balance_group(
+        &self,
+        (id, name, home): (u32, &str, Option<SiteId>),
+        group: &RunningGroup,
+        damper: &mut FailbackDamper,
+        now_ms: u64,
+    ) {
+        if !group.leadership().borrow().is_self || (self.is_moving_clients)() {
+            return;
+        }
+        let parts = self.control.latest();
+        let pick_target =
+            |near: &[NodeId]| recommended_transfer(&parts, self.node, home.as_ref(), near);
+        let voters = group.status().voters.into_iter().map(NodeId);
+        let others: Vec<NodeId> = voters.filter(|voter| *voter != self.node).collect();
+        // Query the voters only if one of them should take over.
+        let target = match pick_target(&others) {
+            Some(_) => pick_target(&eligible_voters(&self.forwarder, name, group).await),
+            None => None,
+        };
+        let Some(to) = damper.due(id, target, now_ms) else {
+            return;
+        };
+        match group.transfer_leadership_to(to.0).await {
+            Ok(()) => tracing::info!(
+                group = name,
+                to = to.0,
+                "transferring leadership to the preferred leader"
+            ),
+            Err(error) => {
+                tracing::warn!(group = name, to = to.0, %error, "failed to transfer leadership to the preferred leader; will retry")
+            }
+        }
+    }
+}
+
+/// Transfers leadership of a group to its preferred successor, or to the most up-to-date voter if
+/// there is none.
+pub async fn transfer_to_successor(
+    (forwarder, name): (&Forwarder, &str),
+    group: &RunningGroup,
+    parts: &ControlState,
+    home: Option<&SiteId>,
+) -> Result<(), TransferLeadershipError> {
+    match next_leader(parts, home, &eligible_voters(forwarder, name, group).await) {
+        Some(next) => group.transfer_leadership_to(next.0).await,
+        None => group.transfer_leadership().await,
+    }
+}
+
+/// Returns the followers that could take over leadership immediately: voters that are caught up,
+/// responsive, and able to store and apply entries.
+///
+/// Any other voter still votes, but would give up leadership again.
+pub(crate) async fn eligible_voters(
+    forwarder: &Forwarder,
+    name: &str,
+    group: &RunningGroup,
+) -> Vec<NodeId> {
+    let requests = group
+        .transfer_targets()
+        .await
+        .into_iter()
+        .map(|node| async move {
+            let node_status = forwarder.node_status(node, STATUS_TIMEOUT).await?;
+            can_lead(&node_status, name).then_some(NodeId(node))
+        });
+    join_all(requests).await.into_iter().flatten().collect()
+}
+
+/// Returns true if a node reports that its replica of the group can store and apply entries: the
+/// replica is not halted or stalled on disk I/O, and the disk is not full.
+fn can_lead(node_status: &NodeStatusResponse, name: &str) -> bool {
+    if node_status.disk_full {
+        return false;
+    }
+    // A node reports only its own replica as halted.
+    let mut groups = node_status
+        .groups
+        .iter()
+        .filter(|group| group.group == name);
+    let is_halted = groups.any(|group| group.members.iter().any(|one| one.halted.is_some()));
+    !is_halted && node_status.stalled.iter().all(|stalled| stalled != name)
+}
+
+#[cfg(test)]
+mod tests {
+    use proto_api::v1::{GroupView, HaltView, MemberView};
+
+    use super::*;
+
+    #[test]
+    fn halted_stalled_or_full_replica_is_not_a_transfer_target() {
+        let halted = MemberView {
+            halted: Some(HaltView::default()),
+            ..MemberView::default()
+        };
+        let group = |group: &str, members: Vec<MemberView>| GroupView {
+            group: group.to_owned(),
+            members,
+            ..GroupView::default()
+        };
+        let node_status = NodeStatusResponse {
+            groups: vec![
+                group("fra-c1", vec![MemberView::default()]),
+                group("sha-c1", vec![halted]),
+                group("iad-c1", Vec::new()),
+            ],
+            stalled: vec!["iad-c1".to_owned()],
+            ..NodeStatusResponse::default()
+        };
+        let found = ["fra-c1", "sha-c1", "iad-c1"].map(|name| can_lead(&node_status, name));
+        assert_eq!(found, [true, false, false]);
+        let full = NodeStatusResponse {
+            disk_full: true,
+            ..node_status
+        };
+        assert!(
+            !can_lead(&full, "fra-c1"),
+            "a leader with a full disk could not write its first entry"
+        );
+    }
+}

@@ -1,0 +1,471 @@
+//! Maps customers and agents to cells, and exposes the control state to the cells, based on the
+//! local control replica.
+//!
+//! Every call reads the latest state that this node has applied, and nothing is cached. The
+//! `topology` crate defines the shard map, and the `acd` crate enforces each cell's own record of
+//! what it owns.
+
+use std::time::Duration;
+
+use actors::{CellRegistry, ClientEdge, FaultAttribution};
+use control_state::{CONTROL_NAME, ControlMachine, ControlStateWatch};
+use forward::connected_edges::ConnectedEdges;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use platform::{CancellationToken, Env};
+use ports::ReadError;
+use proto_api::v1::{ErrorReason, Refusal};
+use raft::GroupHandle;
+use requests::errors::{self, RefusalExt as _, field_invalid, refusal};
+use tokio::sync::watch;
+use tokio::time::timeout;
+use topology::RoutingValidationError;
+use topology::command::FIRST_CELL;
+use topology::home::{AgentPlacement, HomeCellError};
+use topology::sites::SiteState;
+use types::buckets::OwnedBuckets;
+use types::ids::{
+    AccountId, AgentId, CellId, CustomerKey, LogIndex, MachineVersion, NodeId, SiteId,
+};
+use types::routing_config::RoutingConfig;
+
+/// Retry hint, in milliseconds, for when the shard map refers to a cell whose control group entry
+/// has not reached this node yet.
+const RETRY_CELL_MS: u64 = 250;
+
+/// Maximum time that a cross-cell listing waits for the control replica to catch up. Without a
+/// quorum it may never learn the full set of cells.
+const LISTING_SYNC_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout for one check of whether the control replica has caught up.
+const SYNC_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Tracks whether the local control replica has caught up since the node started, and therefore
+/// knows all cells.
+#[derive(Clone)]
+pub struct ControlSync(watch::Receiver<bool>);
+
+impl ControlSync {
+    /// Spawns a task that waits for the control replica to catch up, until `stop` is canceled.
+    pub fn spawn(env: &Env, group: GroupHandle<ControlMachine>, stop: CancellationToken) -> Self {
+        let (sender, known) = watch::channel(false);
+        let catch_up = async move {
+            while let Err(ReadError::QuorumLost) = group.wait_for_recovery(SYNC_CHECK_TIMEOUT).await
+            {
+            }
+            sender.send_replace(true);
+        };
+        let catch_up = async move {
+            stop.run_until_cancelled(catch_up).await;
+        };
+        env.edge.spawn("control catch-up", catch_up).detach();
+        Self(known)
+    }
+
+    /// Waits up to `within` for the control replica to catch up. Returns true if it has.
+    pub async fn wait(&self, within: Duration) -> bool {
+        let mut known = self.0.clone();
+        let found = timeout(within, known.wait_for(|known| *known)).await;
+        found.is_ok_and(|found| found.is_ok())
+    }
+
+    /// Returns the control group's name if the local replica has not caught up yet, in which case
+    /// the set of cells may be incomplete.
+    pub fn pending_group(&self) -> Option<String> {
+        (!*self.0.borrow()).then(|| CONTROL_NAME.to_owned())
+    }
+}
+
+/// Resolves the home cell of customers and agents for this node's edge.
+pub struct ControlShardMap {
+    control: ControlStateWatch,
+    control_sync: Option<ControlSync>,
+}
+
+impl ControlShardMap {
+    /// Creates a shard map that follows the local control state.
+    pub fn new(control: ControlStateWatch) -> Self {
+        Self {
+            control,
+            control_sync: None,
+        }
+    }
+
+    /// Makes cross-cell listings wait for the control replica to catch up, and report if it has
+    /// not.
+    pub fn with_control_sync(self, control_sync: ControlSync) -> Self {
+        let control_sync = Some(control_sync);
+        Self {
+            control_sync,
+            ..self
+        }
+    }
+
+    fn first(&self) -> CellId {
+        self.control
+            .latest()
+            .buckets
+            .default_cell
+            .unwrap_or(FIRST_CELL)
+    }
+}
+
+impl cell_handlers::CellLocator for ControlShardMap {
+    fn cell_for_customer(&self, account: &str, customer: &str) -> Result<CellId, Refusal> {
+        let account = AccountId::new(account).map_err(|error| field_invalid("account", error))?;
+        let customer =
+            CustomerKey::new(customer).map_err(|error| field_invalid("customer", error))?;
+        let home = self.control.latest().home_cell(&account, &customer);
+        home.map_err(|no_home| match no_home {
+            HomeCellError::Forming => errors::forming("the first cell"),
+            HomeCellError::OutsideResidency => {
+                refusal(ErrorReason::ClusterForming, no_home.to_string()).retry(RETRY_CELL_MS)
+            }
+            HomeCellError::UnknownCell { .. } => {
+                refusal(ErrorReason::MigrationInProgress, no_home.to_string()).retry(RETRY_CELL_MS)
+            }
+        })
+    }
+
+    fn placement_errors(&self, plan: &RoutingConfig) -> Vec<RoutingValidationError> {
+        self.control.latest().residency_violations(plan)
+    }
+
+    fn cell_for_agent(&self, agent: &str) -> CellId {
+        self.agent_placement(agent).cell
+    }
+
+    fn agent_placement(&self, agent: &str) -> AgentPlacement {
+        let agent = AgentId::new(agent).ok();
+        let parts = self.control.latest();
+        let seat = agent.and_then(|agent| parts.agent_placement(&agent));
+        // Send unknown agents to the first cell, which refuses them.
+        seat.unwrap_or(AgentPlacement {
+            cell: parts.buckets.default_cell.unwrap_or(FIRST_CELL),
+            since: LogIndex(0),
+        })
+    }
+
+    fn default_cell(&self) -> CellId {
+        self.first()
+    }
+
+    fn cells(&self) -> Vec<CellId> {
+        running(&self.control)
+    }
+
+    fn all_cells(&self) -> Vec<CellId> {
+        self.control.latest().cells.keys().copied().collect()
+    }
+
+    fn cell_name(&self, cell: CellId) -> String {
+        self.control.latest().cell_name(cell)
+    }
+
+    fn wait_until_synced(&self) -> BoxFuture<'_, ()> {
+        let settled = async {
+            if let Some(known) = &self.control_sync {
+                known.wait(LISTING_SYNC_TIMEOUT).await;
+            }
+        };
+        settled.boxed()
+    }
+
+    fn unsynced_source(&self) -> Option<String> {
+        self.control_sync
+            .as_ref()
+            .and_then(ControlSync::pending_group)
+    }
+}
+
+fn running(control: &ControlStateWatch) -> Vec<CellId> {
+    let parts = control.latest();
+    let running = parts.cells.iter().filter(|(_, cell)| cell.running);
+    running.map(|(id, _)| *id).collect()
+}
+
+/// Supplies the control state that local cell leaders copy into their cells.
+pub(crate) struct ControlRegistry {
+    control: ControlStateWatch,
+}
+
+impl ControlRegistry {
+    pub(crate) fn new(control: ControlStateWatch) -> Self {
+        Self { control }
+    }
+}
+
+impl CellRegistry for ControlRegistry {
+    fn machine_version(&self, node: u64) -> Option<MachineVersion> {
+        let parts = self.control.latest();
+        parts
+            .nodes
+            .get(&NodeId(node))
+            .map(|node| node.machine_version)
+    }
+
+    fn buckets(&self, cell: CellId) -> Option<OwnedBuckets> {
+        let parts = self.control.latest();
+        // Until some cell is running, regions may still be assigned to cells that are being created
+        // for them.
+        if !parts.cells.values().any(|cell| cell.running) {
+            return None;
+        }
+        Some(parts.buckets.held_by(cell))
+    }
+}
+
+/// Detects outages on the server side, based on this node's connections and the recorded health of
+/// sites.
+pub(crate) struct OutageDetector {
+    connected_edges: ConnectedEdges,
+    control: ControlStateWatch,
+}
+
+impl OutageDetector {
+    pub(crate) fn new(connected_edges: &ConnectedEdges, control: &ControlStateWatch) -> Self {
+        Self {
+            connected_edges: connected_edges.clone(),
+            control: control.clone(),
+        }
+    }
+}
+
+impl FaultAttribution for OutageDetector {
+    fn is_edge_unreachable(&self, edge: &ClientEdge) -> bool {
+        self.connected_edges.is_server_fault(edge)
+    }
+
+    fn is_degraded(&self, site: &SiteId) -> bool {
+        let parts = self.control.latest();
+        let site = parts.sites.get(site);
+        site.is_some_and(|site| site.state != SiteState::Up)
+    }
+}
+
+/// Gives one cell's router information about the other cells.
+pub(crate) struct ControlPeerCells {
+    control: ControlStateWatch,
+    cell: CellId,
+}
+
+impl ControlPeerCells {
+    pub(crate) fn new(control: ControlStateWatch, cell: CellId) -> Self {
+        Self { control, cell }
+    }
+}
+
+impl router::CellDirectory for ControlPeerCells {
+    fn cells(&self) -> Vec<CellId> {
+        let mut cells = running(&self.control);
+        cells.retain(|id| *id != self.cell);
+        cells
+    }
+
+    fn cell_of(&self, agent: &AgentId) -> Option<CellId> {
+        let seat = self.control.latest().agent_placement(agent)?;
+        (seat.cell != self.cell).then_some(seat.cell)
+    }
+
+    fn abandoned_cells(&self) -> Vec<CellId> {
+        self.control
+            .latest()
+            .abandoned_cells
+            .keys()
+            .copied()
+            .collect()
+    }
+
+    fn site_of(&self, cell: CellId) -> Option<SiteId> {
+        let parts = self.control.latest();
+        parts.cells.get(&cell).map(|cell| cell.home.clone())
+    }
+
+    fn is_site_unhealthy(&self) -> bool {
+        let parts = self.control.latest();
+        let home = parts.cells.get(&self.cell).map(|cell| &cell.home);
+        let site = home.and_then(|home| parts.sites.get(home));
+        site.is_some_and(|site| site.state != SiteState::Up || site.drained.is_some())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::sync::Arc;
+
+    use cell_handlers::CellLocator;
+    use topology::state::{CellRecord, ControlState, NodeRecord, StoredRoutingConfig};
+    use types::buckets::BUCKETS;
+    use types::ids::{RoutingConfigVersion, StaffId};
+
+    use super::*;
+
+    const TWO: CellId = CellId(2);
+
+    /// Builds a control state with the sample routing configuration, in which cell 2 owns the upper
+    /// half of the buckets of the account's region.
+    fn two_cells(account: &str) -> ControlState {
+        let plan = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+        let region = plan.channel_accounts[&AccountId::new(account).unwrap()]
+            .site
+            .clone();
+        let half = usize::from(BUCKETS / 2);
+        let cell = |name: &str| CellRecord {
+            name: name.to_owned(),
+            home: region.clone(),
+            members: BTreeMap::new(),
+            secondary_voters: BTreeMap::new(),
+            running: true,
+        };
+        let mut parts = ControlState {
+            cells: BTreeMap::from([(FIRST_CELL, cell("main")), (TWO, cell("second"))]),
+            routing_configs: vec![Arc::new(StoredRoutingConfig {
+                version: RoutingConfigVersion(1),
+                wall_ms: 0,
+                by: StaffId::new("op").unwrap(),
+                plan: Arc::new(plan),
+            })],
+            ..ControlState::default()
+        };
+        let cells = [vec![FIRST_CELL; half], vec![TWO; half]].concat();
+        parts.buckets.default_cell = Some(FIRST_CELL);
+        parts.buckets.regions.insert(region, cells);
+        parts
+    }
+
+    fn account() -> String {
+        let plan = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+        plan.channel_accounts.keys().next().unwrap().to_string()
+    }
+
+    fn shard_map(parts: ControlState) -> (watch::Sender<Arc<ControlState>>, ControlShardMap) {
+        let (sender, control) = watch::channel(Arc::new(parts));
+        (sender, ControlShardMap::new(control.into()))
+    }
+
+    fn cells_of(shard_map: &ControlShardMap) -> Vec<CellId> {
+        let found = (0..64).map(|n| {
+            shard_map
+                .cell_for_customer(&account(), &format!("c{n}"))
+                .unwrap()
+        });
+        let mut found: Vec<_> = found.collect();
+        found.sort();
+        found.dedup();
+        found
+    }
+
+    #[test]
+    fn customers_are_routed_to_the_cell_that_owns_their_bucket() {
+        let (_sender, homes) = shard_map(two_cells(&account()));
+        assert_eq!(cells_of(&homes), [FIRST_CELL, TWO]);
+    }
+
+    #[test]
+    fn agent_maps_to_one_cell_before_and_after_its_site_gets_a_cell() {
+        let mut parts = two_cells(&account());
+        let plan = Arc::clone(&parts.routing_configs[0].plan);
+        let region = parts.buckets.regions.keys().next().unwrap().clone();
+        let mut agents = plan.agents.iter();
+        let (agent, _) = agents.find(|(_, agent)| agent.site == region).unwrap();
+        parts
+            .buckets
+            .regions
+            .insert(region.clone(), vec![FIRST_CELL; usize::from(BUCKETS)]);
+        let (sender, homes) = shard_map(parts.clone());
+        assert_eq!(homes.cell_for_agent(agent.as_str()), FIRST_CELL);
+        parts
+            .buckets
+            .regions
+            .insert(region, vec![TWO; usize::from(BUCKETS)]);
+        sender.send_replace(Arc::new(parts));
+        assert_eq!(homes.cell_for_agent(agent.as_str()), TWO);
+    }
+
+    #[test]
+    fn all_cells_includes_a_cell_that_is_not_running_yet() {
+        let mut parts = two_cells(&account());
+        parts.cells.get_mut(&TWO).unwrap().running = false;
+        let (_sender, homes) = shard_map(parts);
+        assert_eq!(
+            cells_of(&homes),
+            [FIRST_CELL, TWO],
+            "customers are already routed to the new cell"
+        );
+        assert_eq!(homes.all_cells(), [FIRST_CELL, TWO]);
+        assert_eq!(homes.cells(), [FIRST_CELL]);
+    }
+
+    #[test]
+    fn single_cell_receives_all_customers() {
+        let mut parts = two_cells(&account());
+        parts.cells.remove(&TWO);
+        for cells in parts.buckets.regions.values_mut() {
+            cells.fill(FIRST_CELL);
+        }
+        let (_sender, homes) = shard_map(parts);
+        assert_eq!(cells_of(&homes), [FIRST_CELL]);
+    }
+
+    #[test]
+    fn unknown_or_missing_cell_is_refused_with_a_retry_hint() {
+        let mut parts = two_cells(&account());
+        parts.cells.remove(&FIRST_CELL);
+        parts.cells.remove(&TWO);
+        let (sender, homes) = shard_map(parts);
+        let refused = homes.cell_for_customer(&account(), "ming").unwrap_err();
+        assert_eq!(refused.reason(), ErrorReason::MigrationInProgress);
+        assert!(refused.retry_after_ms > 0);
+        sender.send_replace(Arc::default());
+        let refused = homes.cell_for_customer(&account(), "ming").unwrap_err();
+        assert_eq!(refused.reason(), ErrorReason::ClusterForming);
+        assert!(refused.retry_after_ms > 0);
+    }
+
+    #[test]
+    fn peer_cells_are_the_other_running_cells() {
+        use router::CellDirectory as _;
+        let mut parts = two_cells(&account());
+        let (sender, control) = watch::channel(Arc::new(parts.clone()));
+        let neighbours = ControlPeerCells::new(control.into(), FIRST_CELL);
+        assert_eq!(neighbours.cells(), [TWO]);
+        parts.cells.get_mut(&TWO).unwrap().running = false;
+        sender.send_replace(Arc::new(parts));
+        assert_eq!(neighbours.cells(), []);
+    }
+
+    #[test]
+    fn registry_reports_versions_and_buckets_from_the_control_state() {
+        let mut parts = two_cells(&account());
+        let node = NodeRecord {
+            name: "sha-n1".parse().unwrap(),
+            site: SiteId::new("sha").unwrap(),
+            addresses: topology::command::NodeAddresses {
+                peer: "127.0.0.1:1".to_owned(),
+                api: "127.0.0.1:2".to_owned(),
+            },
+            software_version: "1".to_owned(),
+            machine_version: MachineVersion(2),
+            request_id: None,
+            fingerprint: 0,
+            joined_wall_ms: 0,
+            decommissioning: None,
+            drained: None,
+            absent: false,
+            removed_wall_ms: None,
+        };
+        parts.nodes.insert(NodeId(3), node);
+        let held = parts.buckets.held_by(TWO);
+        let (sender, control) = watch::channel(Arc::new(parts));
+        let registry = ControlRegistry::new(control.into());
+        assert_eq!(registry.machine_version(3), Some(MachineVersion(2)));
+        assert_eq!(registry.machine_version(4), None);
+        assert_eq!(registry.buckets(TWO), Some(held));
+        sender.send_replace(Arc::default());
+        assert_eq!(
+            registry.buckets(TWO),
+            None,
+            "buckets are unknown until a cell is running"
+        );
+    }
+}

@@ -1,0 +1,35 @@
+//! Thin wrappers around the `codec` crate for control entries and routing configurations.
+//!
+//! The formats are backward compatible: a later release can read whatever an earlier release wrote.
+
+use bytes::Bytes;
+use proto_api::v1::ValidationError;
+use topology::{ControlEntry, ControlState};
+use types::routing_config::RoutingConfig;
+
+pub(super) fn encode_entry(entry: &ControlEntry) -> Bytes {
+    codec::control::encode_entry(entry).into()
+}
+
+/// Parses a routing configuration, or returns its validation errors.
+pub(super) fn parse_routing_config(text: &str) -> Result<RoutingConfig, Vec<ValidationError>> {
+    requests::config_diff::parse(text)
+}
+
+/// Parses a routing configuration and also validates its residency rules against the cells' current
+/// voter placement.
+pub(super) fn parse_with_placement(
+    text: &str,
+    parts: &ControlState,
+) -> Result<RoutingConfig, Vec<ValidationError>> {
+    requests::config_diff::parse_with_placement(text, |plan| parts.residency_violations(plan))
+}
+
+pub(super) fn render_routing_config(plan: &RoutingConfig) -> String {
+    codec::routing_toml::render(plan)
+}
+
+/// Returns the sample routing configuration that ships with the binary.
+pub fn sample_routing_config() -> &'static str {
+    codec::routing_toml::SAMPLE
+}

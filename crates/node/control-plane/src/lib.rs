@@ -1,0 +1,36 @@
+//! Request handlers and background tasks that change the control group's state.
+//!
+//! [`handler`] serves control requests on the leader, which submits commands through a
+//! [`Proposer`]. The leader also runs [`reconcile`], which moves the cluster toward its planned
+//! layout one step at a time, and [`sites`], which tracks site health from [`observations`]. Every
+//! node runs the tasks in [`watcher`].
+//!
+//! The rules are in the `topology` crate, and the local replica is in `control-state`.
+
+mod abandon;
+mod bootstrap_spec;
+mod convert;
+mod drain_requests;
+mod encoding;
+pub mod handler;
+mod history;
+mod layout;
+pub mod observations;
+mod pauses;
+mod propose;
+pub mod reconcile;
+mod remove;
+mod replace;
+pub mod sites;
+mod step;
+pub mod watcher;
+
+#[cfg(test)]
+mod step_test;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+
+pub use bootstrap_spec::BootstrapSpec;
+pub use convert::node_view;
+pub use encoding::sample_routing_config;
+pub use propose::Proposer;

@@ -1,0 +1,472 @@
+//! The control group leader's reconciliation loop: runs the actions chosen by the `step` module
+//! until none remain.
+//!
+//! The loop is level-triggered. A failed action is retried after a delay, and other actions can run
+//! in the meantime.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use acd::command::{GiveAgents, TakeRegion};
+use acd::version::NEWEST_VERSION;
+use cells::CellManager;
+use cells::members::member;
+use codec::cell::migration::{give_agents_to_wire, take_region_to_wire};
+use control_state::{ControlMachine, DerivedCache};
+use futures::future::join_all;
+use platform::{CancellationToken, Env};
+use ports::{Group, GroupStatus};
+use proto_internal::raft::v1::HandOverRegionRequest;
+use proto_internal::raft::v1::forward_call::Request;
+use proto_internal::raft::v1::forward_reply::Response;
+use raft::{Directory, GroupHandle, Member};
+use storage::NodeIdentity;
+use tokio::time::{Instant, timeout};
+use topology::command::{
+    ApplyRoutingConfig, BootstrapCluster, ClusterId, CreateCell, NodeAddresses, RemoveNode,
+    TimingProfile,
+};
+use topology::{ControlCommand, ControlState};
+use types::ids::{
+    AgentId, CellId, LogIndex, NodeId, NodeName, RequestId, RoutingConfigVersion, SiteId, StaffId,
+};
+
+use super::step::{self, ControlObservation, NewCell, ReconcileAction};
+use super::{Proposer, convert, encoding};
+use crate::BootstrapSpec;
+use crate::watcher::AdvertisedAddresses;
+
+/// Polling interval while the control state does not change.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Polling interval while the cluster is forming.
+const FORMING_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Timeout for one action.
+const ACTION_TIMEOUT: Duration = Duration::from_secs(5);
+/// Backoff after a failed action on a node, and the minimum delay between region moves.
+const RETRY_BACKOFF: Duration = Duration::from_secs(2);
+/// A member counts as responsive if it acknowledged the leader within this many milliseconds.
+const RESPONSIVE_WITHIN_MS: u64 = 1_000;
+/// Maximum replication lag, in entries, at which a learner can be promoted to voter.
+const MAX_PROMOTION_LAG: u64 = 1_000;
+/// Interval for asking cells to release idle agents that belong in another cell. Such agents move
+/// at the end of a shift.
+const AGENT_RELEASE_INTERVAL: Duration = Duration::from_secs(5);
+/// The author recorded for commands that the leader issues automatically.
+pub const SYSTEM_AUTHOR: &str = "antiphon";
+
+/// Drives the cluster toward its desired state while this node leads the control group.
+pub struct Reconciler {
+    /// The node's clock, disk, network and executors.
+    pub env: Env,
+    /// The local replica of the control group.
+    pub group: GroupHandle<ControlMachine>,
+    /// Submits commands to the control group.
+    pub proposer: Proposer,
+    /// The cell replicas on this node.
+    pub cells: CellManager,
+    /// This node's cluster, ID, name and site.
+    pub identity: NodeIdentity,
+    /// The addresses that this node registers when it bootstraps the cluster.
+    pub advertised: AdvertisedAddresses,
+    /// The peer addresses of the other nodes.
+    pub directory: Directory,
+    /// The node's data directory.
+    pub dir: PathBuf,
+    /// The settings to propose, if this node has yet to bootstrap the cluster.
+    pub bootstrap: Option<BootstrapSpec>,
+    /// What the reconciler remembers between steps. Starts as the default.
+    pub memo: ReconcilerState,
+}
+
+/// State that the reconciler keeps between passes.
+#[derive(Default)]
+pub struct ReconcilerState {
+    /// Nodes for which an action failed, with the end of each node's backoff.
+    backoff_until: BTreeMap<u64, Instant>,
+    /// The last time that cells were asked to release agents.
+    last_agent_release: Option<Instant>,
+    /// The earliest time for the next region move. Regions move one at a time, and a failed move is
+    /// not retried immediately.
+    next_region_move: Option<Instant>,
+    /// The cells that have a pending membership change.
+    changing: DerivedCache<Vec<CellId>>,
+    /// The control state and observation of the last pass that found nothing to do.
+    last_idle: Option<(Arc<ControlState>, ControlObservation)>,
+}
+
+impl ReconcilerState {
+    /// Returns true if an earlier pass found nothing to do for the same inputs. The next action
+    /// depends only on these inputs.
+    fn was_idle(&self, parts: &Arc<ControlState>, observed: &ControlObservation) -> bool {
+        let last_idle = self.last_idle.as_ref();
+        last_idle.is_some_and(|(then, last_observed)| {
+            Arc::ptr_eq(then, parts) && last_observed == observed
+        })
+    }
+}
+
+impl Reconciler {
+    /// Runs the reconciliation loop until `stop` is canceled.
+    pub async fn run(mut self, stop: CancellationToken) {
+        tokio::select! {
+            biased;
+            () = stop.cancelled() => {}
+            () = self.reconcile_loop() => {}
+        }
+    }
+
+    async fn reconcile_loop(&mut self) {
+        let mut leadership = self.group.leadership();
+        let mut state = self.proposer.state().clone();
+        loop {
+            if leadership
+                .wait_for(|leadership| leadership.is_self)
+                .await
+                .is_err()
+            {
+                return;
+            }
+            if self.run_next_action().await {
+                continue;
+            }
+            let forming = state
+                .latest_and_mark_seen()
+                .cells
+                .values()
+                .all(|cell| !cell.running);
+            let pause = if forming {
+                FORMING_POLL_INTERVAL
+            } else {
+                POLL_INTERVAL
+            };
+            tokio::select! {
+                biased;
+                changed = state.changed() => if changed.is_err() { return },
+                () = tokio::time::sleep(pause) => {}
+            }
+        }
+    }
+
+    /// Runs the next action. Returns true if there was one and it succeeded.
+    async fn run_next_action(&mut self) -> bool {
+        let observed = self.observe().await;
+        let parts = self.proposer.state().latest();
+        let next = match self.memo.was_idle(&parts, &observed) {
+            true => None,
+            false => step::next(&parts, &observed),
+        };
+        let Some(action) = next else {
+            self.memo.last_idle = Some((Arc::clone(&parts), observed));
+            self.remove_bootstrap_file(
+                parts.cluster.is_some() && !parts.routing_configs.is_empty(),
+            )
+            .await;
+            return false;
+        };
+        let node = match &action {
+            ReconcileAction::AddLearner(node) | ReconcileAction::RemoveLearner(node) => {
+                Some(node.0)
+            }
+            _ => None,
+        };
+        if let ReconcileAction::MoveRegion { .. } = action {
+            self.memo.next_region_move = Some(Instant::now() + RETRY_BACKOFF);
+        }
+        let description = format!("{action:?}");
+        match timeout(ACTION_TIMEOUT, self.execute(action)).await {
+            Ok(Ok(())) => {
+                tracing::info!(action = description, "completed a reconciliation action");
+                true
+            }
+            Ok(Err(reason)) => self.record_failure(node, &description, &reason),
+            Err(_) => self.record_failure(node, &description, "timed out"),
+        }
+    }
+
+    fn record_failure(&mut self, node: Option<u64>, action: &str, reason: &str) -> bool {
+        tracing::warn!(
+            action,
+            reason,
+            "a reconciliation action failed and will be retried"
+        );
+        if let Some(node) = node {
+            self.memo
+                .backoff_until
+                .insert(node, Instant::now() + RETRY_BACKOFF);
+        }
+        false
+    }
+
+    async fn observe(&mut self) -> ControlObservation {
+        let now = Instant::now();
+        self.memo.backoff_until.retain(|_, until| *until > now);
+        let status = self.group.status();
+        ControlObservation {
+            voters: status.voters.iter().copied().collect(),
+            is_joint: status.is_joint,
+            learners: status.learners.iter().copied().collect(),
+            in_backoff: self.memo.backoff_until.keys().copied().collect(),
+            lagging: lagging_learners(&status).collect(),
+            bootstrapping: self.bootstrap.is_some(),
+            ready_cells: self.cells_ready_to_run().await,
+            cell_voters: self.cell_voters().await,
+            released_agents: self.release_agents().await,
+            region_move_backoff: self.memo.next_region_move.is_some_and(|from| now < from),
+        }
+    }
+
+    /// Asks the cells to release idle agents that belong in another cell, and returns the released
+    /// agents.
+    async fn release_agents(&mut self) -> Vec<(AgentId, LogIndex)> {
+        if self
+            .memo
+            .last_agent_release
+            .is_some_and(|at| at.elapsed() < AGENT_RELEASE_INTERVAL)
+        {
+            return Vec::new();
+        }
+        self.memo.last_agent_release = Some(Instant::now());
+        let pending_migrations = self.proposer.state().latest().agents_to_move();
+        let requests = pending_migrations.into_iter().map(|(cell, agents)| {
+            let target = GiveAgents { agents };
+            self.release_agents_from(cell, target)
+        });
+        // Run concurrently, because a call to a leaderless cell blocks for its full timeout.
+        join_all(requests).await.concat()
+    }
+
+    /// Asks one cell to release agents and returns those that it released. Returns an empty list if
+    /// the call fails.
+    async fn release_agents_from(
+        &self,
+        cell: CellId,
+        target: GiveAgents,
+    ) -> Vec<(AgentId, LogIndex)> {
+        let request = Request::HandOverAgents(give_agents_to_wire(&target));
+        let Ok(Response::HandOverAgents(response)) = self.cells.call_leader(cell, request).await
+        else {
+            return Vec::new();
+        };
+        let released: BTreeSet<String> = response.agents.into_iter().collect();
+        let of_cell = target.agents.into_iter();
+        of_cell
+            .filter(|(agent, _)| released.contains(agent.as_str()))
+            .collect()
+    }
+
+    /// Moves a region's customers from cell `from` to cell `to`.
+    ///
+    /// If `from` was abandoned it cannot list the customers with open conversations, so the cells
+    /// that served the region earlier supply that list.
+    async fn move_region(&self, region: SiteId, from: CellId, to: CellId) -> Result<(), String> {
+        let parts = self.proposer.state().latest();
+        let give = |former_owner| {
+            Request::HandOverRegion(HandOverRegionRequest {
+                region: region.to_string(),
+                to: to.0,
+                former_owner,
+            })
+        };
+        let (target, request) = match parts.is_abandoned(from) {
+            true => {
+                for cell in parts.previous_owners(&region, to) {
+                    let reply = self.cells.call_leader(cell, give(true)).await;
+                    reply.map_err(|refusal| refusal.message)?;
+                }
+                let taken = TakeRegion {
+                    region: region.clone(),
+                    from,
+                    customers: Vec::new(),
+                    is_last_batch: true,
+                };
+                (to, Request::TakeOverRegion(take_region_to_wire(&taken)))
+            }
+            false => (from, give(false)),
+        };
+        let answer = self.cells.call_leader(target, request).await;
+        answer.map_err(|refusal| refusal.message)?;
+        let moved = ControlCommand::MoveRegion { region, cell: to };
+        self.propose(moved).await
+    }
+
+    /// Returns the cells that are not yet marked as running and whose leader has replicated to
+    /// every member.
+    async fn cells_ready_to_run(&self) -> BTreeSet<CellId> {
+        let parts = self.proposer.state().latest();
+        let mut complete = BTreeSet::new();
+        for (id, _) in parts.cells.iter().filter(|(_, cell)| !cell.running) {
+            if self.cells.all_members_replicated(*id).await {
+                complete.insert(*id);
+            }
+        }
+        complete
+    }
+
+    /// Returns the current voters of each cell that has a pending membership change.
+    async fn cell_voters(&mut self) -> BTreeMap<CellId, BTreeSet<u64>> {
+        let parts = self.proposer.state().latest();
+        let mut found = BTreeMap::new();
+        let changing = self.memo.changing.get_or_compute(&parts, |parts| {
+            let placed = step::pending_placements(parts);
+            placed.map(|placed| placed.cell).collect()
+        });
+        for cell in changing {
+            if let Some(voters) = self.cells.voters(cell).await {
+                found.insert(cell, voters);
+            }
+        }
+        found
+    }
+
+    async fn execute(&self, action: ReconcileAction) -> Result<(), String> {
+        match action {
+            ReconcileAction::Bootstrap => self.propose(self.bootstrap_command()?).await,
+            ReconcileAction::ApplyInitialRoutingConfig => {
+                self.propose(self.initial_routing_config_command()?).await
+            }
+            ReconcileAction::AddLearner(node) => {
+                let member = self
+                    .member(node)
+                    .ok_or("the node is not in the control state")?;
+                self.group
+                    .add_learner(node.0, member)
+                    .await
+                    .map_err(|error| error.to_string())
+            }
+            ReconcileAction::RemoveLearner(node) => {
+                let removed = self.group.remove_learners(BTreeSet::from([node.0])).await;
+                removed.map_err(|error| error.to_string())
+            }
+            ReconcileAction::SetVoters(voters) => self
+                .group
+                .set_voters(voters)
+                .await
+                .map_err(|error| error.to_string()),
+            ReconcileAction::CreateCell(cell) => {
+                let id = self.proposer.state().latest().next_cell;
+                self.propose(create_cell(id, cell)?).await
+            }
+            ReconcileAction::CellRunning(cell) => {
+                self.copy_queue_pauses(cell).await?;
+                self.propose(ControlCommand::CellRunning { cell }).await
+            }
+            ReconcileAction::PlaceCell(placed) => {
+                self.propose(ControlCommand::PlaceCell(placed)).await
+            }
+            ReconcileAction::MoveRegion { region, from, to } => {
+                self.move_region(region, from, to).await
+            }
+            ReconcileAction::MoveAgents(agents) => {
+                self.propose(ControlCommand::MoveAgents(agents)).await
+            }
+            ReconcileAction::RemoveNode(node) => self.propose(remove_node(node)?).await,
+        }
+    }
+
+    async fn propose(&self, command: ControlCommand) -> Result<(), String> {
+        self.proposer
+            .propose(command)
+            .await
+            .map(drop)
+            .map_err(|error| error.to_string())
+    }
+
+    fn member(&self, node: NodeId) -> Option<Member> {
+        let parts = self.proposer.state().latest();
+        let found = parts.nodes.get(&node)?;
+        // Replication starts immediately, so set the address here to avoid racing with the address
+        // watcher.
+        self.directory.set(node.0, found.addresses.peer.clone());
+        member(&parts, node)
+    }
+
+    fn bootstrap_command(&self) -> Result<ControlCommand, String> {
+        let bootstrap = self
+            .bootstrap
+            .as_ref()
+            .ok_or("this node did not bootstrap the cluster")?;
+        let site = SiteId::new(&self.identity.site).map_err(|error| error.to_string())?;
+        Ok(ControlCommand::Found(BootstrapCluster {
+            cluster: ClusterId::new(&self.identity.cluster_id)
+                .map_err(|error| error.to_string())?,
+            cluster_name: bootstrap.cluster_name.clone(),
+            profile: TimingProfile::from_name(&self.identity.profile).unwrap_or(TimingProfile::Lan),
+            one_cell: bootstrap.one_cell,
+            node: NodeName::new(&self.identity.node_name).map_err(|error| error.to_string())?,
+            site: convert::site_profile(site),
+            addresses: NodeAddresses {
+                peer: self.advertised.peer.clone(),
+                api: self.advertised.api.clone(),
+            },
+            software_version: control_state::VERSION.to_owned(),
+            machine_version: NEWEST_VERSION,
+        }))
+    }
+
+    fn initial_routing_config_command(&self) -> Result<ControlCommand, String> {
+        let bootstrap = self
+            .bootstrap
+            .as_ref()
+            .ok_or("this node did not bootstrap the cluster")?;
+        let plan = encoding::parse_routing_config(&bootstrap.floor)
+            .map_err(|_| "the initial routing configuration is invalid")?;
+        Ok(ControlCommand::ApplyPlan(ApplyRoutingConfig {
+            request_id: request_id("first-plan")?,
+            by: system_author()?,
+            expected: RoutingConfigVersion(0),
+            plan: Arc::new(plan),
+        }))
+    }
+
+    async fn remove_bootstrap_file(&mut self, known: bool) {
+        if known && self.bootstrap.is_some() {
+            match BootstrapSpec::remove(&self.env, &self.dir).await {
+                Ok(()) => self.bootstrap = None,
+                Err(error) => tracing::warn!(%error, "failed to remove the bootstrap file"),
+            }
+        }
+    }
+}
+
+/// Returns the learners that have not responded recently or lag too far behind.
+fn lagging_learners(status: &GroupStatus) -> impl Iterator<Item = u64> + '_ {
+    let is_caught_up = |node: u64, matched: u64, ack_ms: Option<u64>| {
+        let near = status.last_log.saturating_sub(matched) <= MAX_PROMOTION_LAG;
+        (near && ack_ms.is_none_or(|ack_ms| ack_ms <= RESPONSIVE_WITHIN_MS) && matched > 0)
+            || status.voters.contains(&node)
+    };
+    let followers = status.followers.iter();
+    followers
+        .filter(move |one| !is_caught_up(one.node, one.matched, one.last_ack_ms))
+        .map(|one| one.node)
+}
+
+/// Builds the command that creates a cell. The request ID uses the cell ID, because a site name may
+/// not be valid in a request ID.
+fn create_cell(id: CellId, cell: NewCell) -> Result<ControlCommand, String> {
+    Ok(ControlCommand::CreateCell(CreateCell {
+        request_id: request_id(&format!("create-cell-{id}"))?,
+        by: system_author()?,
+        name: cell.name,
+        home: cell.home,
+        members: cell.members,
+    }))
+}
+
+fn remove_node(node: NodeId) -> Result<ControlCommand, String> {
+    Ok(ControlCommand::RemoveNode(RemoveNode {
+        request_id: request_id(&format!("retired-{node}"))?,
+        by: system_author()?,
+        node,
+    }))
+}
+
+pub(super) fn request_id(text: &str) -> Result<RequestId, String> {
+    RequestId::new(text).map_err(|error| error.to_string())
+}
+
+pub(super) fn system_author() -> Result<StaffId, String> {
+    StaffId::new(SYSTEM_AUTHOR).map_err(|error| error.to_string())
+}

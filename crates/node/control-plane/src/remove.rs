@@ -1,0 +1,92 @@
+//! Handles an operator's request to decommission a node.
+//!
+//! The response names the nodes that take over its votes. The request is idempotent, even after the
+//! node has been removed. The `topology` crate validates it, and the `reconcile` and `members`
+//! modules move the voters.
+
+use std::collections::BTreeSet;
+
+use control_state::CONTROL_NAME;
+use proto_api::v1::{
+    ErrorReason, Refusal, RemoveNodeRequest, RemoveNodeResponse, VoterReplacement,
+};
+use requests::errors::{RefusalExt as _, refusal};
+use topology::command::DecommissionNode;
+use topology::placement::{control_voters, desired_voters};
+use topology::{ControlCommand, ControlState};
+use types::ids::{NodeId, RequestId, StaffId};
+
+use super::convert;
+use super::handler::{ControlHandler, author_or_default};
+
+impl ControlHandler {
+    pub(super) async fn remove_node(
+        &self,
+        request: &RemoveNodeRequest,
+    ) -> Result<RemoveNodeResponse, Refusal> {
+        self.read_barrier().await?;
+        let before = self.proposer.state().latest();
+        let node = find_node(&before, &request.node)?;
+        let successor = match request.successor.as_str() {
+            "" => None,
+            name => Some(find_node(&before, name)?),
+        };
+        let command = ControlCommand::RetireNode(DecommissionNode {
+            request_id: RequestId::new(&request.request_id)
+                .map_err(convert::invalid_field("request_id"))?,
+            by: StaffId::new(author_or_default(&request.requested_by))
+                .map_err(convert::invalid_field("staff"))?,
+            node,
+            successor,
+        });
+        let done = self.proposer.propose(command).await;
+        done.map_err(|error| convert::control_error(&error))?;
+        let after = self.proposer.state().latest();
+        Ok(RemoveNodeResponse {
+            replacements: voter_replacements(&before, &after),
+        })
+    }
+}
+
+/// Looks up a node by name. Prefers a current member and falls back to the last removed node with
+/// that name, because a retry may arrive after the removal.
+pub(super) fn find_node(parts: &ControlState, name: &str) -> Result<NodeId, Refusal> {
+    let find_metric = || {
+        let nodes = parts.nodes.iter();
+        nodes.filter(|(_, node)| node.name.as_str() == name)
+    };
+    let living = find_metric().find(|(_, node)| node.removed_wall_ms.is_none());
+    let found = living
+        .or_else(|| find_metric().next_back())
+        .map(|(id, _)| *id);
+    found.ok_or_else(|| {
+        let message =
+            format!("node {name} does not exist; run `antiphon status` to list the nodes");
+        refusal(ErrorReason::NodeNotFound, message).with("node", name)
+    })
+}
+
+/// Lists the nodes that will become voters in each group as a result of the change from `before` to
+/// `after`.
+pub(super) fn voter_replacements(
+    before: &ControlState,
+    after: &ControlState,
+) -> Vec<VoterReplacement> {
+    let voters = |parts| control_voters(parts).into_values().collect::<BTreeSet<_>>();
+    let of_control = voters(after).difference(&voters(before)).copied().collect();
+    let mut votes = vec![(CONTROL_NAME, of_control)];
+    for (id, cell) in &after.cells {
+        let members: BTreeSet<NodeId> = cell.voters().collect();
+        let wanted = desired_voters(after, *id);
+        votes.push((&cell.name, wanted.difference(&members).copied().collect()));
+    }
+    let to_replacements = |(group, nodes): (&str, Vec<NodeId>)| {
+        let nodes = nodes.into_iter().filter_map(|id| after.nodes.get(&id));
+        let passed = nodes.map(|node| VoterReplacement {
+            group: group.to_owned(),
+            node: node.name.to_string(),
+        });
+        passed.collect::<Vec<_>>()
+    };
+    votes.into_iter().flat_map(to_replacements).collect()
+}

@@ -1,0 +1,130 @@
+//! Background tasks that keep a node in sync with the control state: peer addresses, peer
+//! connections and the node's own record.
+//!
+//! The tasks are level-triggered, so a missed update is picked up on the next change. The leader's
+//! tasks are in `reconcile`, and cell replicas are managed in `cells`.
+
+use std::time::Duration;
+
+use acd::version::NEWEST_VERSION;
+use control_state::{CONTROL_GROUP, ControlStateWatch};
+use forward::{Forwarder, millis};
+use platform::{CancellationToken, Env};
+use ports::LeaderClient;
+use proto_internal::raft::v1::{AnnounceRequest, ForwardCall, forward_call};
+use raft::{Directory, Members};
+use types::ids::NodeId;
+
+/// Timeout for one announcement.
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Delay before retrying a failed announcement.
+const ANNOUNCE_RETRY_DELAY: Duration = Duration::from_millis(500);
+
+/// Keeps the peer address directory and the peer connections in sync with the control state.
+pub async fn sync_peer_addresses(
+    mut control: ControlStateWatch,
+    local_id: u64,
+    directory: Directory,
+    forwarder: Forwarder,
+    stop: CancellationToken,
+) {
+    loop {
+        {
+            let parts = control.latest_and_mark_seen();
+            for (id, node) in &parts.nodes {
+                match node.removed_wall_ms {
+                    None if id.0 != local_id => directory.set(id.0, node.addresses.peer.clone()),
+                    None => {}
+                    Some(_) => directory.remove(id.0),
+                }
+            }
+            if parts.cluster.is_some() {
+                let living: Vec<u64> = parts.member_nodes().map(|(id, _)| id.0).collect();
+                directory.set_members(Members {
+                    active: living.iter().copied().collect(),
+                    highest_id: parts.nodes.keys().map(|id| id.0).max().unwrap_or(0),
+                });
+                forwarder.set_peers(&living);
+            }
+        }
+        tokio::select! {
+            biased;
+            () = stop.cancelled() => return,
+            changed = control.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+/// Announces this node's addresses and version to the control group whenever its record there is
+/// out of date.
+pub async fn announce(
+    env: Env,
+    mut control: ControlStateWatch,
+    local_id: u64,
+    advertised: AdvertisedAddresses,
+    forwarder: Forwarder,
+    stop: CancellationToken,
+) {
+    let announce_loop = async {
+        loop {
+            let differs = {
+                let parts = control.latest_and_mark_seen();
+                parts.nodes.get(&NodeId(local_id)).is_some_and(|node| {
+                    node.addresses.api != advertised.api
+                        || node.addresses.peer != advertised.peer
+                        || node.software_version != control_state::VERSION
+                        || node.machine_version != NEWEST_VERSION
+                })
+            };
+            if differs && !announce_once(local_id, &advertised, &forwarder).await {
+                tokio::time::sleep(env.random.jitter(ANNOUNCE_RETRY_DELAY, 0.5)).await;
+            } else if control.changed().await.is_err() {
+                return;
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        () = stop.cancelled() => {}
+        () = announce_loop => {}
+    }
+}
+
+async fn announce_once(
+    local_id: u64,
+    advertised: &AdvertisedAddresses,
+    forwarder: &Forwarder,
+) -> bool {
+    let request = AnnounceRequest {
+        node_id: local_id,
+        api_address: advertised.api.clone(),
+        peer_address: advertised.peer.clone(),
+        version: control_state::VERSION.to_owned(),
+        machine_version: NEWEST_VERSION.0,
+    };
+    let call = ForwardCall {
+        group: CONTROL_GROUP,
+        deadline_ms: millis(ANNOUNCE_TIMEOUT),
+        request: Some(forward_call::Request::Announce(request)),
+        ..ForwardCall::default()
+    };
+    match forwarder.call(call).await {
+        Ok(_) => true,
+        Err(refusal) => {
+            tracing::warn!(
+                reason = refusal.message,
+                "failed to announce this node's addresses to the control group"
+            );
+            false
+        }
+    }
+}
+
+/// The addresses at which clients and peers can reach this node.
+#[derive(Debug, Clone)]
+pub struct AdvertisedAddresses {
+    /// The client API address, as `host:port`.
+    pub api: String,
+    /// The address for traffic between nodes, as `host:port`.
+    pub peer: String,
+}

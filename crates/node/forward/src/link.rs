@@ -1,0 +1,315 @@
+//! Maintains a persistent forwarding connection from this node's edge to one peer.
+//!
+//! The link reconnects with jittered backoff until it is dropped or the node stops. It carries no
+//! traffic until both sides have identified themselves in the handshake.
+//!
+//! See `conn` for multiplexing and `serve` for the server side.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use grpc::raft::v1::forward_service_client::ForwardServiceClient;
+use hyper_util::rt::TokioIo;
+use platform::{BoxConn, CancellationToken, ConnPurpose, Env, Network};
+use proto_internal::raft::v1::{
+    ForwardHello, ForwardRequest, ForwardResponse, ForwardWindow, forward_request, forward_response,
+};
+use raft::Directory;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep_until, timeout};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Streaming;
+use tonic::transport::{Channel, Endpoint, Uri};
+
+use super::conn::ForwardConn;
+use super::flow_control::WINDOW;
+use super::relay::RelayState;
+
+/// Capacity of the connection's send queue, in frames. Senders wait when it is full.
+const OUT_FRAMES_MAX: usize = 4_096;
+/// Maximum frame size. An API response is at most 16 MiB.
+pub(super) const FRAME_BYTES_MAX: usize = 17 * 1024 * 1024;
+/// HTTP/2 flow-control window of a connection, sized for a busy edge at a round-trip time of 250
+/// ms.
+pub(super) const WINDOW_BYTES: u32 = 4 * 1024 * 1024;
+/// Timeout for dialing, and separately for the handshake. Each takes one round trip of up to 250
+/// ms, or another after packet loss.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
+/// Initial reconnect backoff, measured from the start of the failed attempt.
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+/// Maximum reconnect backoff. It is short so that a restarted peer is found quickly.
+const BACKOFF_MAX: Duration = Duration::from_millis(500);
+
+/// The identity that this node presents in the handshake.
+#[derive(Debug, Clone)]
+pub struct LinkIdentity {
+    /// The ID of this node's cluster. Nodes of other clusters refuse the connection.
+    pub cluster_id: String,
+    /// The ID of this node.
+    pub node_id: u64,
+}
+
+/// Handle to the task that keeps one peer connected.
+pub(super) struct PeerLink {
+    state: watch::Receiver<Option<Arc<ForwardConn>>>,
+    /// The relay to use while the peer is disconnected.
+    pub(super) relay: Arc<RelayState>,
+}
+
+impl PeerLink {
+    pub(super) fn start(
+        env: &Env,
+        identity: LinkIdentity,
+        directory: Directory,
+        peer: u64,
+        stop: CancellationToken,
+    ) -> Self {
+        let (state_tx, state) = watch::channel(None);
+        let relay = Arc::<RelayState>::default();
+        let task = LinkTask {
+            env: env.clone(),
+            identity,
+            directory,
+            peer,
+            state_tx,
+            relay: relay.clone(),
+        };
+        let keep = async move {
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => {}
+                // The link and all of its subscribers were dropped.
+                () = task.state_tx.closed() => {}
+                () = task.maintain() => {}
+            }
+            if let Some(conn) = task.state_tx.send_replace(None) {
+                conn.fail_all();
+            }
+        };
+        env.edge.spawn("forward link", keep).detach();
+        Self { state, relay }
+    }
+
+    /// Returns the open connection, if there is one.
+    pub(super) fn conn(&self) -> Option<Arc<ForwardConn>> {
+        self.state.borrow().clone().filter(|conn| !conn.is_closed())
+    }
+
+    /// Subscribes to changes of the connection state.
+    pub(super) fn state(&self) -> watch::Receiver<Option<Arc<ForwardConn>>> {
+        self.state.clone()
+    }
+}
+
+struct LinkTask {
+    env: Env,
+    identity: LinkIdentity,
+    directory: Directory,
+    peer: u64,
+    state_tx: watch::Sender<Option<Arc<ForwardConn>>>,
+    relay: Arc<RelayState>,
+}
+
+struct EstablishedConn {
+    out: mpsc::Sender<ForwardRequest>,
+    incoming: Streaming<ForwardResponse>,
+    /// The peer's receive window for each stream.
+    window: ForwardWindow,
+}
+
+impl LinkTask {
+    async fn maintain(&self) {
+        let mut backoff = BACKOFF_MIN;
+        let mut last_error = None;
+        loop {
+            let began = Instant::now();
+            match self.open().await {
+                Ok(opened) => {
+                    backoff = BACKOFF_MIN;
+                    last_error = None;
+                    self.serve(opened).await;
+                }
+                Err(reason) => self.log_if_changed(&mut last_error, reason),
+            }
+            // Measure from the start of the attempt. A timeout has already taken longer than the
+            // backoff, and the peer may be back at any moment.
+            sleep_until(began + self.env.random.jitter(backoff, 0.5)).await;
+            backoff = (backoff * 2).min(BACKOFF_MAX);
+        }
+    }
+
+    /// Logs a connection failure unless it has the same reason as the previous one.
+    fn log_if_changed(&self, last_error: &mut Option<String>, reason: String) {
+        if last_error.as_ref() != Some(&reason) {
+            tracing::warn!(
+                peer = self.peer,
+                reason,
+                "forwarding connection to a peer is down"
+            );
+            *last_error = Some(reason);
+        }
+    }
+
+    async fn open(&self) -> Result<EstablishedConn, String> {
+        let address = self
+            .directory
+            .address(self.peer)
+            .ok_or("the peer's address is unknown")?;
+        let dialing =
+            ConnPurpose::Forwarding.dial_with_retry(&*self.env.network, &address, DIAL_TIMEOUT);
+        let conn = dialing.await.map_err(|error| error.to_string())?;
+        // Use a fresh timeout, so that the handshake has its full time even if the network
+        // recovered late in the dial.
+        let handshake_result = timeout(DIAL_TIMEOUT, self.handshake(conn)).await;
+        handshake_result.unwrap_or_else(|_| Err("the handshake timed out".to_owned()))
+    }
+
+    async fn handshake(&self, conn: BoxConn) -> Result<EstablishedConn, String> {
+        let channel = raft::http2_over(&endpoint(), conn)
+            .await
+            .map_err(|error| root_cause(&error))?;
+        let mut client = ForwardServiceClient::new(channel)
+            .max_decoding_message_size(FRAME_BYTES_MAX)
+            .max_encoding_message_size(FRAME_BYTES_MAX);
+        let (out, frames) = mpsc::channel(OUT_FRAMES_MAX);
+        out.try_send(self.hello())
+            .map_err(|error| error.to_string())?;
+        let answered = client.forward(ReceiverStream::new(frames)).await;
+        let mut incoming = answered
+            .map_err(|status| status.message().to_owned())?
+            .into_inner();
+        let first = incoming
+            .message()
+            .await
+            .map_err(|status| status.message().to_owned())?;
+        match first.and_then(|response| response.frame) {
+            Some(forward_response::Frame::Hello(hello))
+                if hello.from_node == self.peer && hello.cluster_id == self.identity.cluster_id =>
+            {
+                let window = hello.window;
+                let window = window.ok_or("the peer's handshake has no flow-control window")?;
+                Ok(EstablishedConn {
+                    out,
+                    incoming,
+                    window,
+                })
+            }
+            Some(forward_response::Frame::Hello(hello)) => Err(format!(
+                "the peer identified itself as node {} of cluster {}",
+                hello.from_node, hello.cluster_id
+            )),
+            _ => Err("the peer did not send a handshake".to_owned()),
+        }
+    }
+
+    fn hello(&self) -> ForwardRequest {
+        let hello = ForwardHello {
+            cluster_id: self.identity.cluster_id.clone(),
+            from_node: self.identity.node_id,
+            to_node: self.peer,
+            window: Some(WINDOW),
+        };
+        ForwardRequest {
+            call: 0,
+            frame: Some(forward_request::Frame::Hello(hello)),
+        }
+    }
+
+    /// Publishes the connection and dispatches its responses until it closes.
+    async fn serve(&self, opened: EstablishedConn) {
+        let conn = ForwardConn::new(opened.out, opened.window);
+        self.state_tx.send_replace(Some(Arc::clone(&conn)));
+        self.relay.forget();
+        tokio::select! {
+            biased;
+            () = conn.close_requested.notified() => {}
+            () = receive(&conn, opened.incoming) => {}
+            () = conn.send_events() => {}
+        }
+        self.state_tx.send_replace(None);
+        conn.fail_all();
+    }
+}
+
+async fn receive(conn: &ForwardConn, mut incoming: Streaming<ForwardResponse>) {
+    while let Ok(Some(response)) = incoming.message().await {
+        conn.deliver(response);
+    }
+}
+
+/// Returns the HTTP/2 settings for forwarding connections.
+fn endpoint() -> Endpoint {
+    Endpoint::from_static("http://peer")
+        .http2_keep_alive_interval(raft::KEEPALIVE_INTERVAL)
+        .keep_alive_timeout(raft::KEEPALIVE_TIMEOUT)
+        .keep_alive_while_idle(true)
+        .initial_stream_window_size(WINDOW_BYTES)
+        .initial_connection_window_size(WINDOW_BYTES)
+}
+
+/// Opens a dedicated HTTP/2 connection to the services that run on another node's `edge` executor.
+pub async fn channel(
+    network: Arc<dyn Network>,
+    address: String,
+) -> Result<Channel, tonic::transport::Error> {
+    connect(network, address, Some(ConnPurpose::Forwarding)).await
+}
+
+/// Opens an HTTP/2 connection. Node-to-node connections send a preamble with their `purpose`, and
+/// client connections pass `None`.
+pub async fn connect(
+    network: Arc<dyn Network>,
+    address: String,
+    purpose: Option<ConnPurpose>,
+) -> Result<Channel, tonic::transport::Error> {
+    endpoint()
+        .connect_with_connector(tower::service_fn(move |_: Uri| {
+            let network = Arc::clone(&network);
+            let address = address.clone();
+            async move {
+                let dialed = match purpose {
+                    Some(purpose) => purpose.dial(&*network, &address).await,
+                    None => network.dial(&address).await,
+                };
+                dialed.map(TokioIo::new)
+            }
+        }))
+        .await
+}
+
+/// Returns the message of the innermost error. Tonic's own message is only "transport error".
+pub fn root_cause(error: &dyn std::error::Error) -> String {
+    let mut cause = error;
+    while let Some(source) = cause.source() {
+        cause = source;
+    }
+    cause.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use platform::memory::MemoryNetwork;
+
+    use super::*;
+    use crate::forwarder_test::ForwardFixture;
+
+    #[tokio::test(start_paused = true)]
+    async fn link_reconnects_soon_after_a_partition_heals() {
+        let mut fixture = ForwardFixture::new();
+        let network = MemoryNetwork::default();
+        fixture.env.network = Arc::new(network.clone());
+        let forwarder = fixture.node(1, "c", None).await;
+        fixture.node(2, "c", None).await;
+        for partition_ms in [300, 1_900, 2_100, 61_000] {
+            network.partition();
+            forwarder.set_peers(&[2]);
+            tokio::time::sleep(Duration::from_millis(partition_ms)).await;
+            assert!(!forwarder.is_connected(2));
+            network.heal();
+            let soon = Duration::from_millis(260);
+            let status = forwarder.node_status(2, soon).await;
+            assert!(status.is_some(), "after {partition_ms} ms");
+            forwarder.set_peers(&[]);
+        }
+    }
+}

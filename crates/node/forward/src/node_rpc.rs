@@ -1,0 +1,144 @@
+//! RPCs to a specific node, regardless of which groups it leads.
+//!
+//! Each request is sent once over the direct connection, with no retry or relay, and has an
+//! explicit timeout. Forwarding to a group's leader is in the parent module, and the handlers are
+//! in `serve`.
+
+use std::time::Duration;
+
+use ports::CallResult;
+use proto_api::v1::RealtimeStats;
+use proto_internal::raft::v1::{
+    ForwardCall, NodeStatusRequest, NodeStatusResponse, RealtimeStatsRequest, ReplicaHashesRequest,
+    ReplicaHashesResponse, SkipMarkerRequest, VerifyReplicaRequest, forward_call, forward_reply,
+};
+use requests::{StatsDetail, errors};
+use tokio::time::{Instant, timeout_at};
+
+use super::conn::CallFailure;
+use super::{Forwarder, NODE_CONN_WAIT, millis, timeout_refusal};
+
+impl Forwarder {
+    /// Fetches a node's own status, with `within` as the timeout.
+    pub async fn node_status(&self, node: u64, within: Duration) -> Option<NodeStatusResponse> {
+        let request = forward_call::Request::NodeStatus(NodeStatusRequest {});
+        match self.call_node(node, 0, request, within).await? {
+            forward_reply::Response::NodeStatus(status) => Some(status),
+            _ => None,
+        }
+    }
+
+    /// Fetches the real-time statistics of a node's replica of a cell, with `within` as the
+    /// timeout.
+    pub async fn realtime_stats(
+        &self,
+        node: u64,
+        (cell, detail): (u32, StatsDetail),
+        within: Duration,
+    ) -> Option<RealtimeStats> {
+        let request = forward_call::Request::RealtimeStats(RealtimeStatsRequest {
+            include_agents: detail == StatsDetail::Agents,
+        });
+        match self.call_node(node, cell, request, within).await? {
+            forward_reply::Response::RealtimeStats(stats) => Some(stats),
+            _ => None,
+        }
+    }
+
+    /// Fetches the hashes that a node's replica of a cell has at a log index, with `within` as the
+    /// timeout.
+    pub async fn cell_hashes(
+        &self,
+        node: u64,
+        cell: u32,
+        index: u64,
+        within: Duration,
+    ) -> Option<ReplicaHashesResponse> {
+        let request = forward_call::Request::ReplicaHashes(ReplicaHashesRequest { index });
+        match self.call_node(node, cell, request, within).await? {
+            forward_reply::Response::ReplicaHashes(mark) => Some(mark),
+            _ => None,
+        }
+    }
+
+    /// Sends an admin request to a node. Returns `None` if the request could not be sent and so was
+    /// definitely not executed.
+    pub async fn node_admin_call(
+        &self,
+        node: u64,
+        request: forward_call::Request,
+        within: Duration,
+    ) -> Option<CallResult> {
+        let deadline = Instant::now() + within;
+        let conn = self
+            .wait_for_conn(node, Instant::now() + NODE_CONN_WAIT)
+            .await?;
+        let call = ForwardCall {
+            deadline_ms: millis(deadline.saturating_duration_since(Instant::now())),
+            request: Some(request),
+            ..ForwardCall::default()
+        };
+        let on_timeout = timeout_refusal(&call);
+        match timeout_at(deadline, conn.call(call)).await {
+            Ok(Ok(answer)) => Some(answer),
+            Ok(Err(CallFailure::NotSent(_))) => None,
+            Ok(Err(CallFailure::Broken)) | Err(_) => Some(Err(on_timeout)),
+        }
+    }
+
+    /// Starts verification of a node's replica of a cell, or polls its progress.
+    pub async fn verify_replica(
+        &self,
+        node: u64,
+        cell: u32,
+        ask: VerifyReplicaRequest,
+        within: Duration,
+    ) -> Option<forward_reply::Response> {
+        let request = forward_call::Request::VerifyReplica(ask);
+        self.call_node(node, cell, request, within).await
+    }
+
+    /// Requests that a node, as the cell's Raft leader, append a skip marker for a log entry.
+    pub async fn append_skip_marker(
+        &self,
+        node: u64,
+        cell: u32,
+        marker: SkipMarkerRequest,
+        within: Duration,
+    ) -> CallResult {
+        let request = forward_call::Request::SkipMarker(marker);
+        let answer = self.try_call_node(node, cell, request, within).await;
+        answer.unwrap_or_else(|| Err(errors::outcome_unknown()))
+    }
+
+    /// Sends a request to a node. Returns `None` if the call times out, fails or is refused.
+    pub async fn call_node(
+        &self,
+        node: u64,
+        group: u32,
+        request: forward_call::Request,
+        within: Duration,
+    ) -> Option<forward_reply::Response> {
+        self.try_call_node(node, group, request, within).await?.ok()
+    }
+
+    /// Sends a request to a node and returns its response or refusal. Returns `None` if no response
+    /// arrives in time.
+    async fn try_call_node(
+        &self,
+        node: u64,
+        group: u32,
+        request: forward_call::Request,
+        within: Duration,
+    ) -> Option<CallResult> {
+        let deadline = Instant::now() + within;
+        let conn = self.wait_for_conn(node, deadline).await?;
+        let call = ForwardCall {
+            group,
+            deadline_ms: millis(deadline.saturating_duration_since(Instant::now())),
+            request: Some(request),
+            ..ForwardCall::default()
+        };
+        timeout_at(deadline, conn.call(call)).await.ok()?.ok()
+    }
+}

@@ -1,0 +1,346 @@
+//! The gRPC service that other nodes call to forward requests, query this node and join the
+//! cluster.
+//!
+//! The first frame of a connection must identify the sender and the intended receiver. A forwarded
+//! call is handled locally, refused, or relayed to the node that it names.
+//!
+//! See the parent module for leader discovery and `session` for streams. The leader handlers in
+//! `cell-handlers` and `control-plane` execute the calls.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use control_state::ControlStateWatch;
+use grpc::raft::v1::forward_service_server::{ForwardService, ForwardServiceServer};
+use ports::{CallResult, LeaderClient, NodeAdmin};
+use proto_api::v1::{RealtimeStats, Refusal, ReplicaVerification};
+use proto_internal::raft::v1::{
+    ForwardCall, ForwardHello, ForwardRequest, ForwardResponse, ForwardWindow, JoinRequest,
+    JoinResponse, NodeStatusResponse, ReplicaHashesResponse, SkipMarkerRequest, SkipMarkerResponse,
+    SpoolRecord, VerifyReplicaRequest, WatchDrillRequest, WatchDrillResponse, forward_call,
+    forward_reply, forward_request, forward_response,
+};
+use requests::{StatsDetail, errors};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status, Streaming};
+use topology::ControlState;
+use types::ids::NodeId;
+
+use super::connected_edges::{ConnectedEdges, EdgeLocation};
+use super::flow_control::WINDOW;
+use super::link::FRAME_BYTES_MAX;
+use super::session::ForwardSession;
+use super::{Forwarder, millis, timeout_refusal};
+
+/// Capacity of a connection's send queue, in frames. When it is full, each stream waits within its
+/// own bound.
+const OUT_FRAMES_MAX: usize = 4_096;
+/// Timeout for receiving the handshake frame.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a join request waits for the control group.
+const JOIN_DEADLINE: Duration = Duration::from_secs(10);
+
+/// Server implementation of the node-to-node `ForwardService`.
+#[derive(Clone)]
+pub struct ForwardHandler {
+    /// Sends calls to group leaders and to other nodes.
+    pub forwarder: Forwarder,
+    /// The edges that are connected to this node.
+    pub connected_edges: ConnectedEdges,
+    /// The control state of the local replica.
+    pub control: ControlStateWatch,
+    /// Handles requests about this node's own state and replicas.
+    pub introspection: Arc<dyn NodeStatusSource>,
+    /// Handles node administration requests.
+    pub admin: Arc<dyn NodeAdmin>,
+}
+
+/// Requests that peers send to a specific node about its own state and replicas.
+#[async_trait::async_trait]
+pub trait NodeStatusSource: Send + Sync + 'static {
+    /// Returns this node's status.
+    fn local_status(&self) -> NodeStatusResponse;
+    /// Returns the real-time statistics of a cell's local replica, if there is one.
+    fn realtime_stats(&self, cell: u32, detail: StatsDetail) -> Option<RealtimeStats>;
+    /// Handles a request for the archive of a cell's local replica.
+    async fn archive_request(&self, cell: u32, request: &forward_call::Request) -> CallResult;
+    /// Returns the state hashes of a cell's local replica at a log index, if there is a replica.
+    fn cell_state_hash(&self, cell: u32, index: u64) -> Option<ReplicaHashesResponse>;
+    /// Starts verifying a cell's local replica, or reports the progress of that verification.
+    /// Returns `None` if there is no replica.
+    fn verify_replica(
+        &self,
+        cell: u32,
+        request: VerifyReplicaRequest,
+    ) -> Option<ReplicaVerification>;
+    /// Appends a skip marker to a cell's log. The local replica must be the leader.
+    async fn skip(
+        &self,
+        cell: u32,
+        marker: SkipMarkerRequest,
+    ) -> Result<SkipMarkerResponse, Refusal>;
+    /// Stores a copy of a spooled customer message for another node at the same isolated site.
+    async fn store_spool_copy(&self, message: SpoolRecord) -> CallResult;
+    /// Responds to a poll from a site whose drill has been running for `ran`. Returns `None` if
+    /// this node's log is unhealthy, because the node then cannot count toward a quorum.
+    fn watch_drill(&self, site: &str, ran: Duration) -> Option<WatchDrillResponse>;
+}
+
+impl ForwardHandler {
+    /// Returns the gRPC service to mount on the peer listener.
+    pub fn service(self) -> ForwardServiceServer<Self> {
+        ForwardServiceServer::new(self)
+            .max_decoding_message_size(FRAME_BYTES_MAX)
+            .max_encoding_message_size(FRAME_BYTES_MAX)
+    }
+
+    /// Validates the handshake. Returns the calling edge and its receive window for each stream.
+    fn validate_hello(
+        &self,
+        first: Option<ForwardRequest>,
+    ) -> Result<(EdgeLocation, ForwardWindow), Status> {
+        let Some(forward_request::Frame::Hello(hello)) = first.and_then(|request| request.frame)
+        else {
+            return Err(Status::failed_precondition(
+                "the first frame must be a hello frame",
+            ));
+        };
+        let identity = &self.forwarder.shared.identity;
+        if hello.cluster_id != identity.cluster_id {
+            let message = format!(
+                "node {} belongs to cluster {}, not to cluster {}",
+                identity.node_id, identity.cluster_id, hello.cluster_id
+            );
+            return Err(Status::failed_precondition(message));
+        }
+        if hello.to_node != identity.node_id {
+            let message = format!(
+                "this is node {}, not node {}",
+                identity.node_id, hello.to_node
+            );
+            return Err(Status::failed_precondition(message));
+        }
+        let parts = self.control.latest();
+        let node_id = NodeId(hello.from_node);
+        match parts.nodes.get(&node_id) {
+            Some(node) if node.removed_wall_ms.is_none() => {
+                let location = EdgeLocation {
+                    node: node_id,
+                    site: node.site.clone(),
+                };
+                let window = hello.window.ok_or_else(|| {
+                    Status::failed_precondition("the hello frame has no flow-control window")
+                })?;
+                Ok((location, window))
+            }
+            Some(_) => Err(Status::failed_precondition(format!(
+                "node {node_id} was removed from the cluster: stop it and rejoin with an empty data directory"
+            ))),
+            None => Err(Status::failed_precondition(format!(
+                "node {node_id} is not a known cluster member: if it has just joined, retry in a \
+                 moment; otherwise join with an empty data directory"
+            ))),
+        }
+    }
+
+    fn hello(&self) -> ForwardResponse {
+        let identity = &self.forwarder.shared.identity;
+        let hello = ForwardHello {
+            cluster_id: identity.cluster_id.clone(),
+            from_node: identity.node_id,
+            to_node: 0,
+            window: Some(WINDOW),
+        };
+        ForwardResponse {
+            call: 0,
+            frame: Some(forward_response::Frame::Hello(hello)),
+        }
+    }
+}
+
+#[async_trait::async_trait]
+impl ForwardService for ForwardHandler {
+    type ForwardStream =
+        Pin<Box<dyn futures::Stream<Item = Result<ForwardResponse, Status>> + Send>>;
+
+    async fn forward(
+        &self,
+        request: Request<Streaming<ForwardRequest>>,
+    ) -> Result<Response<Self::ForwardStream>, Status> {
+        let mut incoming = request.into_inner();
+        let first = timeout(HELLO_TIMEOUT, incoming.message()).await;
+        let first = first
+            .map_err(|_| Status::deadline_exceeded("timed out waiting for the hello frame"))??;
+        let (edge, window) = self.validate_hello(first)?;
+        let (out, frames) = mpsc::channel(OUT_FRAMES_MAX);
+        // The queue is empty, so this cannot fail.
+        let _ = out.try_send(self.hello());
+        let session = ForwardSession::new(self, &edge, window, out);
+        let (control, edge) = (self.control.clone(), edge.node);
+        let executor = self.forwarder.shared.env.edge.clone();
+        let stop = self.forwarder.shared.stop.clone();
+        executor
+            .spawn("forward session", async move {
+                tokio::select! {
+                    biased;
+                    () = stop.cancelled() => {}
+                    () = removed(control, edge) => {}
+                    () = session.receive_frames(incoming) => {}
+                    () = session.send_grants() => {}
+                }
+                session.end();
+            })
+            .detach();
+        let frames = futures::StreamExt::map(ReceiverStream::new(frames), Ok);
+        Ok(Response::new(Box::pin(frames)))
+    }
+
+    async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
+        let ours = &self.forwarder.shared.identity.cluster_id;
+        let theirs = &request.get_ref().cluster_id;
+        if !theirs.is_empty() && theirs != ours {
+            // Any node checks this, not only the leader, so that a data directory from another
+            // cluster is reported immediately.
+            let refusal = errors::wrong_cluster(ours, theirs);
+            return Err(errors::status(refusal));
+        }
+        let call = ForwardCall {
+            group: 0,
+            deadline_ms: millis(JOIN_DEADLINE),
+            request: Some(forward_call::Request::Join(request.into_inner())),
+            ..ForwardCall::default()
+        };
+        match self.forwarder.call(call).await {
+            Ok(forward_reply::Response::Join(joined)) => Ok(Response::new(joined)),
+            Ok(_) => Err(Status::internal(
+                "unexpected response type from the control group",
+            )),
+            Err(refusal) => Err(errors::status(refusal)),
+        }
+    }
+
+    async fn watch_drill(
+        &self,
+        request: Request<WatchDrillRequest>,
+    ) -> Result<Response<WatchDrillResponse>, Status> {
+        let drill = request.into_inner();
+        let ours = &self.forwarder.shared.identity.cluster_id;
+        if drill.cluster_id != *ours {
+            let refusal = errors::wrong_cluster(ours, &drill.cluster_id);
+            return Err(errors::status(refusal));
+        }
+        let elapsed = Duration::from_millis(drill.elapsed_ms);
+        let response = self.introspection.watch_drill(&drill.site, elapsed);
+        let response = response
+            .ok_or_else(|| Status::unavailable("this node's log is not accepting writes"))?;
+        Ok(Response::new(response))
+    }
+}
+
+/// Returns true if the request is an admin request for this node itself, not for a group that it
+/// may lead.
+fn is_node_admin_request(request: &forward_call::Request) -> bool {
+    use forward_call::Request;
+    matches!(
+        request,
+        Request::GetLogLevel(_)
+            | Request::SetLogLevel(_)
+            | Request::ReloadConfig(_)
+            | Request::GetSupportBundle(_)
+            | Request::ListSpooledMessages(_)
+            | Request::DropSpooledMessage(_)
+            | Request::IsolateNode(_)
+    )
+}
+
+/// Returns true if the request is for this node's archive of a cell.
+fn is_archive_request(request: &forward_call::Request) -> bool {
+    use forward_call::Request;
+    matches!(
+        request,
+        Request::ArchiveDigest(_)
+            | Request::ArchiveGet(_)
+            | Request::ArchiveCoverage(_)
+            | Request::ArchiveFind(_)
+            | Request::ArchiveReport(_)
+            | Request::ArchiveHashes(_)
+            | Request::ArchiveCopy(_)
+    )
+}
+
+/// Returns true if handling the call waits for the local disk, which can take arbitrarily long.
+pub(super) fn waits_for_disk(call: &ForwardCall) -> bool {
+    let request = call.request.as_ref().filter(|_| call.relay_to == 0);
+    request.is_some_and(|request| {
+        is_archive_request(request) || matches!(request, forward_call::Request::Spool(_))
+    })
+}
+
+/// Resolves when `node` is removed from the cluster.
+async fn removed(mut control: ControlStateWatch, node: NodeId) {
+    let removed = |parts: &ControlState| {
+        let known = parts.nodes.get(&node);
+        known.is_some_and(|node| node.removed_wall_ms.is_some())
+    };
+    if control.wait_for(removed).await.is_err() {
+        std::future::pending::<()>().await;
+    }
+}
+
+impl ForwardHandler {
+    /// Handles a unary call received from `edge`.
+    pub(super) async fn handle_call(
+        &self,
+        edge: NodeId,
+        call: ForwardCall,
+    ) -> Result<forward_reply::Response, Refusal> {
+        match &call.request {
+            _ if call.relay_to != 0 => return self.forwarder.relay_call(call).await,
+            Some(forward_call::Request::NodeStatus(_)) => {
+                return Ok(forward_reply::Response::NodeStatus(
+                    self.introspection.local_status(),
+                ));
+            }
+            Some(forward_call::Request::RealtimeStats(req)) => {
+                let detail = StatsDetail::from_agents_flag(req.include_agents);
+                let stats = self.introspection.realtime_stats(call.group, detail);
+                let stats = stats.ok_or_else(|| errors::not_leader(None))?;
+                return Ok(forward_reply::Response::RealtimeStats(stats));
+            }
+            Some(request) if is_archive_request(request) => {
+                return self
+                    .introspection
+                    .archive_request(call.group, request)
+                    .await;
+            }
+            Some(forward_call::Request::ReplicaHashes(req)) => {
+                let mark = self.introspection.cell_state_hash(call.group, req.index);
+                let mark = mark.ok_or_else(|| errors::not_leader(None))?;
+                return Ok(forward_reply::Response::ReplicaHashes(mark));
+            }
+            Some(forward_call::Request::VerifyReplica(ask)) => {
+                let verification = self.introspection.verify_replica(call.group, ask.clone());
+                let verification = verification.ok_or_else(|| errors::not_leader(None))?;
+                return Ok(forward_reply::Response::VerifyReplica(verification));
+            }
+            Some(forward_call::Request::SkipMarker(marker)) => {
+                let logged = self.introspection.skip(call.group, marker.clone()).await?;
+                return Ok(forward_reply::Response::SkipMarker(logged));
+            }
+            Some(forward_call::Request::Spool(spooled)) => {
+                return self.introspection.store_spool_copy(spooled.clone()).await;
+            }
+            Some(request) if is_node_admin_request(request) => {
+                return self.admin.execute("", request.clone()).await;
+            }
+            _ => {}
+        }
+        let wait = Duration::from_millis(call.deadline_ms);
+        let on_timeout = timeout_refusal(&call);
+        let answering = timeout(wait, self.forwarder.call_local(edge, call));
+        answering.await.unwrap_or(Err(on_timeout))
+    }
+}

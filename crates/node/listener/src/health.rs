@@ -1,0 +1,63 @@
+//! The liveness and readiness that a node reports to gRPC health checks.
+
+use grpc::api::v1::{
+    agent_service_server, cluster_service_server, conversation_service_server,
+    supervisor_service_server,
+};
+use tonic_health::ServingStatus;
+use tonic_health::server::{HealthReporter, HealthService};
+
+/// The health check name that reports whether the process is running and responsive.
+const LIVENESS: &str = "liveness";
+
+/// The health check name that reports whether the node accepts client calls.
+const READINESS: &str = "readiness";
+
+/// The health check names that follow readiness. The empty name stands for the whole server.
+const READY_NAMES: [&str; 6] = [
+    "",
+    READINESS,
+    conversation_service_server::SERVICE_NAME,
+    agent_service_server::SERVICE_NAME,
+    supervisor_service_server::SERVICE_NAME,
+    cluster_service_server::SERVICE_NAME,
+];
+
+/// The status that a node reports to gRPC health checks. Cheap to clone.
+#[derive(Clone)]
+pub struct Health {
+    reporter: HealthReporter,
+}
+
+impl Health {
+    /// Creates a health status that is live but not ready.
+    pub async fn new() -> Self {
+        let health = Self {
+            reporter: HealthReporter::new(),
+        };
+        health
+            .reporter
+            .set_service_status(LIVENESS, ServingStatus::Serving)
+            .await;
+        health.set_ready(false).await;
+        health
+    }
+
+    /// Returns the gRPC health service that reports this status.
+    pub fn service(&self) -> HealthService {
+        HealthService::from_health_reporter(self.reporter.clone())
+    }
+
+    /// Sets whether the node accepts calls. Set it to true when the node starts serving and to
+    /// false when it drains.
+    pub async fn set_ready(&self, ready: bool) {
+        let status = if ready {
+            ServingStatus::Serving
+        } else {
+            ServingStatus::NotServing
+        };
+        for name in READY_NAMES {
+            self.reporter.set_service_status(name, status).await;
+        }
+    }
+}

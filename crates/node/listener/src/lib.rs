@@ -1,0 +1,614 @@
+//! A network listener with its own accept loop, resource limits that the HTTP libraries do not
+//! enforce, and a graceful drain with a deadline.
+//!
+//! The numbers of connections, and of streams and calls per connection, are bounded. A connection
+//! that sends nothing is closed. A node-to-node connection runs on the executor for the purpose in
+//! its preamble and can reach only that executor's services. No connection outlives the drain
+//! deadline.
+//!
+//! The services are defined in the `api`, `raft` and `forward` crates.
+
+mod health;
+mod preface;
+
+#[cfg(test)]
+mod listener_test;
+
+use std::convert::Infallible;
+use std::future::Future;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use futures::stream::{FuturesUnordered, StreamExt};
+use http::{Request, Response};
+use hyper::body::Incoming;
+use hyper::server::conn::{http1, http2};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use platform::{
+    BoxConn, CancellationSource, CancellationToken, ConnPurpose, Executor, Listener, PreambleError,
+    Random, Throttle,
+};
+use requests::metrics::{RpcMetrics, StatusOverride};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::time::{Instant, timeout_at};
+use tonic::body::Body;
+use tonic::service::Routes;
+use tower::Service as _;
+
+use self::preface::{HttpProtocol, PrefacedConn};
+
+pub use health::Health;
+
+/// Delay after a failed accept, for example when the process is out of file descriptors.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
+/// Minimum interval between warnings about connections with an invalid preamble. Such callers
+/// usually redial in a loop.
+const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// Jitter applied to the maximum connection age, so that clients do not all reconnect together.
+const AGE_JITTER: f64 = 0.1;
+/// Maximum age of a connection to the admin listener. Monitoring systems keep their connection
+/// open.
+const ADMIN_MAX_AGE: Duration = Duration::from_secs(3_600);
+/// Size of a connection's send buffer, in bytes.
+const SEND_BUFFER_BYTES: usize = 1024 * 1024;
+
+/// Limits and timeouts of a listener.
+#[derive(Debug, Clone)]
+pub struct ListenerLimits {
+    /// Maximum number of concurrent connections.
+    pub connections: usize,
+    /// Maximum number of concurrent HTTP/2 streams per connection.
+    pub streams: u32,
+    /// Maximum number of calls in flight per connection. A streaming call counts until its response
+    /// starts.
+    pub calls: usize,
+    /// Timeout for a call, including reading its request. For a streaming call, it applies until
+    /// the response starts.
+    pub(crate) call_timeout: Duration,
+    /// Maximum number of locally generated HTTP/2 error resets before a connection is closed.
+    pub(crate) local_resets: usize,
+    /// Maximum size of a request's header list, in bytes.
+    pub(crate) header_bytes: u32,
+    /// HTTP/2 flow-control window of each stream and each connection, in bytes.
+    pub(crate) window_bytes: u32,
+    /// Interval between HTTP/2 keepalive pings to an idle client.
+    pub(crate) keepalive_interval: Duration,
+    /// The connection is closed if a ping is not answered within this time.
+    pub(crate) keepalive_timeout: Duration,
+    /// Maximum time from accepting a connection until its protocol is identified.
+    pub handshake_timeout: Duration,
+    /// Maximum connection age, after which the connection is closed gracefully so that the client
+    /// reconnects.
+    pub(crate) max_age: Option<Duration>,
+}
+
+impl ListenerLimits {
+    /// Returns the limits for the client API listener.
+    pub fn api(connections: usize, age: Duration) -> Self {
+        Self {
+            connections,
+            streams: requests::limits::SERVER_STREAMS_PER_CONNECTION,
+            calls: requests::limits::SERVER_CALLS_PER_CONNECTION,
+            call_timeout: requests::limits::SERVER_CALL_WAIT,
+            local_resets: requests::limits::SERVER_LOCAL_RESETS_MAX,
+            header_bytes: requests::limits::SERVER_HEADER_BYTES_MAX,
+            window_bytes: 1024 * 1024,
+            keepalive_interval: requests::limits::SERVER_KEEPALIVE_INTERVAL,
+            keepalive_timeout: requests::limits::SERVER_KEEPALIVE_WAIT,
+            handshake_timeout: requests::limits::SERVER_HANDSHAKE_WAIT,
+            max_age: Some(age),
+        }
+    }
+
+    /// Returns the limits for the admin listener, which serves single pages to a few monitoring
+    /// systems and operators.
+    pub fn admin() -> Self {
+        Self {
+            connections: 16,
+            streams: 4,
+            calls: 4,
+            header_bytes: 8 * 1024,
+            window_bytes: 64 * 1024,
+            ..Self::api(16, ADMIN_MAX_AGE)
+        }
+    }
+
+    /// Returns the limits for the peer listener: four connections from each of 64 nodes, and as
+    /// many again that are closing.
+    pub fn peers() -> Self {
+        Self {
+            connections: 512,
+            streams: 1_024,
+            calls: 1_024,
+            call_timeout: requests::limits::SERVER_CALL_WAIT,
+            local_resets: 256,
+            header_bytes: 16 * 1024,
+            window_bytes: 8 * 1024 * 1024,
+            keepalive_interval: raft::KEEPALIVE_INTERVAL,
+            keepalive_timeout: raft::KEEPALIVE_TIMEOUT,
+            handshake_timeout: Duration::from_secs(5),
+            max_age: None,
+        }
+    }
+}
+
+/// The limits that can be changed while a listener is running.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RuntimeLimits {
+    /// Maximum number of concurrent connections. Lowering it does not close connections that are
+    /// already open.
+    pub connections: usize,
+    /// Maximum connection age. A change applies only to connections that are accepted afterward.
+    pub max_age: Option<Duration>,
+}
+
+/// Upper bound on the connections of any listener, and the largest valid value of
+/// `limits.connections`.
+const CONNECTIONS_MAX: usize = 65_536;
+
+/// Handle to a running listener.
+pub struct Server {
+    connections: Arc<Semaphore>,
+    runtime_limits: watch::Sender<RuntimeLimits>,
+    accepting: CancellationSource,
+    draining: CancellationSource,
+    aborting: CancellationSource,
+}
+
+/// A set of services and the executor that runs their connections and calls.
+#[derive(Clone)]
+pub struct ServiceSet {
+    /// The services, by request path.
+    pub routes: Routes,
+    /// Metrics for calls that the listener refuses itself. The services record all other calls.
+    pub metrics: Option<Arc<RpcMetrics>>,
+    /// The executor that runs their connections and calls.
+    pub executor: Executor,
+}
+
+/// The kind of caller that a listener accepts, with the services to offer.
+pub enum ListenerRole {
+    /// API or admin clients.
+    Clients(ServiceSet),
+    /// Other nodes, whose connections state their purpose in a preamble.
+    Nodes {
+        /// Raft traffic, which is served on the accepting executor.
+        consensus: ServiceSet,
+        /// Forwarded client traffic. These connections move to their own executor before any
+        /// decoding, which isolates Raft from client load.
+        forwarding: ServiceSet,
+    },
+}
+
+impl ListenerRole {
+    /// Returns the executor that runs the accept loop.
+    fn accepting(&self) -> &Executor {
+        match self {
+            Self::Clients(services) => &services.executor,
+            Self::Nodes { consensus, .. } => &consensus.executor,
+        }
+    }
+}
+
+struct ListenerShared {
+    callers: ListenerRole,
+    limits: ListenerLimits,
+    runtime_limits: watch::Receiver<RuntimeLimits>,
+    random: Random,
+    draining: CancellationToken,
+    aborting: CancellationToken,
+    /// Throttles warnings about refused connections.
+    refusal_log_throttle: Throttle,
+}
+
+impl Server {
+    /// Starts accepting connections on `listener` and serving `callers`.
+    pub fn start(
+        listener: Box<dyn Listener>,
+        callers: ListenerRole,
+        limits: ListenerLimits,
+        random: &Random,
+    ) -> Self {
+        let (accepting, draining, aborting) = (
+            CancellationSource::new(),
+            CancellationSource::new(),
+            CancellationSource::new(),
+        );
+        let runtime_limits = watch::Sender::new(RuntimeLimits {
+            connections: limits.connections,
+            max_age: limits.max_age,
+        });
+        let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+        let shared = Arc::new(ListenerShared {
+            callers,
+            limits,
+            runtime_limits: runtime_limits.subscribe(),
+            random: random.fork(),
+            draining: draining.token(),
+            aborting: aborting.token(),
+            refusal_log_throttle: Throttle::default(),
+        });
+        let executor = shared.callers.accepting().clone();
+        let accept = accept(listener, shared, connections.clone(), accepting.token());
+        executor.spawn("accept", accept).detach();
+        Self {
+            connections,
+            runtime_limits,
+            accepting,
+            draining,
+            aborting,
+        }
+    }
+
+    /// Updates the limits of the running listener.
+    pub fn set_limits(&self, runtime_limits: RuntimeLimits) {
+        self.runtime_limits.send_replace(runtime_limits);
+    }
+
+    /// Stops accepting new connections.
+    pub fn stop_accepting(&self) {
+        self.accepting.cancel();
+    }
+
+    /// Returns the number of open connections.
+    pub fn open_connections(&self) -> usize {
+        CONNECTIONS_MAX - self.connections.available_permits()
+    }
+
+    /// Shuts down all connections gracefully, and closes those that are still open at `until`.
+    pub async fn drain(&self, until: Instant) {
+        self.stop_accepting();
+        self.draining.cancel();
+        let all = u32::try_from(CONNECTIONS_MAX).unwrap_or(u32::MAX);
+        if timeout_at(until, self.connections.acquire_many(all))
+            .await
+            .is_err()
+        {
+            tracing::warn!(
+                connections = self.open_connections(),
+                "drain deadline reached; closing the remaining connections"
+            );
+        }
+        self.abort();
+    }
+
+    /// Stops accepting and closes all connections immediately.
+    pub fn abort(&self) {
+        self.accepting.cancel();
+        self.aborting.cancel();
+    }
+}
+
+async fn accept(
+    mut listener: Box<dyn Listener>,
+    shared: Arc<ListenerShared>,
+    open: Arc<Semaphore>,
+    stop: CancellationToken,
+) {
+    let mut full = false;
+    loop {
+        let accepted = tokio::select! {
+            biased;
+            () = stop.cancelled() => return,
+            accepted = listener.accept() => accepted,
+        };
+        let (connection, from) = match accepted {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                tracing::warn!(%error, "failed to accept a connection");
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
+                continue;
+            }
+        };
+        // No other task acquires permits, so the count cannot rise between this check and the
+        // acquire.
+        let limit = shared
+            .runtime_limits
+            .borrow()
+            .connections
+            .min(CONNECTIONS_MAX);
+        let has_capacity = CONNECTIONS_MAX - open.available_permits() < limit;
+        let permit = match has_capacity {
+            true => open.clone().try_acquire_owned().ok(),
+            false => None,
+        };
+        let Some(permit) = permit else {
+            if !full {
+                tracing::warn!(limit, "connection limit reached; closing new connections");
+            }
+            full = true;
+            continue;
+        };
+        full = false;
+        let deadline = Instant::now() + shared.limits.handshake_timeout;
+        let pending = AcceptedConn {
+            connection,
+            from,
+            deadline,
+            shared: shared.clone(),
+            permit,
+        };
+        let executor = shared.callers.accepting();
+        match &shared.callers {
+            ListenerRole::Clients(services) => {
+                executor.spawn("connection", pending.serve(services.clone()))
+            }
+            ListenerRole::Nodes { .. } => {
+                executor.spawn("peer connection", pending.dispatch_by_purpose())
+            }
+        }
+        .detach();
+    }
+}
+
+/// An accepted connection whose protocol is not known yet.
+struct AcceptedConn {
+    connection: BoxConn,
+    from: SocketAddr,
+    /// Deadline for identifying the protocol.
+    deadline: Instant,
+    shared: Arc<ListenerShared>,
+    permit: OwnedSemaphorePermit,
+}
+
+impl AcceptedConn {
+    /// Reads the preamble of a node-to-node connection and serves it on the executor for its
+    /// purpose.
+    async fn dispatch_by_purpose(mut self) {
+        let ListenerRole::Nodes {
+            consensus,
+            forwarding,
+        } = &self.shared.callers
+        else {
+            return;
+        };
+        let (consensus, forwarding) = (consensus.clone(), forwarding.clone());
+        let aborting = self.shared.aborting.clone();
+        let purpose = tokio::select! {
+            biased;
+            () = aborting.cancelled() => return,
+            purpose = timeout_at(self.deadline, ConnPurpose::read_from(&mut self.connection)) => purpose,
+        };
+        match purpose {
+            Ok(Ok(ConnPurpose::Consensus)) => self.serve(consensus).await,
+            Ok(Ok(ConnPurpose::Forwarding)) => {
+                let executor = forwarding.executor.clone();
+                executor
+                    .spawn("forward connection", self.move_and_serve(forwarding))
+                    .detach();
+            }
+            Ok(Err(PreambleError::Ended(error))) => {
+                tracing::debug!(%error, "connection closed before sending a preamble");
+            }
+            Ok(Err(reason)) => self.shared.log_refusal(self.from, &reason),
+            Err(_) => tracing::debug!("closing a connection that sent no preamble in time"),
+        }
+    }
+
+    async fn move_and_serve(mut self, services: ServiceSet) {
+        match self.connection.move_to_current_runtime() {
+            Ok(connection) => self.connection = connection,
+            Err(error) => {
+                tracing::warn!(%error, "failed to move a connection to its executor; closing it");
+                return;
+            }
+        }
+        self.serve(services).await;
+    }
+
+    async fn serve(self, services: ServiceSet) {
+        let Self {
+            connection,
+            deadline,
+            shared,
+            permit,
+            ..
+        } = self;
+        let protocol = timeout_at(deadline, preface::read(connection));
+        let aborting = shared.aborting.clone();
+        tokio::select! {
+            biased;
+            () = aborting.cancelled() => {}
+            protocol = protocol => match protocol {
+                Ok(Ok((HttpProtocol::Http2, connection))) => {
+                    serve_http2(connection, &shared, services).await;
+                }
+                Ok(Ok((HttpProtocol::Http1, connection))) => {
+                    serve_http1(connection, &shared, services).await;
+                }
+                Ok(Err(error)) => tracing::debug!(%error, "connection closed before its protocol was identified"),
+                Err(_) => tracing::debug!("closing a connection that did not identify its protocol in time"),
+            },
+        }
+        drop(permit);
+    }
+}
+
+impl ListenerShared {
+    /// Logs why a connection to the peer port was refused. Warnings are throttled.
+    fn log_refusal(&self, from: SocketAddr, reason: &PreambleError) {
+        if self.refusal_log_throttle.is_due(REFUSAL_LOG_INTERVAL) {
+            tracing::warn!(%from, %reason, "refused a connection to the peer port");
+        } else {
+            tracing::debug!(%from, %reason, "refused a connection to the peer port");
+        }
+    }
+}
+
+/// A request to close a connection.
+enum CloseSignal {
+    /// Close once the calls in flight have finished. Used when the node drains or the connection
+    /// reaches its maximum age.
+    Graceful,
+    /// Close immediately.
+    Abort,
+}
+
+/// Returns the close signals of a connection.
+///
+/// `FuturesUnordered` polls only the signals that have fired. Polling a signal takes a lock that
+/// all connections share, and a busy connection is polled for every frame.
+fn close_signals(shared: &ListenerShared) -> FuturesUnordered<BoxFuture<'_, CloseSignal>> {
+    let cut = shared.aborting.cancelled().map(|()| CloseSignal::Abort);
+    let leave = shared.draining.cancelled().map(|()| CloseSignal::Graceful);
+    let old = age(shared).map(|()| CloseSignal::Graceful);
+    [cut.boxed(), leave.boxed(), old.boxed()]
+        .into_iter()
+        .collect()
+}
+
+/// Drives a connection to completion. Starts a graceful shutdown when the node drains or the
+/// connection reaches its maximum age.
+macro_rules! drive {
+    ($connection:expr, $shared:expr) => {{
+        let mut connection = std::pin::pin!($connection);
+        let mut asked = close_signals($shared);
+        let ended = loop {
+            tokio::select! {
+                biased;
+                ended = connection.as_mut() => break ended,
+                Some(asked) = asked.next() => match asked {
+                    CloseSignal::Abort => return,
+                    CloseSignal::Graceful => connection.as_mut().graceful_shutdown(),
+                },
+            }
+        };
+        if let Err(error) = ended {
+            tracing::debug!(%error, "connection failed");
+        }
+    }};
+}
+
+async fn serve_http2(connection: PrefacedConn, shared: &Arc<ListenerShared>, services: ServiceSet) {
+    let limits = &shared.limits;
+    let mut builder = http2::Builder::new(HyperExecutor {
+        executor: services.executor,
+    });
+    builder
+        .timer(TokioTimer::new())
+        .max_concurrent_streams(limits.streams)
+        .max_local_error_reset_streams(Some(limits.local_resets))
+        .max_header_list_size(limits.header_bytes)
+        .initial_stream_window_size(limits.window_bytes)
+        .initial_connection_window_size(limits.window_bytes)
+        .keep_alive_interval(Some(limits.keepalive_interval))
+        .keep_alive_timeout(limits.keepalive_timeout)
+        .max_send_buf_size(SEND_BUFFER_BYTES);
+    let answering = CallHandler::new(services.routes, services.metrics, limits);
+    let service = service_fn(move |request| answering.clone().handle_boxed(request));
+    drive!(
+        builder.serve_connection(TokioIo::new(connection), service),
+        shared
+    );
+}
+
+async fn serve_http1(connection: PrefacedConn, shared: &Arc<ListenerShared>, services: ServiceSet) {
+    let limits = &shared.limits;
+    let mut builder = http1::Builder::new();
+    builder
+        .timer(TokioTimer::new())
+        .header_read_timeout(limits.handshake_timeout)
+        .max_buf_size(64 * 1024);
+    let answering = CallHandler::new(services.routes, services.metrics, limits);
+    let service = service_fn(move |request| answering.clone().handle_boxed(request));
+    drive!(
+        builder.serve_connection(TokioIo::new(connection), service),
+        shared
+    );
+}
+
+async fn age(shared: &ListenerShared) {
+    let age = shared.runtime_limits.borrow().max_age;
+    match age {
+        Some(age) => tokio::time::sleep(shared.random.jitter(age, AGE_JITTER)).await,
+        None => std::future::pending().await,
+    }
+}
+
+/// The result of one HTTP call.
+type HttpResult = Result<Response<Body>, Infallible>;
+
+/// Handles the calls of one connection and enforces their concurrency limit and timeout.
+#[derive(Clone)]
+struct CallHandler {
+    routes: Routes,
+    metrics: Option<Arc<RpcMetrics>>,
+    calls: Arc<Semaphore>,
+    limit: usize,
+    timeout: Duration,
+}
+
+impl CallHandler {
+    fn new(routes: Routes, metrics: Option<Arc<RpcMetrics>>, limits: &ListenerLimits) -> Self {
+        Self {
+            routes,
+            metrics,
+            calls: Arc::new(Semaphore::new(limits.calls)),
+            limit: limits.calls,
+            timeout: limits.call_timeout,
+        }
+    }
+
+    /// Handles one call. The future is boxed, because a stream's task would otherwise keep its
+    /// memory for the lifetime of the stream.
+    fn handle_boxed(self, request: Request<Incoming>) -> BoxFuture<'static, HttpResult> {
+        self.handle(request).boxed()
+    }
+
+    /// Handles one call, or refuses it if the connection has too many in flight. The timeout keeps
+    /// an incomplete request from holding resources.
+    async fn handle(mut self, mut request: Request<Incoming>) -> HttpResult {
+        let Ok(_permit) = self.calls.try_acquire() else {
+            let refused =
+                requests::errors::exhausted("concurrent calls on this connection", self.limit);
+            let status = requests::errors::status(refused);
+            if let Some(metrics) = &self.metrics {
+                metrics.count_refused(request.uri().path(), status.code());
+            }
+            return Ok(status.into_http());
+        };
+        let verdict = StatusOverride::default();
+        request.extensions_mut().insert(verdict.clone());
+        let mut answering = std::pin::pin!(self.routes.call(request));
+        match tokio::time::timeout(self.timeout, answering.as_mut()).await {
+            Ok(answered) => answered,
+            Err(_) => {
+                let status = requests::errors::status(requests::errors::outcome_unknown());
+                // The service's future is dropped next, and records this status in the metrics.
+                verdict.set(status.code());
+                Ok(status.into_http())
+            }
+        }
+    }
+}
+
+/// Adapter that lets hyper spawn tasks on one of the node's executors.
+#[derive(Clone)]
+struct HyperExecutor {
+    executor: Executor,
+}
+
+impl<F> hyper::rt::Executor<F> for HyperExecutor
+where
+    F: Future + Send + 'static,
+    F::Output: Send + 'static,
+{
+    fn execute(&self, future: F) {
+        self.executor.spawn("http2 stream", future).detach();
+    }
+}
+
+/// The addresses on which a node listens.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ListenAddresses {
+    /// The address of the client API.
+    pub api: SocketAddr,
+    /// The address for traffic between nodes.
+    pub peer: SocketAddr,
+    /// The address of the admin HTTP server, if it is enabled.
+    pub admin: Option<SocketAddr>,
+}

@@ -1,0 +1,270 @@
+//! Tests for the listener's limits, timeouts and drain.
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use forward::link;
+use http::uri::PathAndQuery;
+use platform::{BoxConn, Env, memory};
+use requests::metrics::RpcMetrics;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::Instant;
+use tonic::client::Grpc;
+use tonic::service::Routes;
+use tonic_health::pb::health_client::HealthClient;
+use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
+use tonic_prost::ProstCodec;
+use tonic_types::StatusExt;
+
+use super::{ListenerLimits, ListenerRole, RuntimeLimits, Server, ServiceSet};
+
+async fn server(env: &Env, bounds: ListenerLimits) -> (Server, SocketAddr) {
+    let (_, health) = tonic_health::server::health_reporter();
+    server_of(env, bounds, (Routes::new(health), None)).await
+}
+
+async fn server_of(
+    env: &Env,
+    bounds: ListenerLimits,
+    (routes, metrics): (Routes, Option<Arc<RpcMetrics>>),
+) -> (Server, SocketAddr) {
+    let listener = env
+        .network
+        .listen("127.0.0.1:0".parse().unwrap())
+        .await
+        .unwrap();
+    let address = listener.local_addr().unwrap();
+    let callers = ListenerRole::Clients(ServiceSet {
+        routes,
+        metrics,
+        executor: env.edge.clone(),
+    });
+    let server = Server::start(listener, callers, bounds, &env.random);
+    (server, address)
+}
+
+fn runtime_limits(connections: usize) -> RuntimeLimits {
+    RuntimeLimits {
+        connections,
+        max_age: Some(Duration::from_secs(60)),
+    }
+}
+
+fn bounds() -> ListenerLimits {
+    ListenerLimits {
+        connections: 2,
+        ..ListenerLimits::api(2, Duration::from_secs(60))
+    }
+}
+
+async fn is_closed(connection: &mut BoxConn) -> bool {
+    let mut rest = Vec::new();
+    connection.read_to_end(&mut rest).await.is_err() || rest.is_empty()
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_connection_is_closed_after_the_handshake_timeout() {
+    let env = memory::env(1);
+    let (_server, address) = server(&env, bounds()).await;
+    let mut silent = env.network.dial(&address.to_string()).await.unwrap();
+    let start = Instant::now();
+    assert!(is_closed(&mut silent).await);
+    assert_eq!(start.elapsed(), Duration::from_secs(5));
+}
+
+#[tokio::test(start_paused = true)]
+async fn connection_over_the_limit_is_closed_immediately() {
+    let env = memory::env(1);
+    let (_server, address) = server(&env, bounds()).await;
+    let _first = env.network.dial(&address.to_string()).await.unwrap();
+    let _second = env.network.dial(&address.to_string()).await.unwrap();
+    let start = Instant::now();
+    let mut third = env.network.dial(&address.to_string()).await.unwrap();
+    assert!(is_closed(&mut third).await);
+    assert_eq!(start.elapsed(), Duration::ZERO);
+}
+
+#[tokio::test(start_paused = true)]
+async fn connection_limit_can_change_at_runtime() {
+    let env = memory::env(1);
+    let (server, address) = server(&env, bounds()).await;
+    let dial = || async { env.network.dial(&address.to_string()).await.unwrap() };
+    let _first = dial().await;
+    let mut second = dial().await;
+    while server.open_connections() < 2 {
+        tokio::task::yield_now().await;
+    }
+    server.set_limits(runtime_limits(1));
+    let mut third = dial().await;
+    assert!(is_closed(&mut third).await);
+    // Connections that are already open are not affected.
+    second.write_all(b"PRI * HTTP/2.0\r\n").await.unwrap();
+    assert_eq!(server.open_connections(), 2);
+    server.set_limits(runtime_limits(3));
+    let mut fourth = dial().await;
+    let start = Instant::now();
+    assert!(is_closed(&mut fourth).await);
+    assert_eq!(
+        start.elapsed(),
+        Duration::from_secs(5),
+        "the connection should be accepted and then time out"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn incomplete_request_times_out() {
+    let env = memory::env(1);
+    let (_server, address) = server(&env, bounds()).await;
+    let mut slow = env.network.dial(&address.to_string()).await.unwrap();
+    let head = "POST /grpc.health.v1.Health/Check HTTP/1.1\r\nhost: x\r\n\
+                content-type: application/grpc\r\ncontent-length: 100\r\n\r\n";
+    slow.write_all(head.as_bytes()).await.unwrap();
+    slow.write_all(&[0, 0, 0]).await.unwrap();
+    let start = Instant::now();
+    let mut answer = Vec::new();
+    slow.read_to_end(&mut answer).await.unwrap();
+    assert_eq!(start.elapsed(), requests::limits::SERVER_CALL_WAIT);
+    let answer = String::from_utf8_lossy(&answer).into_owned();
+    assert!(answer.contains("grpc-status"), "{answer}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn call_over_the_connection_limit_is_refused_with_a_reason_and_retry_hint() {
+    let env = memory::env(1);
+    let bounds = ListenerLimits {
+        calls: 1,
+        ..bounds()
+    };
+    let (_server, address) = server(&env, bounds).await;
+    let channel = link::connect(env.network.clone(), address.to_string(), None).await;
+    let channel = channel.unwrap();
+    // This call never sends its request message.
+    let mut slow = Grpc::new(channel.clone());
+    slow.ready().await.unwrap();
+    let path = PathAndQuery::from_static("/grpc.health.v1.Health/Check");
+    let codec = ProstCodec::<HealthCheckRequest, HealthCheckResponse>::default();
+    let request = tonic::Request::new(futures::stream::pending());
+    let slow = slow.client_streaming(request, path, codec);
+    let mut other = HealthClient::new(channel);
+    let check = other.check(HealthCheckRequest::default());
+    let refused = tokio::select! {
+        biased;
+        _ = slow => panic!("the call without a request should stay pending"),
+        refused = check => refused.unwrap_err(),
+    };
+    let details = refused.get_error_details();
+    let info = details
+        .error_info()
+        .expect("the refusal should have a reason");
+    assert_eq!(info.reason, "RESOURCE_EXHAUSTED");
+    assert_eq!(info.metadata["limit"], "1");
+    assert!(details.retry_info().is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn drain_ends_at_its_deadline_despite_an_open_connection() {
+    let env = memory::env(1);
+    let (server, address) = server(&env, bounds()).await;
+    let mut lasting = env.network.dial(&address.to_string()).await.unwrap();
+    lasting
+        .write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
+        .await
+        .unwrap();
+    lasting
+        .write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0])
+        .await
+        .unwrap();
+    let mut settings = [0_u8; 9];
+    lasting.read_exact(&mut settings).await.unwrap();
+    let start = Instant::now();
+    server.drain(start + Duration::from_secs(2)).await;
+    assert!(start.elapsed() <= Duration::from_secs(2));
+    assert!(
+        env.network.dial(&address.to_string()).await.is_err(),
+        "new connections should be refused"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn http_1_is_distinguished_from_http_2() {
+    let env = memory::env(1);
+    let (_server, address) = server(&env, bounds()).await;
+    let mut plain = env.network.dial(&address.to_string()).await.unwrap();
+    plain
+        .write_all(b"GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n")
+        .await
+        .unwrap();
+    let mut answer = Vec::new();
+    plain.read_to_end(&mut answer).await.unwrap();
+    assert!(
+        answer.starts_with(b"HTTP/1.1 "),
+        "{}",
+        String::from_utf8_lossy(&answer)
+    );
+}
+
+/// Returns a service that never responds, and its RPC metrics.
+fn silent() -> (Routes, Arc<RpcMetrics>) {
+    let metrics = Arc::new(RpcMetrics::new().unwrap());
+    let never = tower::service_fn(|_: http::Request<_>| {
+        std::future::pending::<Result<http::Response<tonic::body::Body>, Infallible>>()
+    });
+    let counted = requests::metrics::counted(metrics.clone(), never);
+    let router = Routes::default().into_axum_router();
+    (Routes::from(router.fallback_service(counted)), metrics)
+}
+
+/// Returns the number of `Send` calls for each status code.
+fn send_counts(metrics: &RpcMetrics) -> Vec<(&'static str, u64)> {
+    let send = metrics.methods().find(|known| known.method == "Send");
+    send.unwrap().completed().collect()
+}
+
+const SEND: &[u8] = b"POST /antiphon.api.v1.ConversationService/Send HTTP/1.1\r\nhost: x\r\n\
+    content-type: application/grpc\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
+
+#[tokio::test(start_paused = true)]
+async fn timed_out_call_is_counted_with_the_status_sent_to_the_client() {
+    let env = memory::env(1);
+    let (routes, metrics) = silent();
+    let served = (routes, Some(metrics.clone()));
+    let (_server, address) = server_of(&env, bounds(), served).await;
+    let mut caller = env.network.dial(&address.to_string()).await.unwrap();
+    caller.write_all(SEND).await.unwrap();
+    let start = Instant::now();
+    let mut answer = Vec::new();
+    caller.read_to_end(&mut answer).await.unwrap();
+    assert_eq!(start.elapsed(), requests::limits::SERVER_CALL_WAIT);
+    let answer = String::from_utf8_lossy(&answer).into_owned();
+    // The status is UNKNOWN because the call may have been executed.
+    assert!(answer.contains("grpc-status: 2"), "{answer}");
+    assert_eq!(send_counts(&metrics), [("UNKNOWN", 1)]);
+    // A call whose client disconnects is counted as canceled instead.
+    let mut leaving = env.network.dial(&address.to_string()).await.unwrap();
+    leaving.write_all(SEND).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    drop(leaving);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(send_counts(&metrics), [("CANCELLED", 1), ("UNKNOWN", 1)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn call_over_the_connection_limit_is_counted_as_refused() {
+    let env = memory::env(1);
+    let (routes, metrics) = silent();
+    let none = ListenerLimits {
+        calls: 0,
+        ..bounds()
+    };
+    let served = (routes, Some(metrics.clone()));
+    let (_server, address) = server_of(&env, none, served).await;
+    let mut caller = env.network.dial(&address.to_string()).await.unwrap();
+    caller.write_all(SEND).await.unwrap();
+    let mut answer = Vec::new();
+    caller.read_to_end(&mut answer).await.unwrap();
+    let answer = String::from_utf8_lossy(&answer).into_owned();
+    assert!(answer.contains("grpc-status: 8"), "{answer}");
+    assert_eq!(send_counts(&metrics), [("RESOURCE_EXHAUSTED", 1)]);
+}

@@ -1,0 +1,385 @@
+//! RPC metrics and tracing for the API listener: call counts, status codes and latency.
+//!
+//! Each call is counted once, when its status is sent or its client disconnects. It is counted
+//! under the code that the client received, even if the listener ended the call. Unknown paths
+//! share one label, so clients cannot create new time series. A traced call has a span, and so does
+//! a call that fails because of a server error.
+//!
+//! Individual stream messages are not counted. The `status` crate exports the metrics.
+
+use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll};
+
+use futures::TryFutureExt;
+use futures::future::MapOk;
+use platform::Tracer;
+use platform::metrics::{CALL_BOUNDS_US, Counter, Histogram, MetricDesc, MetricKind};
+use platform::trace::{ActiveSpan, SpanKind, TRACEPARENT, TraceParent};
+use prost::Message as _;
+use prost_types::FileDescriptorSet;
+use tokio::time::Instant;
+use tonic::codegen::http::{HeaderMap, HeaderValue, Request, Response};
+use tonic::{Code, Status};
+use tower::{Layer, Service};
+
+/// Counter of completed calls, by status code.
+pub const REQUESTS: MetricDesc = MetricDesc {
+    name: "antiphon_rpc_requests_total",
+    kind: MetricKind::Counter,
+    help: "Completed public API calls, by gRPC status code. A stream counts as one call.",
+    labels: &["service", "method", "code"],
+};
+/// Histogram of unary call latency.
+pub const DURATION: MetricDesc = MetricDesc {
+    name: "antiphon_rpc_duration_seconds",
+    kind: MetricKind::Histogram,
+    help: "Latency of unary public API calls, from the request headers to the final status. Excludes streams.",
+    labels: &["service", "method"],
+};
+/// Gauge of open client streams.
+pub const OPEN_STREAMS: MetricDesc = MetricDesc {
+    name: "antiphon_rpc_open_streams",
+    kind: MetricKind::Gauge,
+    help: "Open customer, agent and real-time statistics streams.",
+    labels: &[],
+};
+
+/// The names of the gRPC status codes, indexed by their numeric value.
+const CODES: [&str; 17] = [
+    "OK",
+    "CANCELLED",
+    "UNKNOWN",
+    "INVALID_ARGUMENT",
+    "DEADLINE_EXCEEDED",
+    "NOT_FOUND",
+    "ALREADY_EXISTS",
+    "PERMISSION_DENIED",
+    "RESOURCE_EXHAUSTED",
+    "FAILED_PRECONDITION",
+    "ABORTED",
+    "OUT_OF_RANGE",
+    "UNIMPLEMENTED",
+    "INTERNAL",
+    "UNAVAILABLE",
+    "DATA_LOSS",
+    "UNAUTHENTICATED",
+];
+/// The service and method label for unknown paths.
+pub const OTHER: &str = "other";
+
+/// The metrics of one RPC method.
+#[derive(Debug)]
+pub struct MethodMetrics {
+    /// The full service name, such as `antiphon.api.v1.ConversationService`.
+    pub service: String,
+    /// The method name, such as `Send`.
+    pub method: String,
+    path: String,
+    completed: [Counter; CODES.len()],
+    /// The latency histogram, or `None` for a streaming method.
+    pub latency: Option<Histogram>,
+}
+
+impl MethodMetrics {
+    fn new(service: &str, method: &str, is_unary: bool) -> Self {
+        Self {
+            service: service.to_owned(),
+            method: method.to_owned(),
+            path: format!("/{service}/{method}"),
+            completed: Default::default(),
+            latency: is_unary.then(|| Histogram::new(CALL_BOUNDS_US)),
+        }
+    }
+
+    /// Returns the number of completed calls per status code name, omitting codes with a count of
+    /// zero.
+    pub fn completed(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
+        let counts = self.completed.iter().map(Counter::get);
+        CODES
+            .into_iter()
+            .zip(counts)
+            .filter(|(_, count)| *count > 0)
+    }
+}
+
+/// The metrics of all methods on an API listener.
+#[derive(Debug)]
+pub struct RpcMetrics {
+    /// Sorted by request path.
+    methods: Vec<MethodMetrics>,
+    other: MethodMetrics,
+}
+
+impl RpcMetrics {
+    /// Creates zeroed metrics for every method in the public schema.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the embedded protobuf descriptors cannot be decoded.
+    pub fn new() -> Result<Self, prost::DecodeError> {
+        let schema = FileDescriptorSet::decode(proto_api::DESCRIPTORS)?;
+        let public = schema
+            .file
+            .iter()
+            .filter(|file| file.package() == crate::PUBLIC_PACKAGE);
+        let mut methods = Vec::new();
+        for file in public {
+            for service in &file.service {
+                let name = format!("{}.{}", file.package(), service.name());
+                methods.extend(service.method.iter().map(|method| {
+                    let is_unary = !method.client_streaming() && !method.server_streaming();
+                    MethodMetrics::new(&name, method.name(), is_unary)
+                }));
+            }
+        }
+        methods.sort_by(|a, b| a.path.cmp(&b.path));
+        Ok(Self {
+            methods,
+            other: MethodMetrics::new(OTHER, OTHER, false),
+        })
+    }
+
+    /// Returns the metrics of every method, followed by the entry for unknown paths.
+    pub fn methods(&self) -> impl Iterator<Item = &MethodMetrics> {
+        self.methods.iter().chain([&self.other])
+    }
+
+    /// Counts a call that was refused before it reached a service.
+    pub fn count_refused(&self, path: &str, code: Code) {
+        let method = self.at(self.find(path));
+        if let Some(count) = method.completed.get(code as usize) {
+            count.increment();
+        }
+    }
+
+    /// Returns the index in `methods` for a request path.
+    fn find(&self, path: &str) -> Option<usize> {
+        self.methods
+            .binary_search_by(|method| method.path.as_str().cmp(path))
+            .ok()
+    }
+
+    fn at(&self, found: Option<usize>) -> &MethodMetrics {
+        found.map_or(&self.other, |at| &self.methods[at])
+    }
+}
+
+/// The status code that the listener returns in place of the service's response.
+///
+/// It is stored in the request extensions and must be set before the service future is dropped.
+/// Otherwise a dropped call is counted as canceled by the client.
+#[derive(Debug, Clone, Default)]
+pub struct StatusOverride(Arc<OnceLock<Code>>);
+
+impl StatusOverride {
+    /// Sets the status code of the call. Only the first value is kept.
+    pub fn set(&self, code: Code) {
+        // Later values are ignored.
+        let _ = self.0.set(code);
+    }
+
+    fn get(&self) -> Option<Code> {
+        self.0.get().copied()
+    }
+}
+
+/// A layer that records metrics for every call, and spans for traced calls.
+#[derive(Debug, Clone)]
+pub struct MetricsLayer {
+    /// Where calls are counted and timed.
+    pub metrics: Arc<RpcMetrics>,
+    /// Creates spans for traced calls.
+    pub tracer: Tracer,
+}
+
+impl<S> Layer<S> for MetricsLayer {
+    type Service = MetricsService<S>;
+
+    fn layer(&self, inner: S) -> MetricsService<S> {
+        MetricsService {
+            inner,
+            layer: self.clone(),
+        }
+    }
+}
+
+/// Wraps a service so that its calls are counted but not traced.
+pub fn counted<S>(metrics: Arc<RpcMetrics>, service: S) -> MetricsService<S> {
+    let tracer = Tracer::default();
+    MetricsLayer { metrics, tracer }.layer(service)
+}
+
+/// A service that records metrics for its calls.
+#[derive(Debug, Clone)]
+pub struct MetricsService<S> {
+    inner: S,
+    layer: MetricsLayer,
+}
+
+type ResponseHook<B> = Box<dyn FnOnce(Response<B>) -> Response<MetricsBody<B>> + Send>;
+
+impl<S, A, B> Service<Request<A>> for MetricsService<S>
+where
+    S: Service<Request<A>, Response = Response<B>>,
+{
+    type Response = Response<MetricsBody<B>>;
+    type Error = S::Error;
+    type Future = MapOk<S::Future, ResponseHook<B>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.inner.poll_ready(context)
+    }
+
+    fn call(&mut self, mut request: Request<A>) -> Self::Future {
+        // If the call is dropped before it has a status, it is counted as canceled.
+        let mut call = CallTracker::begin(&self.layer, request.uri().path(), request.headers());
+        call.status_override = request.extensions().get().cloned();
+        // Make this span the parent of all downstream spans.
+        if let Some(span) = &call.span
+            && let Ok(ours) = HeaderValue::try_from(span.trace().to_string())
+        {
+            request.headers_mut().insert(TRACEPARENT, ours);
+        }
+        self.inner.call(request).map_ok(Box::new(move |response| {
+            call.observe_headers(response.headers());
+            response.map(|body| MetricsBody { body, call })
+        }))
+    }
+}
+
+/// Parses the `traceparent` header. Returns `None` if it is missing or invalid.
+pub fn trace_parent(headers: &HeaderMap) -> Option<TraceParent> {
+    headers.get(TRACEPARENT)?.to_str().ok()?.parse().ok()
+}
+
+/// Tracks one call and counts it exactly once.
+#[derive(Debug)]
+struct CallTracker {
+    layer: MetricsLayer,
+    method: Option<usize>,
+    started_at: Instant,
+    counted: bool,
+    /// True if the client sent a valid `traceparent` header.
+    has_trace_parent: bool,
+    /// The status code that the listener may set in place of the service's.
+    status_override: Option<StatusOverride>,
+    /// The span of a traced unary call. Streams have one span per message instead.
+    span: Option<ActiveSpan>,
+}
+
+impl CallTracker {
+    fn begin(layer: &MetricsLayer, path: &str, headers: &HeaderMap) -> Self {
+        let method = layer.metrics.find(path);
+        let mut call = Self {
+            layer: layer.clone(),
+            method,
+            started_at: Instant::now(),
+            counted: false,
+            has_trace_parent: false,
+            status_override: None,
+            span: None,
+        };
+        if layer.tracer.is_enabled() && layer.metrics.at(method).latency.is_some() {
+            let asked = trace_parent(headers);
+            call.has_trace_parent = asked.is_some();
+            call.span = layer.tracer.start_span(asked, path, SpanKind::Server);
+        }
+        call
+    }
+
+    /// Counts the call if these headers or trailers contain its status.
+    fn observe_headers(&mut self, headers: &HeaderMap) {
+        if let Some(status) = Status::from_header_map(headers) {
+            self.end(status.code());
+        }
+    }
+
+    fn end(&mut self, code: Code) {
+        if std::mem::replace(&mut self.counted, true) {
+            return;
+        }
+        let metrics = self.layer.metrics.clone();
+        let method = metrics.at(self.method);
+        if let Some(count) = method.completed.get(code as usize) {
+            count.increment();
+        }
+        let duration = self.started_at.elapsed();
+        tracing::debug!(
+            path = method.path,
+            ?code,
+            took_ms = duration.as_secs_f64() * 1_000.0,
+            "call completed"
+        );
+        if let Some(latency) = &method.latency {
+            latency.observe(duration);
+            self.end_span(code, method);
+        }
+    }
+
+    /// Ends the call's span. A call that failed because of a server error gets a span even if it
+    /// was not sampled.
+    fn end_span(&mut self, code: Code, method: &MethodMetrics) {
+        let is_in_test_trace = matches!(
+            code,
+            Code::Unknown
+                | Code::DeadlineExceeded
+                | Code::Internal
+                | Code::Unavailable
+                | Code::DataLoss
+        );
+        let tracer = &self.layer.tracer;
+        let mut span = self.span.take();
+        if span.is_none() && is_in_test_trace && !self.has_trace_parent {
+            span = tracer.start_backdated_span(self.started_at, &method.path, SpanKind::Server);
+        }
+        if let Some(span) = &mut span {
+            let name = CODES.get(code as usize).copied().unwrap_or(OTHER);
+            span.set_text("rpc.response.status_code", name);
+            if is_in_test_trace {
+                span.set_error(name);
+            }
+        }
+    }
+}
+
+impl Drop for CallTracker {
+    fn drop(&mut self) {
+        let status_override = self.status_override.as_ref().and_then(StatusOverride::get);
+        self.end(status_override.unwrap_or(Code::Cancelled));
+    }
+}
+
+/// A response body that records the status code from its trailers.
+#[derive(Debug)]
+pub struct MetricsBody<B> {
+    body: B,
+    call: CallTracker,
+}
+
+impl<B: http_body::Body + Unpin> http_body::Body for MetricsBody<B> {
+    type Data = B::Data;
+    type Error = B::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<http_body::Frame<B::Data>, B::Error>>> {
+        let frame = std::task::ready!(Pin::new(&mut self.body).poll_frame(context));
+        if let Some(trailers) = frame
+            .as_ref()
+            .and_then(|frame| frame.as_ref().ok()?.trailers_ref())
+        {
+            self.call.observe_headers(trailers);
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> http_body::SizeHint {
+        self.body.size_hint()
+    }
+}

@@ -1,0 +1,88 @@
+//! Operator commands that list and drop spooled messages.
+//!
+//! These commands never return message text. A message is dropped only by its ID and customer, and
+//! the log records which operator dropped it.
+//!
+//! See `deliver` for delivery and `store` for the files. The node admin handlers route these
+//! commands to other nodes.
+
+use proto_api::v1::{
+    DropSpooledMessageRequest, DropSpooledMessageResponse, ListSpooledMessagesResponse, Refusal,
+    SpooledMessage,
+};
+use proto_internal::raft::v1::SpoolRecord;
+use requests::errors;
+
+use super::{Spool, store};
+
+/// Maximum number of messages in one listing. Refused messages are listed first.
+const LISTED_MAX: usize = 1_000;
+
+impl Spool {
+    /// Lists the messages in this node's spool. `node` is this node's name, which is echoed in the
+    /// response.
+    pub fn list_messages(&self, node: &str) -> ListSpooledMessagesResponse {
+        let mut spooled = self.0.store.all();
+        let total = u32::try_from(spooled.len()).unwrap_or(u32::MAX);
+        spooled.sort_by_key(|(_, refused)| refused.is_none());
+        let messages = spooled.iter().take(LISTED_MAX);
+        ListSpooledMessagesResponse {
+            node: node.to_owned(),
+            messages: messages
+                .map(|(spooled, reason)| summarize(spooled, *reason))
+                .collect(),
+            total,
+        }
+    }
+
+    /// Drops a spooled message without delivering it.
+    ///
+    /// # Errors
+    /// Fails if the message's file cannot be deleted.
+    pub async fn drop_message(
+        &self,
+        node: &str,
+        request: &DropSpooledMessageRequest,
+    ) -> Result<DropSpooledMessageResponse, Refusal> {
+        let customer = (request.account.as_str(), request.customer.as_str());
+        let found = self.0.store.find_by_id(customer, &request.message_id);
+        for number in &found {
+            let removed = self.0.store.remove(*number).await;
+            removed.map_err(|error| {
+                errors::internal(format!(
+                    "failed to delete the spooled message from disk: {error}"
+                ))
+            })?;
+            let (id, staff) = (&request.message_id, &request.requested_by);
+            tracing::warn!(
+                at_node = node,
+                id,
+                staff,
+                "an operator dropped a spooled message"
+            );
+        }
+        Ok(DropSpooledMessageResponse {
+            node: node.to_owned(),
+            dropped: !found.is_empty(),
+        })
+    }
+}
+
+fn summarize(spooled: &SpoolRecord, refused: Option<&str>) -> SpooledMessage {
+    let message = spooled.message.as_ref();
+    let opening = spooled.open.as_ref();
+    let (account, customer) = store::customer_of(spooled);
+    let sent_ms = match (message, opening) {
+        (Some(message), _) => message.sent_ms,
+        (None, Some(opening)) => opening.sent_ms,
+        (None, None) => 0,
+    };
+    SpooledMessage {
+        message_id: store::id_of(spooled).to_owned(),
+        account: account.to_owned(),
+        customer: customer.to_owned(),
+        conversation_id: message.map_or_else(String::new, |sent| sent.conversation_id.clone()),
+        sent_ms,
+        last_refusal: refused.unwrap_or_default().to_owned(),
+    }
+}

@@ -1,0 +1,216 @@
+//! Delivers spooled messages once the site can reach the rest of the cluster again.
+//!
+//! Each customer's messages are delivered one at a time, in the order they were spooled. A message
+//! stays in the spool until it is acknowledged, and it blocks only later messages from the same
+//! customer. The parent module decides what to spool.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cells::shard_map::ControlShardMap;
+use futures::{StreamExt as _, stream};
+use platform::CancellationToken;
+use ports::LeaderClient as _;
+use proto_api::v1::{ErrorReason, OpenRequest, Refusal, SendRequest};
+use proto_internal::raft::v1::{ForwardCall, SpoolRecord, forward_call};
+use tokio::time::{Instant, sleep};
+use types::ids::CellId;
+
+use super::Spool;
+
+/// Interval between delivery passes. It is both the retry delay and the longest wait before
+/// delivery starts after the site reconnects.
+const DELIVERY_INTERVAL: Duration = Duration::from_secs(1);
+/// Retry delay for a customer whose message got a non-retryable refusal, for example because the
+/// queue is closed or the channel account was deleted.
+const REFUSED_RETRY_DELAY: Duration = Duration::from_secs(30);
+/// Number of customers whose messages are delivered concurrently. At 200 ms each, 10,000 messages
+/// take a minute.
+const DELIVERY_CONCURRENCY: usize = 32;
+
+/// A spooled message that the cell currently refuses, regardless of which node sends it. The
+/// customer's next message either gets the same refusal or succeeds.
+pub(super) struct RefusedDelivery {
+    number: u64,
+    /// Delay before the next delivery attempt.
+    retry_after: Duration,
+}
+
+impl Spool {
+    /// Delivers spooled messages until the node stops.
+    pub(super) async fn run(self, stop: CancellationToken) {
+        stop.run_until_cancelled(self.delivery_loop()).await;
+    }
+
+    async fn delivery_loop(&self) {
+        let mut waiting = self.0.store.watch_count();
+        // Refused messages, with the time until which their customers are skipped. Other customers
+        // are not delayed.
+        let mut refused = BTreeMap::<u64, Instant>::new();
+        while waiting.wait_for(|count| *count > 0).await.is_ok() {
+            let now = Instant::now();
+            refused.retain(|_, until| *until > now);
+            let is_backing_off = |messages: &[(u64, Arc<SpoolRecord>)]| {
+                let first = messages.first();
+                first.is_some_and(|(number, _)| refused.contains_key(number))
+            };
+            // Skip customers whose cell is unreachable, because they would delay the others.
+            let mut customers = self.0.store.by_customer();
+            customers.retain(|messages| !is_backing_off(messages) && self.can_send(messages));
+            let sending = stream::iter(customers).map(|messages| self.deliver_in_order(messages));
+            let ended: Vec<Option<RefusedDelivery>> = sending
+                .buffer_unordered(DELIVERY_CONCURRENCY)
+                .collect()
+                .await;
+            let now = Instant::now();
+            let rest = ended.into_iter().flatten();
+            refused.extend(rest.map(
+                |RefusedDelivery {
+                     number,
+                     retry_after,
+                 }| (number, now + retry_after),
+            ));
+            sleep(DELIVERY_INTERVAL).await;
+        }
+    }
+
+    fn can_send(&self, messages: &[(u64, Arc<SpoolRecord>)]) -> bool {
+        let first = messages.first();
+        let cell = first.and_then(|(_, spooled)| self.cell_of(spooled));
+        // If the message has no valid cell, try it anyway so that it gets refused.
+        cell.is_none_or(|cell| self.has_path_to(cell))
+    }
+
+    /// Returns true if delivery to a cell is worth attempting, either directly or through a relay.
+    /// A relay path to the leader does not imply a quorum, so new messages are still spooled if
+    /// they cannot be delivered.
+    pub(super) fn has_path_to(&self, cell: CellId) -> bool {
+        self.0.quorum_probe.reaches_cell_quorum(cell) || self.0.forwarder.is_relayed(cell.0)
+    }
+
+    fn cell_of(&self, spooled: &SpoolRecord) -> Option<CellId> {
+        match (&spooled.message, &spooled.open) {
+            (Some(message), _) => {
+                let id = requests::validate::conversation(&message.conversation_id);
+                id.ok().map(|id| id.cell)
+            }
+            (None, Some(opening)) => self.home_cell(opening).ok(),
+            (None, None) => None,
+        }
+    }
+
+    /// Delivers one customer's messages in order and stops at the first failure. Returns that
+    /// message if its refusal is non-retryable or the queue is full.
+    pub(super) async fn deliver_in_order(
+        &self,
+        messages: Vec<(u64, Arc<SpoolRecord>)>,
+    ) -> Option<RefusedDelivery> {
+        for (number, spooled) in messages {
+            if !self.0.store.contains(number) {
+                // An operator dropped this message while earlier ones were being delivered.
+                continue;
+            }
+            let SpoolRecord { message, open } = (*spooled).clone();
+            let opening = open.unwrap_or_default();
+            let sent = match message {
+                Some(message) => self.deliver_one(message, opening).await,
+                None => self.open_conversation(opening).await,
+            };
+            match sent {
+                Ok(()) => {}
+                // The client has since sent different content with this request ID, and that
+                // message wins.
+                Err(refusal) if refusal.reason() == ErrorReason::RequestIdReused => {}
+                Err(refusal) if refusal.retry_after_ms > 0 => {
+                    let reason = requests::errors::reason_text(refusal.reason());
+                    tracing::debug!(reason, "delivery of a spooled message is delayed");
+                    let retry_after = Duration::from_millis(refusal.retry_after_ms);
+                    let is_full = refusal.reason() == ErrorReason::QueueFull;
+                    return is_full.then_some(RefusedDelivery {
+                        number,
+                        retry_after,
+                    });
+                }
+                Err(refusal) => {
+                    let reason = requests::errors::reason_text(refusal.reason());
+                    tracing::warn!(
+                        reason,
+                        "a spooled customer message was refused; it stays in the spool and will be retried"
+                    );
+                    self.0.store.mark_refused(number, reason);
+                    let retry_after = REFUSED_RETRY_DELAY;
+                    return Some(RefusedDelivery {
+                        number,
+                        retry_after,
+                    });
+                }
+            }
+            if let Err(error) = self.0.store.remove(number).await {
+                // The message will be sent again with the same request ID, which is idempotent.
+                tracing::warn!(%error, "failed to remove a delivered message from the spool");
+                return None;
+            }
+        }
+        None
+    }
+
+    /// Delivers one message. If its conversation has ended, opens a new conversation with the
+    /// message instead.
+    async fn deliver_one(
+        &self,
+        message: SendRequest,
+        otherwise: OpenRequest,
+    ) -> Result<(), Refusal> {
+        let conversation = requests::validate::conversation(&message.conversation_id)?;
+        let opening = OpenRequest {
+            text: message.text.clone(),
+            sent_ms: message.sent_ms,
+            device_id: message.device_id.clone(),
+            device_counter: message.device_counter,
+            ..otherwise
+        };
+        let sending = forward_call::Request::Send(message);
+        let refusal = match self.call_leader(conversation.cell.0, sending).await {
+            Ok(()) => return Ok(()),
+            Err(refusal) => refusal,
+        };
+        let ended = matches!(
+            refusal.reason(),
+            ErrorReason::ConversationClosed
+                | ErrorReason::ConversationNotFound
+                | ErrorReason::ConversationLost
+        );
+        if !ended {
+            return Err(refusal);
+        }
+        self.open_conversation(opening).await
+    }
+
+    /// Opens a conversation, or continues the one that the customer has opened elsewhere in the
+    /// meantime.
+    async fn open_conversation(&self, opening: OpenRequest) -> Result<(), Refusal> {
+        let home = self.home_cell(&opening)?;
+        self.call_leader(home.0, forward_call::Request::Open(opening))
+            .await
+    }
+
+    fn home_cell(&self, opening: &OpenRequest) -> Result<CellId, Refusal> {
+        let shard_map = ControlShardMap::new(self.0.control.clone());
+        cell_handlers::CellLocator::cell_for_customer(
+            &shard_map,
+            &opening.account,
+            &opening.customer,
+        )
+    }
+
+    async fn call_leader(&self, group: u32, request: forward_call::Request) -> Result<(), Refusal> {
+        let call = ForwardCall {
+            group,
+            site: self.0.site.clone(),
+            request: Some(request),
+            ..ForwardCall::default()
+        };
+        self.0.forwarder.call(call).await.map(|_| ())
+    }
+}

@@ -1,0 +1,583 @@
+//! On-disk storage for spooled messages: one file per message, in a subdirectory of the data
+//! directory.
+//!
+//! Each write is atomic and durable, and the order of messages survives a restart. A corrupt file
+//! is logged and never delivered. The parent module decides when to spool and deliver.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use parking_lot::Mutex;
+use platform::Env;
+use prost::Message as _;
+use proto_internal::raft::v1::SpoolRecord;
+use storage::files;
+use tokio::sync::watch;
+
+/// Maximum number of messages in a node's spool. This is one hour of traffic from 500 customers who
+/// each write every three minutes.
+pub(super) const MESSAGES_MAX: usize = 10_000;
+/// Maximum total size of the spooled messages, in bytes. They are also held in memory.
+const BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Maximum number of spooled messages per customer, or three hours at one message every three
+/// minutes. It keeps a client that retries with new request IDs from filling the spool.
+const PER_CUSTOMER_MAX: usize = 64;
+/// Name of the spool's subdirectory in the data directory.
+const SPOOL_DIR: &str = "spool";
+/// File name suffix of a stored message. Temporary files have a different suffix.
+const FILE_SUFFIX: &str = ".message";
+/// Size of the little-endian CRC32C that precedes the message in each file.
+const CHECKSUM_BYTES: usize = 4;
+
+/// Reason that a message could not be spooled.
+#[derive(Debug, thiserror::Error)]
+pub enum SpoolError {
+    /// A spooled message with different content has the same request ID.
+    #[error("the request ID was already used for a different message")]
+    IdReused,
+    /// The spool has reached its message or byte limit.
+    #[error("the spool is full (limit: {MESSAGES_MAX} messages or {BYTES_MAX} bytes)")]
+    Full,
+    /// The customer has reached the per-customer limit.
+    #[error("the customer already has {PER_CUSTOMER_MAX} spooled messages")]
+    CustomerFull,
+    /// Writing the message to disk failed.
+    #[error("failed to write the message to disk: {0}")]
+    Disk(#[from] io::Error),
+}
+
+/// In-memory index of the spooled messages, keyed by file number.
+#[derive(Default)]
+struct SpoolIndex {
+    last: u64,
+    bytes: usize,
+    messages: BTreeMap<u64, Arc<SpoolRecord>>,
+    /// File numbers indexed by channel account and customer. All customers write together when a
+    /// site reconnects, so a lookup must not scan the whole spool.
+    by_customer: BTreeSet<(String, String, u64)>,
+    /// File numbers indexed by conversation ID.
+    by_conversation: BTreeSet<(String, u64)>,
+    /// The most recent refusal reason of each refused message.
+    refused: BTreeMap<u64, &'static str>,
+}
+
+/// Durable store for the messages in one node's spool.
+pub struct SpoolStore {
+    env: Env,
+    dir: PathBuf,
+    index: Mutex<SpoolIndex>,
+    /// Held while a file is written, so that file numbers follow the order of acknowledgments.
+    write_lock: tokio::sync::Mutex<()>,
+    pending_count: watch::Sender<usize>,
+}
+
+impl SpoolStore {
+    /// Opens the spool in `data_dir` and loads its messages.
+    ///
+    /// # Errors
+    /// Fails on a disk error.
+    pub async fn open(env: &Env, data_dir: &Path) -> io::Result<Self> {
+        let dir = data_dir.join(SPOOL_DIR);
+        env.disk.create_dir_all(&dir).await?;
+        let mut kept = SpoolIndex::default();
+        for name in env.disk.list(&dir).await? {
+            let Some(number) = parse_file_name(&name) else {
+                continue;
+            };
+            kept.last = kept.last.max(number);
+            let content = files::read(env, &dir.join(&name))
+                .await?
+                .unwrap_or_default();
+            match decode_file(&content) {
+                Some(message) => kept.put(number, message),
+                None => {
+                    let file = dir.join(&name).display().to_string();
+                    tracing::error!(
+                        file,
+                        "a spooled customer message is corrupt and will not be delivered"
+                    );
+                }
+            }
+        }
+        Ok(Self {
+            env: env.clone(),
+            dir,
+            pending_count: watch::Sender::new(kept.messages.len()),
+            index: Mutex::new(kept),
+            write_lock: tokio::sync::Mutex::default(),
+        })
+    }
+
+    /// Stores a message durably. Storing the same message again has no effect.
+    ///
+    /// # Errors
+    /// Fails if the spool is full, the request ID was used for a different message, or the disk
+    /// fails.
+    pub async fn insert(&self, message: SpoolRecord) -> Result<(), SpoolError> {
+        // A peer resends all of a customer's earlier messages with each new one, so a duplicate
+        // must not wait for the disk.
+        if self.index.lock().next_number_for(&message)?.is_none() {
+            return Ok(());
+        }
+        let _guard = self.write_lock.lock().await;
+        let number = match self.index.lock().next_number_for(&message)? {
+            Some(number) => number,
+            None => return Ok(()),
+        };
+        files::write(
+            &self.env,
+            &self.dir,
+            &file_name(number),
+            encode_file(&message),
+        )
+        .await?;
+        self.index.lock().put(number, message);
+        self.publish_count();
+        Ok(())
+    }
+
+    /// Deletes a message that was delivered or dropped.
+    pub(super) async fn remove(&self, number: u64) -> io::Result<()> {
+        files::remove(&self.env, &self.dir, &file_name(number)).await?;
+        self.index.lock().remove(number);
+        self.publish_count();
+        Ok(())
+    }
+
+    fn publish_count(&self) {
+        self.pending_count
+            .send_replace(self.index.lock().messages.len());
+    }
+
+    /// Returns the number of spooled messages.
+    pub(super) fn pending_count(&self) -> usize {
+        *self.pending_count.borrow()
+    }
+
+    /// Subscribes to the number of spooled messages.
+    pub(super) fn watch_count(&self) -> watch::Receiver<usize> {
+        self.pending_count.subscribe()
+    }
+
+    /// Records why a message was refused. Such a message may never be delivered.
+    pub(super) fn mark_refused(&self, number: u64, reason: &'static str) {
+        let mut kept = self.index.lock();
+        if kept.messages.contains_key(&number) {
+            kept.refused.insert(number, reason);
+        }
+    }
+
+    /// Returns the number of refused messages.
+    pub(super) fn refused_count(&self) -> usize {
+        self.index.lock().refused.len()
+    }
+
+    /// Returns all messages in the order they were spooled, each with its refusal reason if it has
+    /// one.
+    pub(super) fn all(&self) -> Vec<(Arc<SpoolRecord>, Option<&'static str>)> {
+        let kept = self.index.lock();
+        let messages = kept.messages.iter();
+        let all = messages.map(|(number, message)| {
+            let refused = kept.refused.get(number).copied();
+            (Arc::clone(message), refused)
+        });
+        all.collect()
+    }
+
+    /// Returns the file numbers of a customer's messages that have request ID `id`.
+    pub(super) fn find_by_id(&self, customer: (&str, &str), id: &str) -> Vec<u64> {
+        let messages = self.customer_messages(customer);
+        let found = messages.iter().filter(|(_, kept)| id_of(kept) == id);
+        found.map(|(number, _)| *number).collect()
+    }
+
+    /// Returns true if the message with this file number is still in the spool.
+    pub(super) fn contains(&self, number: u64) -> bool {
+        self.index.lock().messages.contains_key(&number)
+    }
+
+    /// Returns true if the customer has any spooled messages.
+    pub(super) fn has_customer(&self, account: &str, customer: &str) -> bool {
+        !self.customer_messages((account, customer)).is_empty()
+    }
+
+    /// Returns one customer's messages in the order they were spooled.
+    pub(super) fn customer_messages(&self, customer: (&str, &str)) -> Vec<(u64, Arc<SpoolRecord>)> {
+        self.index.lock().customer_messages(customer)
+    }
+
+    /// Returns the channel account and customer key of a conversation that has a spooled message.
+    pub(super) fn conversation_customer(&self, conversation: &str) -> Option<(String, String)> {
+        let kept = self.index.lock();
+        let mut from_there = kept.by_conversation.range((conversation.to_owned(), 0)..);
+        let (_, number) = from_there.next().filter(|(id, _)| id == conversation)?;
+        let (account, customer) = customer_of(kept.messages.get(number)?);
+        Some((account.to_owned(), customer.to_owned()))
+    }
+
+    /// Returns all messages grouped by customer, each group in the order it was spooled.
+    pub fn by_customer(&self) -> Vec<Vec<(u64, Arc<SpoolRecord>)>> {
+        let mut customers: BTreeMap<(String, String), Vec<_>> = BTreeMap::new();
+        for (number, message) in &self.index.lock().messages {
+            let (account, customer) = customer_of(message);
+            let customer_key = (account.to_owned(), customer.to_owned());
+            let kept = customers.entry(customer_key).or_default();
+            kept.push((*number, Arc::clone(message)));
+        }
+        customers.into_values().collect()
+    }
+}
+
+impl SpoolIndex {
+    /// Returns one customer's messages in the order they were spooled.
+    fn customer_messages(&self, (account, customer): (&str, &str)) -> Vec<(u64, Arc<SpoolRecord>)> {
+        let key = |number| (account.to_owned(), customer.to_owned(), number);
+        let numbers = self.by_customer.range(key(0)..=key(u64::MAX));
+        let found = numbers.filter_map(|(_, _, number)| self.messages.get_key_value(number));
+        found
+            .map(|(number, message)| (*number, Arc::clone(message)))
+            .collect()
+    }
+
+    /// Checks the limits and returns the file number for a new message, or `None` if it is already
+    /// stored.
+    fn next_number_for(&self, message: &SpoolRecord) -> Result<Option<u64>, SpoolError> {
+        let cell_for_customer = self.customer_messages(customer_of(message));
+        let mut known = cell_for_customer.iter().map(|(_, known)| known);
+        match known.find(|known| dedup_key(known) == dedup_key(message)) {
+            // Compare only the text, because a reloaded page may resend the message with a
+            // different device ID.
+            Some(known) if text_of(known) == text_of(message) => return Ok(None),
+            Some(_) => return Err(SpoolError::IdReused),
+            None => {}
+        }
+        if cell_for_customer.len() >= PER_CUSTOMER_MAX {
+            return Err(SpoolError::CustomerFull);
+        }
+        let bytes = self.bytes + message.encoded_len();
+        if self.messages.len() >= MESSAGES_MAX || bytes > BYTES_MAX {
+            return Err(SpoolError::Full);
+        }
+        Ok(Some(self.last + 1))
+    }
+
+    fn put(&mut self, number: u64, message: SpoolRecord) {
+        self.last = self.last.max(number);
+        self.bytes += message.encoded_len();
+        let (cell_for_customer, of_conversation) = index_keys(number, &message);
+        self.by_customer.insert(cell_for_customer);
+        self.by_conversation.insert(of_conversation);
+        self.messages.insert(number, Arc::new(message));
+    }
+
+    fn remove(&mut self, number: u64) {
+        self.refused.remove(&number);
+        if let Some(message) = self.messages.remove(&number) {
+            self.bytes -= message.encoded_len();
+            let (cell_for_customer, of_conversation) = index_keys(number, &message);
+            self.by_customer.remove(&cell_for_customer);
+            self.by_conversation.remove(&of_conversation);
+        }
+    }
+}
+
+/// Returns the channel account and customer key of a message's sender.
+pub(super) fn customer_of(kept: &SpoolRecord) -> (&str, &str) {
+    match &kept.open {
+        Some(opening) => (&opening.account, &opening.customer),
+        None => ("", ""),
+    }
+}
+
+/// Returns the request ID of a message.
+pub(super) fn id_of(kept: &SpoolRecord) -> &str {
+    match (&kept.message, &kept.open) {
+        (Some(sent), _) => &sent.request_id,
+        (None, Some(opening)) => &opening.request_id,
+        (None, None) => "",
+    }
+}
+
+/// Returns the conversation ID of a message, or an empty string if the message opens a
+/// conversation.
+fn conversation_of(kept: &SpoolRecord) -> &str {
+    let sent = kept.message.as_ref();
+    sent.map_or("", |sent| sent.conversation_id.as_str())
+}
+
+/// Returns a message's keys in the customer index and the conversation index.
+fn index_keys(number: u64, kept: &SpoolRecord) -> ((String, String, u64), (String, u64)) {
+    let (account, customer) = customer_of(kept);
+    let cell_for_customer = (account.to_owned(), customer.to_owned(), number);
+    (
+        cell_for_customer,
+        (conversation_of(kept).to_owned(), number),
+    )
+}
+
+/// Returns the text of a message.
+fn text_of(kept: &SpoolRecord) -> &str {
+    match (&kept.message, &kept.open) {
+        (Some(sent), _) => &sent.text,
+        (None, Some(opening)) => &opening.text,
+        (None, None) => "",
+    }
+}
+
+/// Returns the deduplication key of a message: its customer, conversation ID and request ID.
+fn dedup_key(kept: &SpoolRecord) -> ((&str, &str), &str, &str) {
+    (customer_of(kept), conversation_of(kept), id_of(kept))
+}
+
+fn file_name(number: u64) -> String {
+    format!("{number:020}{FILE_SUFFIX}")
+}
+
+/// Parses the number from a message's file name. Rejects non-canonical names, because such a file
+/// could never be deleted by number, and `u64::MAX`, because no number could follow it.
+fn parse_file_name(name: &str) -> Option<u64> {
+    let number = name.strip_suffix(FILE_SUFFIX)?.parse().ok()?;
+    (number < u64::MAX && file_name(number) == name).then_some(number)
+}
+
+fn encode_file(message: &SpoolRecord) -> Bytes {
+    let body = message.encode_to_vec();
+    let mut file = BytesMut::with_capacity(CHECKSUM_BYTES + body.len());
+    file.put_u32_le(crc32c::crc32c(&body));
+    file.put_slice(&body);
+    file.freeze()
+}
+
+/// Decodes the contents of a message file. Returns `None` if the file is corrupt.
+fn decode_file(content: &[u8]) -> Option<SpoolRecord> {
+    let (sum, body) = content.split_first_chunk::<CHECKSUM_BYTES>()?;
+    if u32::from_le_bytes(*sum) != crc32c::crc32c(body) {
+        return None;
+    }
+    SpoolRecord::decode(body).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use platform::{CreateMode, DiskQueue, OpenFileOptions, memory};
+    use proto_api::v1::{OpenRequest, SendRequest};
+
+    use super::*;
+
+    /// Builds a message whose customer key equals its conversation ID.
+    fn message(conversation: &str, id: &str, text: &str) -> SpoolRecord {
+        let message = SendRequest {
+            conversation_id: conversation.to_owned(),
+            request_id: id.to_owned(),
+            text: text.to_owned(),
+            ..SendRequest::default()
+        };
+        SpoolRecord {
+            message: Some(message),
+            open: Some(opening(conversation, id, "")),
+        }
+    }
+
+    fn opening(customer: &str, id: &str, text: &str) -> OpenRequest {
+        OpenRequest {
+            customer: customer.to_owned(),
+            request_id: id.to_owned(),
+            text: text.to_owned(),
+            ..OpenRequest::default()
+        }
+    }
+
+    fn texts(spool_store: &SpoolStore) -> Vec<Vec<String>> {
+        let text = |(_, kept): &(u64, Arc<SpoolRecord>)| match kept.message.clone() {
+            Some(message) => message.text,
+            None => kept.open.clone().unwrap().text,
+        };
+        let customers = spool_store.by_customer();
+        customers
+            .iter()
+            .map(|kept| kept.iter().map(text).collect())
+            .collect()
+    }
+
+    #[tokio::test]
+    async fn messages_survive_a_restart_in_order_until_removed() {
+        let env = memory::env(1);
+        let dir = Path::new("/data");
+        let spool_store = SpoolStore::open(&env, dir).await.unwrap();
+        for (conversation, id) in [("b", "1"), ("a", "2"), ("b", "3"), ("b", "1")] {
+            let kept = message(conversation, id, &format!("{conversation}{id}"));
+            spool_store.insert(kept).await.unwrap();
+        }
+        assert_eq!(
+            spool_store.pending_count(),
+            3,
+            "a duplicate should be stored once"
+        );
+        let reused = spool_store.insert(message("b", "1", "other words")).await;
+        assert!(matches!(reused, Err(SpoolError::IdReused)));
+        let spool_store = SpoolStore::open(&env, dir).await.unwrap();
+        assert_eq!(texts(&spool_store), [vec!["a2"], vec!["b1", "b3"]]);
+        spool_store.remove(1).await.unwrap();
+        spool_store.insert(message("b", "4", "b4")).await.unwrap();
+        let spool_store = SpoolStore::open(&env, dir).await.unwrap();
+        assert_eq!(texts(&spool_store), [vec!["a2"], vec!["b3", "b4"]]);
+    }
+
+    #[tokio::test]
+    async fn opening_message_precedes_later_messages_and_is_deduplicated() {
+        let env = memory::env(4);
+        let spool_store = SpoolStore::open(&env, Path::new("/data")).await.unwrap();
+        let first = |text| SpoolRecord {
+            message: None,
+            open: Some(opening("ann", "1", text)),
+        };
+        spool_store.insert(first("hello")).await.unwrap();
+        spool_store
+            .insert(message("ben", "1", "of ben"))
+            .await
+            .unwrap();
+        spool_store
+            .insert(message("ann", "2", "and more"))
+            .await
+            .unwrap();
+        spool_store.insert(first("hello")).await.unwrap();
+        assert_eq!(
+            texts(&spool_store),
+            [vec!["hello", "and more"], vec!["of ben"]]
+        );
+        let reused = spool_store.insert(first("other words")).await;
+        assert!(matches!(reused, Err(SpoolError::IdReused)));
+    }
+
+    #[tokio::test]
+    async fn message_resent_with_another_device_id_is_deduplicated() {
+        let env = memory::env(8);
+        let spool_store = SpoolStore::open(&env, Path::new("/data")).await.unwrap();
+        let make_message = |device: &str| {
+            let mut kept = message("c1-7", "1", "hello?");
+            let sent = kept.message.as_mut().unwrap();
+            (sent.device_id, sent.sent_ms) = (device.to_owned(), device.len() as u64);
+            kept
+        };
+        for device in ["tab", "another tab"] {
+            spool_store.insert(make_message(device)).await.unwrap();
+        }
+        assert_eq!(spool_store.pending_count(), 1);
+        let writer = spool_store.conversation_customer("c1-7").unwrap();
+        assert_eq!(
+            spool_store.customer_messages((&writer.0, &writer.1)).len(),
+            1
+        );
+        assert_eq!(spool_store.conversation_customer("c1-8"), None);
+        assert_eq!(spool_store.conversation_customer("c1-"), None);
+        spool_store.remove(1).await.unwrap();
+        assert!(!spool_store.has_customer(&writer.0, &writer.1));
+        assert_eq!(spool_store.conversation_customer("c1-7"), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn duplicate_does_not_wait_for_a_write_in_progress() {
+        let env = memory::env(9);
+        let spool_store = SpoolStore::open(&env, Path::new("/data")).await.unwrap();
+        spool_store.insert(message("a", "1", "one")).await.unwrap();
+        let _written = spool_store.write_lock.lock().await;
+        let again = spool_store.insert(message("a", "1", "one"));
+        let kept = tokio::time::timeout(tokio::time::Duration::from_secs(1), again).await;
+        kept.expect("storing a duplicate should not block").unwrap();
+    }
+
+    #[tokio::test]
+    async fn message_removed_after_listing_is_reported_as_gone() {
+        let env = memory::env(7);
+        let spool_store = SpoolStore::open(&env, Path::new("/data")).await.unwrap();
+        for id in ["1", "2", "3"] {
+            spool_store.insert(message("a", id, id)).await.unwrap();
+        }
+        let listed = spool_store.by_customer();
+        spool_store.remove(2).await.unwrap();
+        let still: Vec<bool> = listed[0]
+            .iter()
+            .map(|(at, _)| spool_store.contains(*at))
+            .collect();
+        assert_eq!(still, [true, false, true]);
+    }
+
+    #[tokio::test]
+    async fn corrupt_message_is_skipped_and_its_file_is_kept() {
+        let env = memory::env(2);
+        let dir = Path::new("/data");
+        let spool_store = SpoolStore::open(&env, dir).await.unwrap();
+        spool_store.insert(message("a", "1", "one")).await.unwrap();
+        spool_store.insert(message("a", "2", "two")).await.unwrap();
+        let open = OpenFileOptions {
+            create: CreateMode::Never,
+            queue: DiskQueue::Bulk,
+        };
+        let path = dir.join(SPOOL_DIR).join(file_name(1));
+        let file = env.disk.open(&path, open).await.unwrap();
+        file.write_at(9, Bytes::from_static(b"!")).await.unwrap();
+        let spool_store = SpoolStore::open(&env, dir).await.unwrap();
+        assert_eq!(texts(&spool_store), [["two"]]);
+        assert!(files::read(&env, &path).await.unwrap().is_some());
+    }
+
+    #[tokio::test]
+    async fn files_with_non_canonical_names_are_ignored() {
+        let env = memory::env(6);
+        let dir = Path::new("/data");
+        let folder = dir.join(SPOOL_DIR);
+        let last = file_name(u64::MAX);
+        for name in [last.as_str(), "7.message", "+0000000000000000007.message"] {
+            let content = encode_file(&message("a", "1", "one"));
+            files::write(&env, &folder, name, content).await.unwrap();
+        }
+        let spool_store = SpoolStore::open(&env, dir).await.unwrap();
+        assert_eq!(spool_store.pending_count(), 0);
+        spool_store.insert(message("a", "2", "two")).await.unwrap();
+        assert_eq!(texts(&spool_store), [["two"]]);
+    }
+
+    #[tokio::test]
+    async fn full_spool_rejects_new_messages() {
+        let env = memory::env(3);
+        let spool_store = SpoolStore::open(&env, Path::new("/data")).await.unwrap();
+        let large = "x".repeat(64 * 1024);
+        let fits = BYTES_MAX / (64 * 1024 + 64);
+        for number in 0..fits {
+            let customer = number.to_string();
+            spool_store
+                .insert(message(&customer, "1", &large))
+                .await
+                .unwrap();
+        }
+        let refused = spool_store.insert(message("more", "1", &large)).await;
+        assert!(matches!(refused, Err(SpoolError::Full)), "{refused:?}");
+    }
+
+    #[tokio::test]
+    async fn per_customer_limit_leaves_space_for_other_customers() {
+        let env = memory::env(5);
+        let spool_store = SpoolStore::open(&env, Path::new("/data")).await.unwrap();
+        let make_message = |customer, number: usize| SpoolRecord {
+            message: None,
+            open: Some(opening(customer, &number.to_string(), "hello?")),
+        };
+        for number in 0..MESSAGES_MAX {
+            let kept = spool_store.insert(make_message("ann", number)).await;
+            assert_eq!(
+                kept.is_ok(),
+                number < PER_CUSTOMER_MAX,
+                "{number}: {kept:?}"
+            );
+        }
+        spool_store
+            .insert(make_message("ann", 0))
+            .await
+            .expect("a duplicate should be accepted at the limit");
+        spool_store.insert(make_message("ben", 0)).await.unwrap();
+        assert_eq!(spool_store.pending_count(), PER_CUSTOMER_MAX + 1);
+    }
+}

@@ -1,0 +1,63 @@
+//! Reports nodes whose decommissioning is blocked.
+//!
+//! This is a pure function of the control state and reachability, and each message names the node
+//! that is blocking. The `topology` crate chooses successors, and the `cells` crate moves the
+//! votes.
+
+use topology::ControlState;
+use topology::placement::{cells_of_node, desired_voters};
+use types::ids::NodeId;
+
+/// Returns a message for each decommissioning node whose successor is unreachable.
+pub(super) fn problems(
+    control: &ControlState,
+    is_reachable: impl Fn(NodeId) -> bool,
+) -> Vec<String> {
+    let leaving = control.member_nodes().filter(|(_, node)| !node.is_active());
+    let waiting = leaving.filter_map(|(id, node)| {
+        let mut cells = cells_of_node(control, id);
+        let unreachable = cells.find_map(|cell| {
+            let votes = |successor: &NodeId| control.cells[&cell].is_voter(*successor);
+            let mut successors = desired_voters(control, cell).into_iter();
+            successors.find(|successor| !votes(successor) && !is_reachable(*successor))
+        })?;
+        let unreachable = &control.nodes.get(&unreachable)?.name;
+        let (name, site) = (&node.name, &node.site);
+        Some(format!(
+            "decommissioning of node {name} is blocked: its successor, node {unreachable}, is \
+             unreachable; start that node, or join another node at site {site}"
+        ))
+    });
+    waiting.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use topology::ControlCommand;
+    use topology::command::DecommissionNode;
+    use types::ids::{RequestId, StaffId};
+
+    use super::*;
+    use control_plane::testing::TestCluster;
+
+    #[test]
+    fn blocked_decommission_names_the_unreachable_successor() {
+        let cluster = TestCluster::with_three_sites().with_main_cell();
+        let mut cluster = cluster.joined("fra", "fra-n2");
+        cluster.apply(ControlCommand::RetireNode(DecommissionNode {
+            request_id: RequestId::new("r").unwrap(),
+            by: StaffId::new("op").unwrap(),
+            node: NodeId(2),
+            successor: None,
+        }));
+        let parts = cluster.control.state();
+        assert!(problems(parts, |_| true).is_empty());
+        assert_eq!(
+            problems(parts, |node| node != NodeId(4)),
+            [
+                "decommissioning of node fra-n1 is blocked: its successor, node fra-n2, is \
+                 unreachable; start that node, or join another node at site fra"
+            ]
+        );
+    }
+}

@@ -1,0 +1,400 @@
+//! Derives a cluster's health, its problems and suggested commands from the collected status.
+//!
+//! These are pure functions, and every message names the node, site or group that it concerns. The
+//! `aggregator` module collects the input.
+
+use std::collections::BTreeSet;
+
+use acd::archive::{ENDED_BYTES_MAX, ENDED_MAX};
+use control_state::CONTROL_NAME;
+use proto_api::v1::{
+    ArchiveView, GetStatusResponse, GroupView, Health, MemberView, NodeView, SiteState, SiteView,
+};
+
+use super::fault_tolerance::{FaultTolerance, Voter, fault_tolerance};
+
+/// Maximum wall clock offset, in milliseconds, before clock skew is reported.
+pub(crate) const CLOCK_OFFSET_MS_MAX: i64 = 500;
+/// Minimum number of sites needed to survive the loss of one.
+const SITES_MIN: usize = 3;
+/// Maximum number of lost conversations listed by ID.
+const MAX_LOST_LISTED: usize = 16;
+/// The archive backlog that is reported as a problem, as a percentage of the limit at which new
+/// conversations are refused. A backlog of up to half the limit is normal.
+const BACKLOG_WARNING_PERCENT: u64 = 80;
+
+/// Completes a status with each group's fault tolerance, the list of problems, the overall health
+/// and suggested commands.
+pub(super) fn diagnose(status: &mut GetStatusResponse) {
+    let survived: Vec<FaultTolerance> = status
+        .groups
+        .iter()
+        .map(|group| tolerance(group, &status.nodes))
+        .collect();
+    for (group, survived) in status.groups.iter_mut().zip(&survived) {
+        group.tolerated_node_failures = survived.nodes;
+        group.tolerated_site_failures = survived.sites;
+    }
+    let mut problems: Vec<String> = status.nodes.iter().flat_map(node_problems).collect();
+    problems.append(&mut status.problems);
+    problems.extend(site_count_problem(&status.nodes));
+    let sites = status.stats.iter().flat_map(|floor| &floor.sites);
+    problems.extend(sites.filter_map(|site| site_health_problem(site, &status.nodes)));
+    problems.extend(lost(&status.nodes));
+    let awaited = unreachable_holders(&status.nodes);
+    problems.extend(awaited.iter().map(|node| {
+        format!(
+            "some archived conversations are not readable on any reachable node, and unreachable \
+             node {node} may hold them; its votes will not be reassigned until it returns or is \
+             removed"
+        )
+    }));
+    let formed = status.groups.len() > 1;
+    for (group, survived) in status.groups.iter().zip(&survived) {
+        problems.extend(group_problem(group, *survived, formed));
+        problems.extend(archive_backlog_problem(group));
+    }
+    if status.routing_config_version == 0 {
+        problems.push("no routing configuration has been applied".to_owned());
+    }
+    let down = !formed
+        || survived.iter().any(|group| !group.has_quorum)
+        || status
+            .groups
+            .iter()
+            .any(|group| majority_halt(group).is_some())
+        || status.groups.iter().any(|g| g.leader.is_empty());
+    let health = match (down, problems.is_empty()) {
+        (true, _) => Health::Down,
+        (false, false) => Health::Degraded,
+        (false, true) => Health::Ok,
+    };
+    status.next_steps = next(status, formed);
+    let remove_commands = awaited.iter().map(|node| {
+        format!(
+            "antiphon node remove {node}    only if the node will never return: conversations \
+             that only it holds are lost, and their IDs are reported"
+        )
+    });
+    status.next_steps.extend(remove_commands);
+    let groups = status.groups.iter().zip(&survived);
+    let (serving, lost): (Vec<_>, Vec<_>) = groups.partition(|(_, survived)| survived.has_quorum);
+    let control = serving.iter().any(|(group, _)| group.group == CONTROL_NAME);
+    // Abandoning a cell requires a working control group and another cell to take over its
+    // customers and agents.
+    if control && serving.len() > 1 {
+        let lost = lost
+            .into_iter()
+            .map(|(group, _)| abandon_command(&group.group));
+        status.next_steps.extend(lost.collect::<Vec<_>>());
+    }
+    status.problems = problems;
+    status.health = health.into();
+}
+
+/// Returns a group's fault tolerance. During joint consensus, this is the lower of the values for
+/// the old and new voter sets.
+fn tolerance(group: &GroupView, nodes: &[NodeView]) -> FaultTolerance {
+    let sets = group.joint_voters.iter().map(|set| {
+        let votes = |member: &MemberView| set.nodes.contains(&member.node);
+        fault_tolerance(&voters(group, nodes, votes))
+    });
+    let both = sets.reduce(FaultTolerance::joint);
+    both.unwrap_or_else(|| fault_tolerance(&voters(group, nodes, |member| member.voter)))
+}
+
+fn voters(
+    group: &GroupView,
+    nodes: &[NodeView],
+    votes: impl Fn(&MemberView) -> bool,
+) -> Vec<Voter> {
+    let voter = |name: &str, reachable: bool| {
+        let node = nodes.iter().find(|node| node.node == name);
+        let site = node.map(|node| node.site.clone()).unwrap_or_default();
+        Voter {
+            site,
+            alive: node.map_or(reachable, |node| node.reachable),
+        }
+    };
+    let members = group.members.iter().filter(|member| votes(member));
+    members
+        .map(|member| voter(&member.node, member.reachable))
+        .collect()
+}
+
+fn node_problems(node: &NodeView) -> Vec<String> {
+    if !node.reachable {
+        return vec![format!(
+            "node {} at site {} is unreachable",
+            node.node, node.site
+        )];
+    }
+    let mut problems: Vec<String> = node
+        .problems
+        .iter()
+        .map(|problem| format!("node {}: {problem}", node.node))
+        .collect();
+    problems.extend(node.drained.as_ref().map(|drained| {
+        let (staff, reason) = (&drained.requested_by, &drained.reason);
+        format!("node {} was drained by {staff}: {reason}", node.node)
+    }));
+    problems.extend(
+        node.archive
+            .as_ref()
+            .and_then(|archive| archive_size_problem(&node.node, archive)),
+    );
+    if node.clock_offset_ms.abs() > CLOCK_OFFSET_MS_MAX {
+        let offset = node.clock_offset_ms;
+        problems.push(format!(
+            "the wall clock of node {} differs from the reporting node's by {offset} ms; check \
+             time synchronization (NTP)",
+            node.node
+        ));
+    }
+    problems
+}
+
+/// Returns the problem that affects a whole site, if any. Unreachable nodes are reported
+/// individually.
+///
+/// A site that is recorded as down but responds has recovered and is not reported, even though its
+/// recorded state changes later.
+fn site_health_problem(view: &SiteView, nodes: &[NodeView]) -> Option<String> {
+    let site = &view.site;
+    match view.state() {
+        SiteState::Isolated => Some(format!(
+            "site {site}, which produced this status, is isolated: it cannot reach a quorum, so \
+             it assigns no conversations and refuses messages that it cannot spool"
+        )),
+        SiteState::Down if !has_reachable_node(view, nodes) => Some(format!(
+            "site {site} is down: no other site can reach it; the remaining sites are serving its customers"
+        )),
+        SiteState::Draining => {
+            let drained = view.drained.clone().unwrap_or_default();
+            Some(format!(
+                "site {site} was drained by {}: {}",
+                drained.requested_by, drained.reason
+            ))
+        }
+        SiteState::Unspecified | SiteState::Up | SiteState::Degraded | SiteState::Down => None,
+    }
+}
+
+/// Returns true if at least one of the site's nodes is reachable.
+fn has_reachable_node(view: &SiteView, nodes: &[NodeView]) -> bool {
+    let mut nodes = nodes.iter();
+    nodes.any(|node| node.site == view.site && node.reachable)
+}
+
+fn site_count_problem(nodes: &[NodeView]) -> Option<String> {
+    let mut sites: Vec<&str> = nodes.iter().map(|node| node.site.as_str()).collect();
+    sites.sort_unstable();
+    sites.dedup();
+    if sites.len() >= SITES_MIN {
+        return None;
+    }
+    let names = sites.join(", ");
+    Some(match sites.len() {
+        2 => format!(
+            "the cluster has only two sites ({names}) and cannot survive the loss of either; add a third site"
+        ),
+        count => format!(
+            "the cluster has only {count} site ({names}) and needs at least three; add nodes at \
+             two more sites"
+        ),
+    })
+}
+
+fn group_problem(group: &GroupView, tolerance: FaultTolerance, formed: bool) -> Option<String> {
+    let name = &group.group;
+    if let Some((index, stopped)) = majority_halt(group) {
+        return Some(format!(
+            "group {name} is unavailable: {stopped} of its replicas halted at log entry {index}"
+        ));
+    }
+    if !tolerance.has_quorum {
+        return Some(format!(
+            "group {name} has lost its quorum and cannot commit writes"
+        ));
+    }
+    if group.leader.is_empty() {
+        return Some(format!("group {name} currently has no leader"));
+    }
+    if formed && tolerance.sites == 0 {
+        return Some(format!(
+            "group {name} would lose its quorum if one more site failed"
+        ));
+    }
+    None
+}
+
+/// Returns one message for the archived conversations that no node can read. Every node reports the
+/// same set once it has checked with its peers, so the reports are merged.
+fn lost(nodes: &[NodeView]) -> Option<String> {
+    let archives = nodes.iter().filter_map(|node| node.archive.as_ref());
+    let count = archives.clone().map(|archive| archive.lost_count).max()?;
+    let named: BTreeSet<&str> = archives
+        .flat_map(|archive| archive.lost.iter().map(String::as_str))
+        .collect();
+    let mut named: Vec<&str> = named.into_iter().collect();
+    named.truncate(MAX_LOST_LISTED);
+    let names = named.join(", ");
+    let rest = count.saturating_sub(named.len() as u64);
+    let which = match (named.is_empty(), rest) {
+        (true, _) => String::new(),
+        (false, 0) => format!(": {names}"),
+        (false, rest) => format!(": {names} and {rest} more"),
+    };
+    let subject = match count {
+        0 => return None,
+        1 => "1 archived conversation is".to_owned(),
+        count => format!("{count} archived conversations are"),
+    };
+    Some(format!(
+        "{subject} lost (corrupt in every node's archive){which}; to restore the data, start a \
+         node with an older copy of its archive"
+    ))
+}
+
+/// Returns the unreachable nodes that may hold the only readable copy of some archived
+/// conversations.
+fn unreachable_holders(nodes: &[NodeView]) -> BTreeSet<String> {
+    let is_unresponsive = |name: &&String| {
+        let mut known = nodes.iter();
+        known.any(|node| node.node == **name && !node.reachable)
+    };
+    let archives = nodes.iter().filter_map(|node| node.archive.as_ref());
+    let unreachable_holders = archives.flat_map(|archive| &archive.awaited_nodes);
+    unreachable_holders
+        .filter(is_unresponsive)
+        .cloned()
+        .collect()
+}
+
+/// Returns a message if the newest day of data alone exceeds a node's archive size limit.
+fn archive_size_problem(node: &str, archive: &ArchiveView) -> Option<String> {
+    let tenths = (archive.over_limit_bytes.saturating_mul(10) >> 30).max(1);
+    let (gib, tenth, cap) = (tenths / 10, tenths % 10, archive.max_gib);
+    (archive.over_limit_bytes > 0).then(|| {
+        format!(
+            "the archive of node {node} is {gib}.{tenth} GiB over its {cap} GiB limit because \
+             the newest day of data is never evicted; raise storage.archive_max_gib, and enlarge \
+             the disk if needed"
+        )
+    })
+}
+
+/// Returns a message if a cell's archive backlog is approaching the limit at which new
+/// conversations are refused.
+fn archive_backlog_problem(group: &GroupView) -> Option<String> {
+    let (count, bytes) = (group.archive_backlog, group.archive_backlog_bytes);
+    let near = |now: u64, max: u64| now.saturating_mul(100) >= max * BACKLOG_WARNING_PERCENT;
+    (near(count, ENDED_MAX) || near(bytes, ENDED_BYTES_MAX)).then(|| {
+        format!(
+            "archive backlog: {count} ended conversations in cell {} ({} MiB) are waiting to be \
+             archived; new conversations are refused at {ENDED_MAX} conversations or {} MiB",
+            group.group,
+            bytes >> 20,
+            ENDED_BYTES_MAX >> 20
+        )
+    })
+}
+
+fn next(status: &GetStatusResponse, formed: bool) -> Vec<String> {
+    let mut next = Vec::new();
+    if !formed {
+        let seed = status
+            .nodes
+            .iter()
+            .find(|node| node.reachable)
+            .map_or("", |node| node.peer_address.as_str());
+        next.push(format!(
+            "antiphon join {seed} --site NAME    run on a machine at a new site"
+        ));
+    }
+    if status.nodes.iter().any(|node| !node.reachable) {
+        next.push(
+            "antiphon status --watch    wait for the unreachable node to return, or start it \
+             with: antiphon serve"
+                .to_owned(),
+        );
+    }
+    for node in status.nodes.iter().filter(|node| node.drained.is_some()) {
+        next.push(format!(
+            "antiphon node resume {}    end the drain so that the node can lead and serve clients again",
+            node.node
+        ));
+    }
+    next.extend(
+        status
+            .stats
+            .iter()
+            .flat_map(|floor| &floor.sites)
+            .filter_map(|view| site_command(view, &status.nodes)),
+    );
+    for group in &status.groups {
+        if let Some((index, _)) = majority_halt(group) {
+            next.push(format!(
+                "antiphon cell skip --cell {} --index {index} --reason WHY    skip the log entry \
+                 that halts the replicas",
+                group.group
+            ));
+        }
+    }
+    if status.routing_config_version == 0 {
+        next.push(
+            "antiphon routing apply routing.toml    apply a routing configuration".to_owned(),
+        );
+    }
+    next
+}
+
+/// Returns the suggested command of last resort for a cell that has lost its quorum.
+fn abandon_command(cell: &str) -> String {
+    format!(
+        "antiphon cell abandon {cell} --accept-data-loss    only if its nodes will never return: its \
+         conversations are permanently lost"
+    )
+}
+
+/// Returns the suggested command for a site that is down, drained or waiting for failback.
+fn site_command(view: &SiteView, nodes: &[NodeView]) -> Option<String> {
+    let site = &view.site;
+    match view.state() {
+        SiteState::Down if !has_reachable_node(view, nodes) => Some(format!(
+            "antiphon site replace {site} --with SITE    only if the site will never return: \
+             another site permanently takes over its work"
+        )),
+        SiteState::Draining => Some(format!(
+            "antiphon site resume {site}    end the drain so that the site can lead and serve clients again"
+        )),
+        SiteState::Up if view.failed_over => Some(format!(
+            "antiphon site resume {site}    fail back: the site has recovered, but leadership \
+             stays at other sites until you resume it"
+        )),
+        _ => None,
+    }
+}
+
+/// If a majority of the voters halted at the same skippable entry, returns that entry's index and
+/// the number of halted voters.
+fn majority_halt(group: &GroupView) -> Option<(u64, usize)> {
+    let voters = group.members.iter().filter(|member| member.voter);
+    let halts = group.members.iter().filter(|member| member.voter);
+    let halts: Vec<u64> = halts
+        .filter_map(|member| member.halted.as_ref())
+        .filter(|halt| halt.skippable)
+        .map(|halt| halt.index)
+        .collect();
+    let majority = voters.count() / 2 + 1;
+    let first = *halts.iter().min()?;
+    let at_first = halts.iter().filter(|index| **index == first).count();
+    (at_first >= majority).then_some((first, at_first))
+}
+
+/// Sorts groups for display: the control group first, then cells by name.
+pub(super) fn sort_groups(groups: &mut [GroupView]) {
+    groups.sort_by(|a, b| {
+        (a.group != CONTROL_NAME, &a.group).cmp(&(b.group != CONTROL_NAME, &b.group))
+    });
+}

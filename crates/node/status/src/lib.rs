@@ -1,0 +1,271 @@
+//! Node and cluster status: each node reports on itself, and any node can merge all reports into
+//! the cluster status.
+//!
+//! A node that does not respond within a second is reported as unreachable. The `fault_tolerance`
+//! module computes how many failures each group can survive, and the CLI formats the output.
+//!
+//! [`readiness`] decides whether the node should receive client traffic, [`metrics`] collects its
+//! metrics, and [`cluster`] provides the endpoints and real-time statistics that clients see. The
+//! operations that involve every replica of a cell, `verify_cell` and [`skip`], are here too.
+
+mod aggregator;
+pub mod cluster;
+mod decommission;
+mod diagnostics;
+mod fault_tolerance;
+mod journal;
+pub mod metrics;
+pub mod readiness;
+mod residency;
+mod rtt;
+pub mod skip;
+mod start_drill;
+mod verify_cell;
+
+#[cfg(test)]
+mod status_test;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cells::CellManager;
+use cells::calendar::CalendarClock;
+use cells::group_view::{add_halt, group_view};
+use control_plane::observations::PeerObservations;
+use control_state::{CONTROL_GROUP, CONTROL_NAME, ControlMachine, ControlStateWatch};
+use forward::Forwarder;
+use forward::serve::NodeStatusSource;
+use node_admin::drill::DrillRegistry;
+use platform::{Env, ResourceUsage};
+use ports::{CallResult, Group, Halt};
+use proto_api::v1::{NodeView, RealtimeStats, Refusal, ReplicaVerification};
+use proto_internal::raft::v1::{
+    NodeStatusResponse, ReplicaHashesResponse, SkipMarkerRequest, SkipMarkerResponse, SpoolRecord,
+    VerifyReplicaRequest, WatchDrillResponse, forward_call,
+};
+use raft::GroupHandle;
+use requests::{StatsDetail, errors};
+use spool::Spool;
+use storage::{Wal, WalHealth};
+use tokio::sync::watch;
+use tokio::time::Instant;
+use types::ids::{CellId, LogIndex, NodeId};
+use verify::live::LocalVerification;
+
+pub use aggregator::StatusAggregator;
+pub use rtt::timing_profiles;
+
+/// Builds this node's own status from its components.
+pub struct NodeStatus {
+    /// The node's clock, disk, network and executors.
+    pub env: Env,
+    /// The ID of this node.
+    pub node: u64,
+    /// The time at which node startup began.
+    pub started: Instant,
+    /// The control state of the local replica.
+    pub control: ControlStateWatch,
+    /// The local replica of the control group.
+    pub group: GroupHandle<ControlMachine>,
+    /// Sends calls to group leaders and to other nodes.
+    pub forwarder: Forwarder,
+    /// The cell replicas on this node.
+    pub cells: CellManager,
+    /// Returns the number of client streams that are open on this node.
+    pub open_streams: Box<dyn Fn() -> usize + Send + Sync>,
+    /// The write-ahead log that all local replicas share.
+    pub wal: Wal,
+    /// The latest clock and latency measurements, and the warnings derived from them.
+    pub observations: PeerObservations,
+    /// The calendar clock, which is updated with the measured clock offsets.
+    pub calendar: CalendarClock,
+    /// Customer messages that are waiting for the site to reconnect.
+    pub spool: Spool,
+    /// The last drill of this site, and the requests to end drills of other sites.
+    pub drills: DrillRegistry,
+    /// The verifications of this node's replicas.
+    pub verifications: LocalVerification,
+}
+
+#[async_trait::async_trait]
+impl NodeStatusSource for NodeStatus {
+    fn local_status(&self) -> NodeStatusResponse {
+        let control = self.control.latest();
+        let known = control.nodes.get(&NodeId(self.node));
+        let base = known
+            .map(|node| control_plane::node_view(NodeId(self.node), node))
+            .unwrap_or_default();
+        let node = NodeView {
+            node_id: self.node,
+            reachable: true,
+            version: control_state::VERSION.to_owned(),
+            uptime_ms: forward::millis(self.started.elapsed()),
+            streams: u32::try_from((self.open_streams)()).unwrap_or(u32::MAX),
+            resident_mib: resident_mib(&*self.env.usage),
+            problems: self.problems(),
+            archive: self.cells.archive_view(),
+            journal: self
+                .wal
+                .journal()
+                .map(|journal| journal::view(journal, &control)),
+            drill: self.drills.last(),
+            ..base
+        };
+        let status = self.group.status();
+        let mut own = group_view(CONTROL_NAME, &status, self.node, &control);
+        add_halt(&mut own, &node.node, &self.group.halted());
+        let mut groups = vec![own];
+        groups.extend(self.cells.group_views());
+        NodeStatusResponse {
+            node: Some(node),
+            groups,
+            wall_ms: self.env.clock.now_ms(),
+            connected_nodes: self.forwarder.connected(),
+            site_rtts: self.observations.site_rtts_to_wire(),
+            stalled: self.stalled(),
+            disk_full: matches!(*self.wal.health().borrow(), WalHealth::NoSpace { .. }),
+        }
+    }
+
+    fn realtime_stats(&self, cell: u32, detail: StatsDetail) -> Option<RealtimeStats> {
+        Some(
+            self.cells
+                .get(CellId(cell))?
+                .realtime_stats
+                .cell_stats(detail),
+        )
+    }
+
+    async fn archive_request(&self, cell: u32, request: &forward_call::Request) -> CallResult {
+        let archive = self
+            .cells
+            .get(CellId(cell))
+            .map(|cell| cell.archive.clone());
+        let archive = archive.ok_or_else(|| errors::not_leader(None))?;
+        let response = archive::handle_request(&archive, request).await;
+        response.ok_or_else(errors::read_timed_out)
+    }
+
+    fn cell_state_hash(&self, cell: u32, index: u64) -> Option<ReplicaHashesResponse> {
+        let cell = self.cells.get(CellId(cell))?;
+        let log = cell.group.chain(index);
+        Some(cells::voters::to_response(
+            cell.view.hashes_at(LogIndex(index), log),
+        ))
+    }
+
+    fn verify_replica(
+        &self,
+        cell: u32,
+        request: VerifyReplicaRequest,
+    ) -> Option<ReplicaVerification> {
+        let cell = self.cells.get(CellId(cell))?;
+        let (verifications, sources) = &*self.verifications;
+        Some(verifications.start_or_poll(&request.verification_id, &cell, request.index, sources))
+    }
+
+    async fn skip(
+        &self,
+        cell: u32,
+        marker: SkipMarkerRequest,
+    ) -> Result<SkipMarkerResponse, Refusal> {
+        let cell = self.cells.get(CellId(cell));
+        let cell = cell.ok_or_else(|| errors::not_leader(None))?;
+        crate::skip::write_marker(&cell, marker, self.env.clock.now_ms()).await
+    }
+
+    async fn store_spool_copy(&self, message: SpoolRecord) -> CallResult {
+        self.spool.handle_peer_request(message).await
+    }
+
+    fn watch_drill(&self, site: &str, ran: Duration) -> Option<WatchDrillResponse> {
+        let is_healthy = *self.wal.health().borrow() == WalHealth::Healthy;
+        is_healthy.then(|| WatchDrillResponse {
+            connected_nodes: self.forwarder.connected(),
+            ended_by: self.drills.ended_by(site, ran).unwrap_or_default(),
+        })
+    }
+}
+
+impl NodeStatus {
+    /// Returns the names of the groups whose local replica is stalled on disk I/O.
+    fn stalled(&self) -> Vec<String> {
+        let control = self
+            .group
+            .is_blocked_on_disk()
+            .then(|| CONTROL_NAME.to_owned());
+        let mut cells = self.cells.all();
+        cells.retain(|cell| cell.group.is_blocked_on_disk());
+        let cells = cells.iter().map(|cell| cell.name.clone());
+        control.into_iter().chain(cells).collect()
+    }
+
+    fn problems(&self) -> Vec<String> {
+        let mut problems = self.observations.warnings();
+        match &*self.wal.health().borrow() {
+            WalHealth::Healthy => {}
+            WalHealth::NoSpace { reason } => problems.push(format!(
+                "the disk is full ({reason}); free up space or enlarge the disk"
+            )),
+            WalHealth::Failed { reason } => problems.push(format!(
+                "the write-ahead log has failed, so this node cannot acknowledge writes: {reason}"
+            )),
+        }
+        problems.extend(self.wal.journal().and_then(journal::problem));
+        problems.extend(match self.spool.pending_count() {
+            0 => None,
+            1 => Some("1 customer message is spooled on this node, awaiting delivery".to_owned()),
+            count => Some(format!(
+                "{count} customer messages are spooled on this node, awaiting delivery"
+            )),
+        });
+        problems.extend(match self.spool.refused_count() {
+            0 => None,
+            count => Some(format!(
+                "{count} of the spooled messages may be undeliverable; run `antiphon spool list` for details"
+            )),
+        });
+        let halted = |name: &str, halted: watch::Receiver<Option<Arc<Halt>>>| {
+            let halt = halted.borrow().clone()?;
+            Some(format!("the replica of {name} is halted: {}", halt.reason))
+        };
+        problems.extend(halted(CONTROL_NAME, self.group.halted()));
+        problems.extend(
+            self.cells
+                .all()
+                .iter()
+                .filter_map(|cell| halted(&cell.name, cell.group.halted())),
+        );
+        let read_error = |name: &str, reason: Option<Arc<str>>| {
+            let reason = reason?;
+            Some(format!(
+                "the replica of {name} cannot read from disk ({reason}); replace this node if \
+                 the error persists"
+            ))
+        };
+        problems.extend(read_error(CONTROL_NAME, self.group.disk_read_error()));
+        problems.extend(
+            self.cells
+                .all()
+                .iter()
+                .filter_map(|cell| read_error(&cell.name, cell.group.disk_read_error())),
+        );
+        problems.extend(self.cells.all().iter().filter_map(|cell| {
+            let alarm = cell.view.checkpoint_alarm()?;
+            Some(format!(
+                "the checkpoint of {} is missing: {alarm}",
+                cell.name
+            ))
+        }));
+        problems
+    }
+}
+
+/// Returns the process's resident memory in MiB, or 0 if the operating system does not report it.
+fn resident_mib(usage: &dyn ResourceUsage) -> u32 {
+    let bytes = usage.resident_bytes().unwrap_or(0);
+    u32::try_from(bytes / (1024 * 1024)).unwrap_or(u32::MAX)
+}
+
+/// Cell IDs start at 1, so the control group's ID cannot collide with one.
+const _: () = assert!(CONTROL_GROUP == 0);

@@ -1,0 +1,537 @@
+//! Collects the metrics of all node components into one Prometheus page and generates their
+//! reference documentation.
+//!
+//! Values are read at scrape time. The message path never takes a lock or looks up a label to
+//! record a metric. Labels have low cardinality and never identify a conversation or a customer.
+//! Each component records its own metrics, and `http_admin` serves the page.
+
+mod contact_center;
+mod page;
+mod process;
+mod reference;
+
+#[cfg(test)]
+mod deploy_test;
+#[cfg(test)]
+mod metrics_test;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use archive::ArchiveBacklog;
+use cells::LocalCell;
+use cells::group_view::REACHABLE_MS;
+use cells::intake_hook::{self, IntakeHookClient};
+use cells::quorum_probe::QuorumProbe;
+use control_plane::sites;
+use control_state::CONTROL_NAME;
+use platform::metrics::{MetricDesc, MetricKind};
+use ports::{Group, GroupStatus, StateMachine};
+use proto_api::v1::SiteState;
+use raft::GroupHandle;
+use requests::metrics::RpcMetrics;
+use telemetry::traces::{self, Telemetry};
+use tokio::time::timeout;
+use topology::state::ControlState;
+use types::ids::NodeId;
+
+use self::contact_center::CellMetrics;
+use self::page::MetricsPage;
+use crate::NodeStatus;
+
+pub use reference::reference_markdown;
+
+/// Timeout for querying free disk space.
+const DISK_TIMEOUT: Duration = Duration::from_secs(1);
+
+const BUILD_INFO: MetricDesc = MetricDesc {
+    name: "antiphon_build_info",
+    kind: MetricKind::Gauge,
+    help: "Always 1. The labels give the version, cluster, site and node, for joining with other metrics.",
+    labels: &["version", "cluster", "site", "node"],
+};
+const READY: MetricDesc = MetricDesc {
+    name: "antiphon_node_ready",
+    kind: MetricKind::Gauge,
+    help: "1 if the node is ready to serve clients, otherwise 0.",
+    labels: &[],
+};
+const UPTIME_SECONDS: MetricDesc = MetricDesc {
+    name: "antiphon_node_uptime_seconds",
+    kind: MetricKind::Gauge,
+    help: "Time since the node started.",
+    labels: &[],
+};
+const CLOCK_OFFSET: MetricDesc = MetricDesc {
+    name: "antiphon_clock_offset_seconds",
+    kind: MetricKind::Gauge,
+    help: "How far the node's wall clock is ahead of the median of its peers, measured every 10 s. \
+     Absent while no peer responds.",
+    labels: &[],
+};
+const DISK_FREE: MetricDesc = MetricDesc {
+    name: "antiphon_disk_free_bytes",
+    kind: MetricKind::Gauge,
+    help: "Free disk space available to the node's data directory.",
+    labels: &[],
+};
+const LOG_FAILED: MetricDesc = MetricDesc {
+    name: "antiphon_store_log_failed",
+    kind: MetricKind::Gauge,
+    help: "1 if the write-ahead log has failed permanently and the node no longer acknowledges writes, otherwise 0.",
+    labels: &[],
+};
+const SPOOL_MESSAGES: MetricDesc = MetricDesc {
+    name: "antiphon_spool_messages",
+    kind: MetricKind::Gauge,
+    help: "Customer messages that were spooled while the node had no quorum and have not been delivered yet.",
+    labels: &[],
+};
+const REGION_MIGRATION_PENDING: MetricDesc = MetricDesc {
+    name: "antiphon_region_migration_pending",
+    kind: MetricKind::Gauge,
+    help: "1 while a region's new conversations still start in another cell and are due to move to the \
+     site's own cell, otherwise absent. Reported only by the control group's leader.",
+    labels: &["region", "from", "to"],
+};
+const SITE_STATE: MetricDesc = MetricDesc {
+    name: "antiphon_site_state",
+    kind: MetricKind::Gauge,
+    help: "1 for the declared state of each site: up, degraded, draining or down. Reported only by the \
+     control group's leader, while it has a quorum. A node that cannot reach a majority reports \
+     its own site as isolated.",
+    labels: &["site", "state"],
+};
+const REPLICA_HALTED: MetricDesc = MetricDesc {
+    name: "antiphon_replica_halted",
+    kind: MetricKind::Gauge,
+    help: "1 if this replica has stopped applying entries and serving requests, otherwise 0. A halted \
+     replica still replicates the log and votes.",
+    labels: &["group"],
+};
+const ARCHIVE_BACKLOG: MetricDesc = MetricDesc {
+    name: "antiphon_archive_backlog",
+    kind: MetricKind::Gauge,
+    help: "Ended conversations that are still in the cell's state, waiting to be archived. At 10,000 \
+     the cell refuses new conversations. Reported only by the cell's leader.",
+    labels: &["cell"],
+};
+const ARCHIVE_BACKLOG_BYTES: MetricDesc = MetricDesc {
+    name: "antiphon_archive_backlog_bytes",
+    kind: MetricKind::Gauge,
+    help: "Size of the ended conversations waiting to be archived. At 64 MiB the cell refuses new \
+     conversations. Reported only by the cell's leader.",
+    labels: &["cell"],
+};
+const ARCHIVE_BYTES: MetricDesc = MetricDesc {
+    name: "antiphon_archive_bytes",
+    kind: MetricKind::Gauge,
+    help: "Size of the node's archive on disk, including indexes, measured every 10 s.",
+    labels: &[],
+};
+const ARCHIVE_COMPLETE: MetricDesc = MetricDesc {
+    name: "antiphon_archive_complete",
+    kind: MetricKind::Gauge,
+    help: "1 if the node's archive contains every archived conversation within retention and matches \
+     the agreed hash. 0 while the node is checking its archive or fetching data from another \
+     node.",
+    labels: &[],
+};
+
+/// Metrics for calls to external services.
+const OUTBOUND: [MetricDesc; 3] = [
+    traces::SPANS_SENT,
+    traces::SPANS_DROPPED,
+    intake_hook::INTAKE_HOOK_CALLS,
+];
+
+/// Returns every metric, in output order.
+pub fn table() -> Vec<MetricDesc> {
+    let node = [
+        BUILD_INFO,
+        READY,
+        UPTIME_SECONDS,
+        CLOCK_OFFSET,
+        DISK_FREE,
+        REGION_MIGRATION_PENDING,
+        SITE_STATE,
+        LOG_FAILED,
+        SPOOL_MESSAGES,
+    ];
+    let store = [
+        storage::metrics::FSYNC_SECONDS,
+        storage::metrics::LOG_SEGMENTS,
+        storage::metrics::JOURNAL_SEGMENTS,
+        storage::metrics::JOURNAL_BYTES,
+    ];
+    let rpc = [
+        requests::metrics::REQUESTS,
+        requests::metrics::DURATION,
+        requests::metrics::OPEN_STREAMS,
+    ];
+    let raft = [
+        raft::metrics::TERM,
+        raft::metrics::HAS_LEADER,
+        raft::metrics::IS_LEADER,
+        raft::metrics::HAS_QUORUM,
+        raft::metrics::COMMIT_INDEX,
+        raft::metrics::APPLIED_INDEX,
+        raft::metrics::VOTERS,
+        raft::metrics::VOTERS_REACHABLE,
+        raft::metrics::FOLLOWER_LAG,
+        raft::metrics::APPEND_SECONDS,
+        raft::metrics::ELECTIONS,
+        raft::metrics::FAILOVER_SECONDS,
+        REPLICA_HALTED,
+    ];
+    let actors = [
+        actors::metrics::ACTORS,
+        actors::metrics::MAILBOX_DEPTH,
+        actors::metrics::BUSY_RATIO,
+        actors::metrics::ACTOR_FAILURES,
+        actors::metrics::ALARMS,
+        cell_handlers::EWT_PREDICTIONS,
+    ];
+    let archive = [
+        ARCHIVE_BACKLOG,
+        ARCHIVE_BACKLOG_BYTES,
+        ARCHIVE_BYTES,
+        ARCHIVE_COMPLETE,
+    ];
+    let mut table = Vec::new();
+    for part in [
+        &node[..],
+        &store,
+        &rpc,
+        &raft,
+        &actors,
+        &archive,
+        contact_center::METRICS,
+        &OUTBOUND,
+        process::METRICS,
+    ] {
+        table.extend_from_slice(part);
+    }
+    table
+}
+
+/// The sources from which the metrics page is rendered.
+pub struct MetricsCollector {
+    /// The components whose state is reported.
+    pub status: Arc<NodeStatus>,
+    /// The request counts and latencies of the client API.
+    pub rpc: Arc<RpcMetrics>,
+    /// The trace exporter, which counts sent and dropped spans.
+    pub telemetry: Telemetry,
+    /// Reports whether this node can reach a majority.
+    pub quorum_probe: QuorumProbe,
+    /// The node's data directory.
+    pub dir: PathBuf,
+    /// The label values for `antiphon_build_info`.
+    pub labels: NodeLabels,
+}
+
+/// The cluster, site and node names that identify a node.
+pub struct NodeLabels {
+    /// The display name of the cluster.
+    pub cluster: String,
+    /// The name of this node's site.
+    pub site: String,
+    /// The name of this node.
+    pub node: String,
+}
+
+impl MetricsCollector {
+    /// Renders all metrics with their current values.
+    pub async fn render(&self, is_ready: bool) -> String {
+        let account = &self.status;
+        let mut page = MetricsPage::default();
+        let NodeLabels {
+            cluster,
+            site,
+            node,
+        } = &self.labels;
+        page.metric(&BUILD_INFO)
+            .sample(&[control_state::VERSION, cluster, site, node], 1);
+        page.single(&READY, u8::from(is_ready));
+        page.single(&UPTIME_SECONDS, account.started.elapsed().as_secs());
+        let mut offset = page.metric(&CLOCK_OFFSET);
+        if let Some(ms) = account.observations.clock_ahead_ms() {
+            offset.sample(&[], ms as f64 / 1_000.0);
+        }
+        // Omit the sample if the disk does not respond. A missing value is better than a stale one.
+        let free = account.env.disk.free_space(&self.dir);
+        let mut disk = page.metric(&DISK_FREE);
+        if let Ok(Ok(bytes)) = timeout(DISK_TIMEOUT, free).await {
+            disk.sample(&[], bytes);
+        }
+        let is_leader = account.group.leadership().borrow().is_self;
+        let pending_migrations = is_leader.then(|| account.control.latest());
+        write_region_migration(&mut page, pending_migrations.as_deref());
+        let has_quorum = is_leader && account.group.has_quorum();
+        let declared = pending_migrations.as_deref().filter(|_| has_quorum);
+        let isolated = (!self.quorum_probe.reaches_any_quorum()).then_some(&*self.labels.site);
+        write_site_states(&mut page, declared, isolated);
+        self.write_storage(&mut page);
+        self.write_rpcs(&mut page);
+        self.write_raft_groups(&mut page);
+        self.write_actors(&mut page);
+        self.write_archive(&mut page);
+        contact_center::write(&mut page, &self.cell_metrics());
+        let (sent, dropped) = self.telemetry.counts();
+        page.single(&traces::SPANS_SENT, sent);
+        page.single(&traces::SPANS_DROPPED, dropped);
+        let mut answers = page.metric(&intake_hook::INTAKE_HOOK_CALLS);
+        let counts = account.cells.hook().map(IntakeHookClient::counts);
+        for (outcome, count) in counts.into_iter().flatten() {
+            answers.sample(&[outcome], count);
+        }
+        process::write(&mut page, &*account.env.usage);
+        page.into_text()
+    }
+
+    fn write_storage(&self, page: &mut MetricsPage) {
+        let wal = &self.status.wal;
+        let failed = matches!(&*wal.health().borrow(), storage::WalHealth::Failed { .. });
+        page.single(&LOG_FAILED, u8::from(failed));
+        page.single(&SPOOL_MESSAGES, self.status.spool.pending_count());
+        page.metric(&storage::metrics::FSYNC_SECONDS)
+            .histogram(&[], &wal.metrics().fsync.snapshot());
+        page.single(&storage::metrics::LOG_SEGMENTS, wal.segments());
+        let journal = wal
+            .journal()
+            .map(storage::Journal::status)
+            .unwrap_or_default();
+        page.single(&storage::metrics::JOURNAL_SEGMENTS, journal.segments);
+        page.single(&storage::metrics::JOURNAL_BYTES, journal.bytes);
+    }
+
+    fn write_rpcs(&self, page: &mut MetricsPage) {
+        let mut requests = page.metric(&requests::metrics::REQUESTS);
+        for method in self.rpc.methods() {
+            for (code, count) in method.completed() {
+                requests.sample(&[&method.service, &method.method, code], count);
+            }
+        }
+        let mut duration = page.metric(&requests::metrics::DURATION);
+        for method in self.rpc.methods() {
+            let latency = method.latency.as_ref().map(|latency| latency.snapshot());
+            // Skip methods that were never called. Each would add fifteen lines of zeros.
+            if let Some(latency) = latency.filter(|latency| latency.count() > 0) {
+                duration.histogram(&[&method.service, &method.method], &latency);
+            }
+        }
+        let streams = (self.status.open_streams)();
+        page.single(&requests::metrics::OPEN_STREAMS, streams);
+    }
+
+    fn write_raft_groups(&self, page: &mut MetricsPage) {
+        let mut groups = vec![ReplicaMetrics::capture(CONTROL_NAME, &self.status.group)];
+        let cells = self.status.cells.all();
+        groups.extend(
+            cells
+                .iter()
+                .map(|cell| ReplicaMetrics::capture(&cell.name, &cell.group)),
+        );
+        let each = |page: &mut MetricsPage,
+                    series: &MetricDesc,
+                    number: fn(&ReplicaMetrics) -> Option<u64>| {
+            let mut samples = page.metric(series);
+            for group in &groups {
+                if let Some(number) = number(group) {
+                    samples.sample(&[&group.name], number);
+                }
+            }
+        };
+        each(page, &raft::metrics::TERM, |group| Some(group.status.term));
+        each(page, &raft::metrics::HAS_LEADER, |group| {
+            Some(group.status.leader.is_some().into())
+        });
+        each(page, &raft::metrics::IS_LEADER, |group| {
+            Some(group.is_leader.into())
+        });
+        each(page, &raft::metrics::HAS_QUORUM, |group| {
+            Some((group.is_leader && group.status.quorum_ok).into())
+        });
+        each(page, &raft::metrics::COMMIT_INDEX, |group| {
+            Some(group.status.committed)
+        });
+        each(page, &raft::metrics::APPLIED_INDEX, |group| {
+            Some(group.status.applied)
+        });
+        each(page, &raft::metrics::VOTERS, |group| {
+            group.is_leader.then_some(group.status.voters.len() as u64)
+        });
+        each(page, &raft::metrics::VOTERS_REACHABLE, |group| {
+            group.is_leader.then(|| group.reachable_voters())
+        });
+        self.write_follower_lag(page, &groups);
+        let mut append = page.metric(&raft::metrics::APPEND_SECONDS);
+        for group in &groups {
+            append.histogram(&[&group.name], &group.append);
+        }
+        each(page, &raft::metrics::ELECTIONS, |group| {
+            Some(group.elections)
+        });
+        let mut failover = page.metric(&raft::metrics::FAILOVER_SECONDS);
+        for group in groups.iter().filter(|group| group.failover.count() > 0) {
+            failover.histogram(&[&group.name], &group.failover);
+        }
+        each(page, &REPLICA_HALTED, |group| Some(group.halted.into()));
+    }
+
+    fn write_follower_lag(&self, page: &mut MetricsPage, groups: &[ReplicaMetrics]) {
+        let control = self.status.control.latest();
+        let name = |node: u64| match control.nodes.get(&NodeId(node)) {
+            Some(node) => node.name.to_string(),
+            None => format!("node {node}"),
+        };
+        let mut lags = page.metric(&raft::metrics::FOLLOWER_LAG);
+        for group in groups.iter().filter(|group| group.is_leader) {
+            for follower in &group.status.followers {
+                let lag = group.status.last_log.saturating_sub(follower.matched);
+                lags.sample(&[&group.name, &name(follower.node)], lag);
+            }
+        }
+    }
+
+    fn write_actors(&self, page: &mut MetricsPage) {
+        let cells = self.status.cells.all();
+        let mut actors = page.metric(&actors::metrics::ACTORS);
+        for cell in &cells {
+            actors.sample(&[&cell.name], cell.view.actor_count());
+        }
+        let waiting: Vec<_> = cells.iter().map(|cell| cell.view.mailbox_stats()).collect();
+        let mut depth = page.metric(&actors::metrics::MAILBOX_DEPTH);
+        for (cell, waiting) in cells.iter().zip(&waiting) {
+            depth.sample(&[&cell.name, "sum"], waiting.sum);
+            depth.sample(&[&cell.name, "max"], waiting.max);
+        }
+        let mut busy = page.metric(&actors::metrics::BUSY_RATIO);
+        for (cell, waiting) in cells.iter().zip(&waiting) {
+            busy.sample(&[&cell.name], waiting.busy_ratio());
+        }
+        let mut failures = page.metric(&actors::metrics::ACTOR_FAILURES);
+        for cell in &cells {
+            failures.sample(&[&cell.name], cell.view.actor_failures());
+        }
+        let mut alarms = page.metric(&actors::metrics::ALARMS);
+        for cell in &cells {
+            for (kind, count) in cell.view.alarm_counts() {
+                alarms.sample(&[&cell.name, kind], count);
+            }
+        }
+        let mut predictions = page.metric(&cell_handlers::EWT_PREDICTIONS);
+        for cell in &cells {
+            let counts = cell.realtime_stats.ewt_accuracy();
+            predictions.sample(&[&cell.name, "true"], counts.within_p80.get());
+            predictions.sample(&[&cell.name, "false"], counts.beyond_p80.get());
+        }
+    }
+
+    fn write_archive(&self, page: &mut MetricsPage) {
+        let cells = self.status.cells.all();
+        let led = |cell: &&Arc<LocalCell>| cell.group.leadership().borrow().is_self;
+        let waiting: Vec<(&str, ArchiveBacklog)> = cells
+            .iter()
+            .filter(led)
+            .map(|cell| (cell.name.as_str(), cell.archive.backlog()))
+            .collect();
+        let mut counts = page.metric(&ARCHIVE_BACKLOG);
+        for (cell, waiting) in &waiting {
+            counts.sample(&[cell], waiting.count);
+        }
+        let mut bytes = page.metric(&ARCHIVE_BACKLOG_BYTES);
+        for (cell, waiting) in &waiting {
+            bytes.sample(&[cell], waiting.bytes);
+        }
+        let view = self.status.cells.archive_view().unwrap_or_default();
+        page.single(&ARCHIVE_BYTES, view.bytes);
+        page.single(&ARCHIVE_COMPLETE, u8::from(view.complete));
+    }
+
+    /// Returns the contact center metrics of the cells that this node leads.
+    fn cell_metrics(&self) -> Vec<CellMetrics> {
+        let cells = self.status.cells.all();
+        let led = cells
+            .iter()
+            .filter(|cell| cell.group.leadership().borrow().is_self);
+        let control = self.status.control.latest();
+        led.map(|cell| CellMetrics::read(&cell.name, &cell.view, |id| control.cell_name(id)))
+            .collect()
+    }
+}
+
+/// Writes the pending region migration, if any. The control state is `Some` only on the control
+/// group's leader.
+fn write_region_migration(page: &mut MetricsPage, led: Option<&ControlState>) {
+    let mut regions = page.metric(&REGION_MIGRATION_PENDING);
+    let Some(control) = led else { return };
+    if let Some((region, from, to)) = control.region_to_move() {
+        let (from, to) = (control.cell_name(from), control.cell_name(to));
+        regions.sample(&[region.as_str(), &from, &to], 1);
+    }
+}
+
+/// Writes the state of each site. `declared` is the control state if this node leads the control
+/// group with a quorum. `isolated` is this node's site if it cannot reach a majority.
+fn write_site_states(
+    page: &mut MetricsPage,
+    declared: Option<&ControlState>,
+    isolated: Option<&str>,
+) {
+    let mut states = page.metric(&SITE_STATE);
+    if let Some(site) = isolated {
+        states.sample(&[site, "isolated"], 1);
+        return;
+    }
+    let mut sites = Vec::new();
+    if let Some(control) = declared {
+        sites::add_site_health(control, None, &mut sites);
+    }
+    for view in sites {
+        let state = match view.state() {
+            SiteState::Up => "up",
+            SiteState::Degraded => "degraded",
+            SiteState::Draining => "draining",
+            SiteState::Down => "down",
+            SiteState::Isolated | SiteState::Unspecified => continue,
+        };
+        states.sample(&[&view.site, state], 1);
+    }
+}
+
+/// A snapshot of the metrics of one Raft replica.
+struct ReplicaMetrics {
+    name: String,
+    status: GroupStatus,
+    is_leader: bool,
+    halted: bool,
+    append: platform::metrics::HistogramSnapshot,
+    elections: u64,
+    failover: platform::metrics::HistogramSnapshot,
+}
+
+impl ReplicaMetrics {
+    fn capture<M: StateMachine>(name: &str, group: &GroupHandle<M>) -> Self {
+        Self {
+            name: name.to_owned(),
+            status: group.status(),
+            is_leader: group.leadership().borrow().is_self,
+            halted: group.halted().borrow().is_some(),
+            append: group.replica_metrics().append.snapshot(),
+            elections: group.replica_metrics().elections.get(),
+            failover: group.replica_metrics().failover.snapshot(),
+        }
+    }
+
+    /// Returns the number of voters that responded recently, including the leader.
+    fn reachable_voters(&self) -> u64 {
+        let answered = self.status.followers.iter().filter(|follower| {
+            self.status.voters.contains(&follower.node)
+                && follower.last_ack_ms.is_some_and(|ms| ms <= REACHABLE_MS)
+        });
+        1 + answered.count() as u64
+    }
+}

@@ -1,0 +1,415 @@
+//! Readiness: whether the node should receive client traffic, and if not, why.
+//!
+//! Readiness is published on every change, from the first leader election until shutdown. A
+//! starting node is not ready until its control replica has caught up and knows all cells. A ready
+//! node stays ready through an election, through the failure of one cell while others work, and
+//! through the loss of the control group while cells work. The admin HTTP port and
+//! `Health` expose the result, and the `server` crate handles shutdown.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cells::CellManager;
+use cells::quorum_probe::QuorumProbe;
+use cells::shard_map::ControlSync;
+use control_plane::observations::PeerObservations;
+use control_state::{CONTROL_NAME, ControlMachine, ControlStateWatch};
+use listener::Health;
+use platform::CancellationToken;
+use ports::{Group, Halt, StateMachine};
+use raft::GroupHandle;
+use storage::{NodeIdentity, Wal};
+use telemetry::http_admin;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use topology::ControlState;
+use topology::placement::VOTING_SITES_MIN;
+use types::ids::NodeId;
+
+use crate::cluster::ClusterView;
+
+/// Polling interval while waiting for the first leader.
+const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Polling interval after the first leader has been elected.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Delay before a starting node logs what it is waiting for. Sites that start together have found
+/// each other by then.
+const FORMING_WARNING_DELAY: Duration = Duration::from_secs(5);
+/// The problem reported while the node is starting.
+const STARTING: &str = "the node is starting: waiting for leader elections and log catch-up";
+/// The problem reported while the node is shutting down.
+const SHUTTING_DOWN: &str = "the node is shutting down";
+
+/// The problem reported by a node that started while the control group had no quorum.
+const CONTROL_NOT_SYNCED: &str = "no contact with a control group quorum since startup, so this node cannot tell whether a cell was abandoned";
+/// The problem reported by a node whose control replica has halted while other replicas continued.
+const CONTROL_STALE: &str = "the local control group replica is halted and other nodes have moved ahead, so this node's \
+ shard map is stale";
+
+/// The node's published readiness and problems.
+#[derive(Clone)]
+pub struct ReadinessState {
+    /// True if the node accepts client requests.
+    pub is_ready: watch::Sender<bool>,
+    /// One message per current problem. A ready node can also have problems.
+    pub problems: watch::Sender<Vec<String>>,
+}
+
+impl Default for ReadinessState {
+    /// Creates the state of a starting node, which is not ready.
+    fn default() -> Self {
+        Self {
+            is_ready: watch::Sender::new(false),
+            problems: watch::Sender::new(vec![STARTING.to_owned()]),
+        }
+    }
+}
+
+impl ReadinessState {
+    /// Returns receivers for the admin HTTP server.
+    pub fn subscribe(&self) -> http_admin::HealthState {
+        http_admin::HealthState {
+            ready: self.is_ready.subscribe(),
+            problems: self.problems.subscribe(),
+        }
+    }
+}
+
+/// Computes the node's readiness from its replicas and the control state.
+pub struct ReadinessMonitor {
+    /// This node's cluster, ID, name and site.
+    pub identity: NodeIdentity,
+    /// Where the result is published.
+    pub readiness_state: ReadinessState,
+    /// The gRPC health service, which also reports the result.
+    pub health: Health,
+    /// Reports whether the node is shutting down.
+    pub cluster: Arc<ClusterView>,
+    /// The local replica of the control group.
+    pub group: GroupHandle<ControlMachine>,
+    /// The cell replicas on this node.
+    pub cells: CellManager,
+    /// The write-ahead log that all local replicas share.
+    pub wal: Wal,
+    /// The control state of the local replica.
+    pub control: ControlStateWatch,
+    /// Detects that the node is isolated.
+    pub quorum_probe: QuorumProbe,
+    /// Reports whether the control replica has caught up since startup.
+    pub control_sync: ControlSync,
+    /// Reports how far the peers' control replicas have advanced.
+    pub observations: PeerObservations,
+}
+
+impl ReadinessMonitor {
+    /// Keeps the node's readiness up to date until `stop` is canceled.
+    pub async fn run(self, stop: CancellationToken) {
+        stop.run_until_cancelled(self.monitor()).await;
+    }
+
+    async fn monitor(&self) {
+        let started = Instant::now();
+        while !self.has_leaders() {
+            if started.elapsed() >= FORMING_WARNING_DELAY {
+                self.report_startup_blocker();
+            }
+            sleep(STARTUP_POLL_INTERVAL).await;
+        }
+        wait_until_caught_up(&self.control_sync, &self.cells).await;
+        let mut published = None;
+        while !self.cluster.is_shutting_down() {
+            let check = self.check();
+            if published.as_ref() != Some(&check) {
+                self.publish(&check).await;
+                published = Some(check);
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        self.readiness_state
+            .problems
+            .send_replace(vec![SHUTTING_DOWN.to_owned()]);
+    }
+
+    /// Reports what a starting node is waiting for, such as more sites. Logs each distinct reason
+    /// once.
+    fn report_startup_blocker(&self) {
+        let missing = too_few_sites(&self.control.latest());
+        let reason = missing.unwrap_or_else(|| STARTING.to_owned());
+        let changed = self.readiness_state.problems.send_if_modified(|published| {
+            let changed = *published != [reason.as_str()];
+            if changed {
+                *published = vec![reason.clone()];
+            }
+            changed
+        });
+        if changed {
+            let at_node = &self.identity.node_name;
+            tracing::warn!(at_node, reason, "the node is not ready yet");
+        }
+    }
+
+    /// Publishes the result of a readiness check to the admin and gRPC health endpoints, unless the
+    /// node is shutting down.
+    async fn publish(&self, check: &ReadinessCheck) {
+        let is_ready = check.is_ready;
+        self.readiness_state
+            .problems
+            .send_replace(check.problems.clone());
+        // Shutdown sets its flag before it clears readiness, so checking the flag under this lock
+        // cannot undo that.
+        let mut shutting_down = false;
+        self.readiness_state.is_ready.send_if_modified(|published| {
+            shutting_down = self.cluster.is_shutting_down();
+            !shutting_down && std::mem::replace(published, is_ready) != is_ready
+        });
+        if shutting_down {
+            return;
+        }
+        self.health.set_ready(is_ready).await;
+        if self.cluster.is_shutting_down() {
+            self.health.set_ready(false).await;
+            return;
+        }
+        let at_node = &self.identity.node_name;
+        let reason = check.problems.join("; ");
+        match (is_ready, check.problems.is_empty()) {
+            (true, true) => tracing::info!(at_node, "the node is ready"),
+            (true, false) => {
+                tracing::warn!(
+                    at_node,
+                    reason,
+                    "the node is ready, but some Raft groups are unavailable"
+                );
+            }
+            (false, _) => tracing::warn!(at_node, reason, "the node is not ready"),
+        }
+    }
+
+    /// Returns true once a local cell has a leader or a remote cell is within reach, so that
+    /// clients can be served.
+    ///
+    /// Cells are known from the control group's log, which can be read without a leader.
+    fn has_leaders(&self) -> bool {
+        let cells = self.cells.voting_replicas();
+        let led = |cell: &Arc<cells::LocalCell>| has_leader(&cell.group);
+        cells.iter().any(led) || (self.has_remote_cells() && self.quorum_probe.reaches_any_quorum())
+    }
+
+    /// Returns true if there is a cell in which this node is not a voter. Requests for such cells
+    /// are forwarded.
+    fn has_remote_cells(&self) -> bool {
+        let local_id = NodeId(self.identity.node_id);
+        let control = self.control.latest();
+        control.cells.values().any(|cell| !cell.is_voter(local_id))
+    }
+
+    /// Determines whether the node can serve clients, and lists its problems.
+    fn check(&self) -> ReadinessCheck {
+        if let Some(node_problem) = self.node_problem() {
+            return ReadinessCheck {
+                is_ready: false,
+                problems: vec![node_problem],
+            };
+        }
+        let quorum_timeout = self.quorum_probe.quorum_timeout;
+        let control = group_problem(&self.group, CONTROL_NAME, quorum_timeout);
+        let cells = self.cells.voting_replicas();
+        let cells = cells.iter();
+        let cells = cells.map(|cell| group_problem(&cell.group, &cell.name, quorum_timeout));
+        let cells: Vec<Option<String>> = cells.collect();
+        let forwards = cells.is_empty() || self.has_remote_cells();
+        ReadinessCheck::from_groups(
+            control,
+            cells,
+            forwards && self.quorum_probe.reaches_any_quorum(),
+        )
+    }
+
+    /// Returns a problem that makes the node unready regardless of the state of its cells.
+    fn node_problem(&self) -> Option<String> {
+        if let storage::WalHealth::Failed { reason } = &*self.wal.health().borrow() {
+            return Some(format!("the write-ahead log has failed: {reason}"));
+        }
+        let halted = self.group.halted();
+        if is_stale(
+            halted.borrow().as_deref(),
+            self.observations.control_applied(),
+        ) {
+            return Some(CONTROL_STALE.to_owned());
+        }
+        if self.control_sync.pending_group().is_some() {
+            return Some(CONTROL_NOT_SYNCED.to_owned());
+        }
+        let local_id = NodeId(self.identity.node_id);
+        if self.control.latest().drained(local_id).is_some() {
+            // Omit the operator and the reason, because this port is unauthenticated.
+            return Some(
+                "an operator drained this node; run `antiphon status` for details".to_owned(),
+            );
+        }
+        None
+    }
+}
+
+/// The result of one readiness check.
+#[derive(Debug, PartialEq, Eq)]
+struct ReadinessCheck {
+    is_ready: bool,
+    /// One message per current problem.
+    problems: Vec<String>,
+}
+
+impl ReadinessCheck {
+    /// Derives readiness from the problem, if any, of the control group and of each local cell.
+    ///
+    /// One unavailable group does not make the node unready, because a group without a quorum is
+    /// just as unavailable through any other node. `reaches_remote_cell` is true if clients can be
+    /// served by cells on other nodes.
+    fn from_groups(
+        control: Option<String>,
+        cells: Vec<Option<String>>,
+        reaches_remote_cell: bool,
+    ) -> Self {
+        Self {
+            is_ready: reaches_remote_cell || cells.iter().any(Option::is_none),
+            problems: control
+                .into_iter()
+                .chain(cells.into_iter().flatten())
+                .collect(),
+        }
+    }
+}
+
+/// Returns an explanation if the cluster has never served clients and has too few sites to start.
+fn too_few_sites(parts: &ControlState) -> Option<String> {
+    let sites: Vec<&str> = parts.member_sites().map(|(id, _)| id.as_str()).collect();
+    let missing = VOTING_SITES_MIN.checked_sub(sites.len())?;
+    let has_served = parts.cells.values().any(|cell| cell.running);
+    (missing > 0 && !sites.is_empty() && !has_served).then(|| {
+        let names = sites.join(", ");
+        format!(
+            "the cluster has nodes only at {names} and needs {VOTING_SITES_MIN} sites before it \
+             can serve clients, because two sites cannot tell a site failure from a network \
+             partition. Run `antiphon join` at another site; the third site can be a witness \
+             without agents"
+        )
+    })
+}
+
+/// Returns true if a peer has applied the entry that halted the local control replica.
+///
+/// If an entry halts every replica, all nodes have the same shard map, so sending clients to
+/// another node would not help.
+fn is_stale(halted: Option<&Halt>, others_applied: u64) -> bool {
+    halted.is_some_and(|halt| halt.index <= others_applied)
+}
+
+fn has_leader<M: StateMachine>(group: &GroupHandle<M>) -> bool {
+    group.leadership().borrow().leader.is_some()
+}
+
+fn group_problem<M: StateMachine>(
+    group: &GroupHandle<M>,
+    name: &str,
+    quorum_timeout: Duration,
+) -> Option<String> {
+    if group.halted().borrow().is_some() {
+        return Some(format!("the local replica of {name} is halted"));
+    }
+    match group.has_quorum_contact(quorum_timeout) {
+        true => None,
+        false => Some(format!("this node cannot reach a quorum of {name}")),
+    }
+}
+
+/// How long a restarted node waits for log replay before it becomes ready anyway. Applies once to
+/// the control replica and once to the cells. Replaying 256 MiB of log on top of a snapshot takes a
+/// few seconds.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Waits until the local replicas have applied everything that was committed when they started, so
+/// that a restarted node does not serve older state than before.
+///
+/// Without a quorum this cannot be confirmed, so the function logs a warning after a timeout and
+/// returns. The control group and the cells have separate timeouts.
+async fn wait_until_caught_up(control: &ControlSync, cells: &CellManager) {
+    let mut late = Vec::new();
+    if !control.wait(CATCH_UP_TIMEOUT).await {
+        late.push(CONTROL_NAME.to_owned());
+    }
+    let until = Instant::now() + CATCH_UP_TIMEOUT;
+    let remaining = || until.saturating_duration_since(Instant::now());
+    for cell in cells.all() {
+        if cell.group.wait_for_recovery(remaining()).await.is_err() {
+            late.push(format!("cell {}", cell.name));
+        }
+    }
+    if !late.is_empty() {
+        let groups = late.join(", ");
+        tracing::warn!(
+            groups,
+            "timed out waiting for replicas to catch up with their logs"
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ports::HaltRemedy;
+
+    use super::*;
+    use control_plane::testing::TestCluster;
+
+    #[test]
+    fn too_few_sites_is_reported_until_a_third_site_joins() {
+        let two = TestCluster::bootstrapped_at("sha").joined("fra", "fra-n1");
+        let published = too_few_sites(two.control.state()).expect("a third site is missing");
+        assert!(
+            published.starts_with("the cluster has nodes only at fra, sha and"),
+            "{published}"
+        );
+        let three = two.joined("iad", "iad-n1");
+        assert_eq!(too_few_sites(three.control.state()), None);
+        let unheard = ControlState::default();
+        assert_eq!(
+            too_few_sites(&unheard),
+            None,
+            "a joining node does not know any sites yet"
+        );
+    }
+
+    #[test]
+    fn node_is_unready_only_if_no_cell_is_available() {
+        let broken = || Some("fra-c1 is broken".to_owned());
+        let ready = |cells, others| ReadinessCheck::from_groups(None, cells, others).is_ready;
+        assert!(ready(vec![broken(), None, None], false));
+        assert!(!ready(vec![broken(), broken()], false));
+        assert!(ready(vec![broken()], true), "a remote cell is reachable");
+        assert!(ready(vec![], true));
+        let reported = ReadinessCheck::from_groups(None, vec![None, broken()], false).problems;
+        assert_eq!(reported, ["fra-c1 is broken"]);
+    }
+
+    #[test]
+    fn control_group_loss_is_reported_but_keeps_the_node_ready() {
+        let lost = |name: &str| Some(format!("{name} is lost"));
+        let check = ReadinessCheck::from_groups(lost("control"), vec![None, lost("fra-c1")], false);
+        assert!(check.is_ready);
+        assert_eq!(check.problems, ["control is lost", "fra-c1 is lost"]);
+        let cut_off = ReadinessCheck::from_groups(lost("control"), vec![lost("fra-c1")], false);
+        assert!(!cut_off.is_ready);
+        assert!(!ReadinessCheck::from_groups(lost("control"), vec![], false).is_ready);
+    }
+
+    #[test]
+    fn halted_control_replica_is_stale_once_a_peer_applies_the_entry() {
+        let halt = Halt {
+            index: 40,
+            reason: "the machine panicked".into(),
+            remedy: HaltRemedy::Skip,
+        };
+        assert!(is_stale(Some(&halt), 40));
+        assert!(!is_stale(Some(&halt), 39), "the entry halted every replica");
+        assert!(!is_stale(None, 40));
+    }
+}

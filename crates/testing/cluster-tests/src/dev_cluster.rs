@@ -1,0 +1,266 @@
+//! Tests of the three-node in-process cluster: bootstrap, status, node loss and drain.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use forward::link;
+use grpc::api::v1::cluster_service_client::ClusterServiceClient;
+use grpc::api::v1::supervisor_service_client::SupervisorServiceClient;
+use platform::Env;
+use platform::memory::{self, MemoryDisk};
+use proto_api::v1::watch_realtime_stats_response::Response as Told;
+use proto_api::v1::{
+    GetStatusRequest, GetStatusResponse, Health, ListAgentsRequest, RealtimeStats,
+    WatchRealtimeStatsRequest, WatchRealtimeStatsResponse,
+};
+use server::dev::{DevCluster, DevOptions, config, dev};
+use server::{Node, run};
+use tokio::time::{Instant, timeout};
+use tonic::Streaming;
+
+pub(super) async fn formed(env: &Env) -> DevCluster {
+    let options = DevOptions {
+        port: 0,
+        ..DevOptions::default()
+    };
+    let dev = dev(env.clone(), options).await.unwrap();
+    timeout(Duration::from_secs(20), dev.ready())
+        .await
+        .expect("three nodes form a cluster");
+    dev
+}
+
+pub(super) async fn status(env: &Env, node: &Node) -> GetStatusResponse {
+    let channel = link::connect(env.network.clone(), node.addresses().api.to_string(), None)
+        .await
+        .unwrap();
+    ClusterServiceClient::new(channel)
+        .get_status(GetStatusRequest {})
+        .await
+        .unwrap()
+        .into_inner()
+}
+
+/// Polls a node's status until it satisfies `wanted`.
+pub(super) async fn status_until(
+    env: &Env,
+    node: &Node,
+    wanted: impl Fn(&GetStatusResponse) -> bool,
+) -> GetStatusResponse {
+    let deadline = Instant::now() + Duration::from_secs(20);
+    loop {
+        let status = status(env, node).await;
+        if wanted(&status) {
+            return status;
+        }
+        assert!(Instant::now() < deadline, "{status:#?}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Returns true if the cluster is healthy and the reported cell has adopted the routing
+/// configuration.
+fn is_ok(status: &GetStatusResponse) -> bool {
+    let has_routing_config = status
+        .stats
+        .as_ref()
+        .is_some_and(|floor| !floor.queues.is_empty());
+    status.health() == Health::Ok && has_routing_config
+}
+
+#[tokio::test(start_paused = true)]
+async fn three_nodes_form_cluster_that_tolerates_one_site_failure() {
+    let env = memory::env(1);
+    let dev = formed(&env).await;
+    for node in dev.nodes() {
+        let status = status_until(&env, node, is_ok).await;
+        assert_eq!(status.nodes.len(), 3);
+        let groups: Vec<&str> = status
+            .groups
+            .iter()
+            .map(|group| group.group.as_str())
+            .collect();
+        assert_eq!(groups, ["control", "main"]);
+        for group in &status.groups {
+            assert_eq!(
+                group.members.iter().filter(|member| member.voter).count(),
+                3
+            );
+            assert_eq!(
+                (group.tolerated_node_failures, group.tolerated_site_failures),
+                (1, 1)
+            );
+        }
+        assert_eq!(status.routing_config_version, 1);
+        assert_eq!(status.problems, Vec::<String>::new());
+    }
+    dev.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_node_lists_agents_of_all_sites_once_all_cells_run() {
+    for seed in 1..=4 {
+        let env = memory::env(seed);
+        let dev = formed(&env).await;
+        let whole = timeout(Duration::from_secs(20), dev.all_cells_running());
+        whole.await.expect("all cells are running");
+        for address in dev.api_addresses() {
+            let channel = link::connect(env.network.clone(), address, None).await;
+            let mut floor = SupervisorServiceClient::new(channel.unwrap());
+            let listed = floor.list_agents(ListAgentsRequest::default()).await;
+            assert_eq!(listed.unwrap().into_inner().agents.len(), 40, "{seed}");
+        }
+        dev.shutdown().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn status_names_failed_node_and_others_keep_serving() {
+    let env = memory::env(2);
+    let dev = formed(&env).await;
+    status_until(&env, &dev.nodes()[1], is_ok).await;
+    dev.nodes()[0].kill().await;
+    let wanted = |status: &GetStatusResponse| {
+        status.health() == Health::Degraded
+            && status.groups.iter().all(|group| !group.leader.is_empty())
+    };
+    let status = status_until(&env, &dev.nodes()[1], wanted).await;
+    assert!(
+        status
+            .problems
+            .contains(&"node sha-n1 at site sha is unreachable".to_owned()),
+        "{:?}",
+        status.problems
+    );
+    assert!(
+        status
+            .groups
+            .iter()
+            .all(|group| group.tolerated_site_failures == 0)
+    );
+    dev.nodes()[1].kill().await;
+    dev.nodes()[2].kill().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn drain_transfers_leadership_within_deadline() {
+    let env = memory::env(3);
+    let dev = formed(&env).await;
+    let before = status_until(&env, &dev.nodes()[2], is_ok).await;
+    let leader = before.groups[1].leader.clone();
+    let led = dev
+        .nodes()
+        .iter()
+        .find(|node| node.identity().node_name == leader)
+        .unwrap();
+    let other = dev
+        .nodes()
+        .iter()
+        .find(|node| node.identity().node_name != leader)
+        .unwrap();
+    let start = Instant::now();
+    led.shutdown().await;
+    assert!(
+        start.elapsed() <= Duration::from_secs(3),
+        "{:?}",
+        start.elapsed()
+    );
+    assert!(!*led.ready().borrow());
+    let after = status_until(&env, other, |status| {
+        !status.groups[1].leader.is_empty() && status.groups[1].leader != leader
+    });
+    assert_ne!(after.await.groups[1].leader, leader);
+}
+
+/// Adds a second node at the first site. It has no replica of the cell.
+pub(super) async fn join_second_node(env: &Env, dev: &DevCluster) -> Node {
+    join_node_at(env, dev, (0, "sha-n2")).await
+}
+
+/// Adds a node with the given name at the site with index `at`.
+pub(super) async fn join_node_at(env: &Env, dev: &DevCluster, (at, name): (usize, &str)) -> Node {
+    let options = DevOptions {
+        port: 0,
+        ..DevOptions::default()
+    };
+    let mut config = config(&options, at);
+    config.node.name = name.to_owned();
+    config.cluster.join = vec![dev.nodes()[2].addresses().peer.to_string()];
+    let env = Env {
+        random: env.random.fork(),
+        disk: Arc::new(MemoryDisk::default()),
+        ..env.clone()
+    };
+    let node = run(config, env).await.unwrap();
+    let mut ready = node.ready();
+    let waited = timeout(Duration::from_secs(20), ready.wait_for(|ready| *ready)).await;
+    assert!(waited.is_ok(), "{name} must become ready");
+    node
+}
+
+async fn view(floor: &mut Streaming<WatchRealtimeStatsResponse>) -> RealtimeStats {
+    let message = timeout(Duration::from_secs(10), floor.message()).await;
+    match message
+        .expect("an update arrives in time")
+        .unwrap()
+        .unwrap()
+        .response
+    {
+        Some(Told::Stats(view)) => view,
+        other => panic!("expected a stats update, got {other:?}"),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_without_replica_serves_realtime_stats_from_any_surviving_replica() {
+    let env = memory::env(4);
+    let dev = formed(&env).await;
+    let fourth = join_second_node(&env, &dev).await;
+    let own = status_until(&env, &fourth, is_ok).await;
+    let expected = status_until(&env, &dev.nodes()[0], is_ok).await;
+    let (own, expected) = (own.stats.unwrap(), expected.stats.unwrap());
+    assert!(!own.queues.is_empty() && own.applied_index > 0, "{own:?}");
+    assert_eq!(own.queues.len(), expected.queues.len());
+    let api = fourth.addresses().api.to_string();
+    let channel = link::connect(env.network.clone(), api, None).await;
+    let request = WatchRealtimeStatsRequest {
+        interval_ms: 250,
+        ..WatchRealtimeStatsRequest::default()
+    };
+    let mut service = SupervisorServiceClient::new(channel.unwrap());
+    let mut floor = service
+        .watch_realtime_stats(request)
+        .await
+        .unwrap()
+        .into_inner();
+    let first = view(&mut floor).await;
+    assert_eq!(first.endpoints.len(), 3);
+    assert_eq!(first.queues.len(), expected.queues.len());
+    for gone in &dev.nodes()[..2] {
+        gone.kill().await;
+        let later = view(&mut floor).await;
+        assert_eq!(later.queues.len(), expected.queues.len());
+        assert!(later.applied_index >= first.applied_index);
+    }
+    // When the last replica fails, the stream ends with a reason, after any updates that were in
+    // flight.
+    dev.nodes()[2].kill().await;
+    let ended = timeout(Duration::from_secs(60), async {
+        loop {
+            match floor
+                .message()
+                .await
+                .unwrap()
+                .and_then(|message| message.response)
+            {
+                Some(Told::Ended(ended)) => return ended,
+                Some(Told::Stats(_)) => {}
+                None => panic!("the stream closed without a reason"),
+            }
+        }
+    });
+    let ended = ended.await.expect("the stream ends in time");
+    assert_eq!(ended.reason(), proto_api::v1::ErrorReason::NotLeader);
+    assert_eq!(ended.endpoints.len(), 3);
+    fourth.kill().await;
+}

@@ -1,0 +1,112 @@
+//! Refusals caused by archive failures: archived conversations become unreadable, and eventually
+//! new conversations are refused.
+
+use futures::StreamExt;
+use grpc::api::v1::conversation_service_client::ConversationServiceClient;
+use platform::memory;
+use proto_api::v1::{
+    CloseRequest, ErrorReason as R, GetTranscriptRequest, OpenRequest, SendRequest, SendResponse,
+};
+use server::dev::{DevCluster, DevOptions};
+use tokio::time::sleep;
+use tonic::transport::Channel;
+
+use super::{ObservedReasons, ROUTING_CONFIG};
+use crate::archiving::{Block, SEAL_WAIT, archives, damage, evicted, until_complete};
+use crate::conversations::{formed_with, slow_heartbeat_options};
+use crate::stubs::{Stubs, opening};
+
+/// The maximum message size.
+const TEXT_BYTES: usize = 64 * 1024;
+/// Enough messages to exceed the 64 MiB limit on closed conversations that await archiving. A
+/// conversation holds 1 MiB and then continues in a new one.
+const TEXTS: usize = 1_100;
+/// Number of concurrent sends.
+const CONCURRENCY: usize = 16;
+
+pub(super) async fn trigger_reasons() -> ObservedReasons {
+    let env = memory::env(67);
+    // Disable the customer rate limit.
+    let routing_config =
+        ROUTING_CONFIG.replace("customer_commands_max = 40", "customer_commands_max = 0");
+    let options = DevOptions {
+        routing_config: Some(routing_config),
+        ..slow_heartbeat_options()
+    };
+    let dev = formed_with(&env, options).await;
+    let mut observed = ObservedReasons::default();
+    let mut node = Stubs::at(&env, &dev.nodes()[0]).await;
+    let lost = archived_conversation(&mut node, &dev, "ann").await;
+    for (site, archive) in archives(&dev).iter().enumerate() {
+        damage(archive, site, Block::Last).await;
+        archive.invalidate();
+    }
+    for archive in archives(&dev) {
+        until_complete(&archive).await;
+    }
+    observed.expect_refusal(R::ConversationLost, read(&mut node, &lost).await);
+    let id = archived_conversation(&mut node, &dev, "dan").await;
+    read(&mut node, &id).await.unwrap();
+    for archive in archives(&dev) {
+        archive.shared.node_archive.store.close().await;
+    }
+    observed.expect_refusal(R::ArchiveUnreachable, read(&mut node, &id).await);
+
+    let talks = node.open_conversation("bob").await;
+    fill_archive_backlog(&node.channel, &talks).await;
+    let request = OpenRequest {
+        request_id: node.id(),
+        ..opening("eve")
+    };
+    let metadata =
+        observed.expect_refusal(R::ArchiveBacklogFull, node.customers.open(request).await);
+    assert_ne!(metadata["waiting"], "0");
+    dev.shutdown().await;
+    observed
+}
+
+/// Opens and closes a conversation, then waits until it is evicted to the archive.
+async fn archived_conversation(node: &mut Stubs, dev: &DevCluster, customer: &str) -> String {
+    let id = node.open_conversation(customer).await;
+    let close = CloseRequest {
+        conversation_id: id.clone(),
+        request_id: node.id(),
+        ..CloseRequest::default()
+    };
+    node.customers.close(close).await.unwrap();
+    // tidy: allow(sleep) the calling test runs with a paused clock
+    sleep(SEAL_WAIT).await;
+    evicted(dev, &id).await;
+    id
+}
+
+async fn read(
+    node: &mut Stubs,
+    id: &str,
+) -> Result<tonic::Response<proto_api::v1::GetTranscriptResponse>, tonic::Status> {
+    let request = GetTranscriptRequest {
+        conversation_id: id.to_owned(),
+        ..GetTranscriptRequest::default()
+    };
+    node.customers.get_transcript(request).await
+}
+
+/// Sends more data from one customer than the archive backlog allows.
+async fn fill_archive_backlog(channel: &Channel, id: &str) {
+    let text = "x".repeat(TEXT_BYTES);
+    let sending = (0..TEXTS).map(|number| {
+        let request = SendRequest {
+            conversation_id: id.to_owned(),
+            request_id: format!("long-{number}"),
+            text: text.clone(),
+            ..SendRequest::default()
+        };
+        let mut stub = ConversationServiceClient::new(channel.clone());
+        async move { stub.send(request).await }
+    });
+    let mut sending = futures::stream::iter(sending).buffer_unordered(CONCURRENCY);
+    while let Some(sent) = sending.next().await {
+        let sent: SendResponse = sent.unwrap().into_inner();
+        assert!(sent.sequence > 0);
+    }
+}

@@ -1,0 +1,71 @@
+//! Refusals while a cluster is forming or a node is joining.
+//!
+//! Join requests go to the peer port, because no public call returns these reasons.
+
+use std::sync::Arc;
+
+use bootstrap::{InitOptions, init};
+use forward::link;
+use grpc::raft::v1::forward_service_client::ForwardServiceClient;
+use platform::memory;
+use proto_api::v1::{ErrorReason as R, OpenRequest};
+use proto_internal::raft::v1::JoinRequest;
+use server::dev::{DevOptions, config};
+use server::run;
+
+use super::ObservedReasons;
+use crate::stubs::{Stubs, opening};
+
+pub(super) async fn trigger_reasons() -> ObservedReasons {
+    let env = memory::env(65);
+    let options = DevOptions {
+        port: 0,
+        ..DevOptions::default()
+    };
+    let config = config(&options, 0);
+    init(&config, &env, InitOptions::default()).await.unwrap();
+    let node = run(config, env.clone()).await.unwrap();
+    let mut observed = ObservedReasons::default();
+    let mut stubs = Stubs::at(&env, &node).await;
+    let request = OpenRequest {
+        request_id: stubs.id(),
+        ..opening("ann")
+    };
+    observed.expect_refusal(R::ClusterForming, stubs.customers.open(request).await);
+
+    let peer = node.addresses().peer.to_string();
+    let channel = link::channel(Arc::clone(&env.network), peer).await.unwrap();
+    let mut nodes = ForwardServiceClient::new(channel);
+    let joining = JoinRequest {
+        request_id: "join-1".to_owned(),
+        node: "fra-n1".to_owned(),
+        site: "fra".to_owned(),
+        api_address: "127.0.0.1:1".to_owned(),
+        peer_address: "127.0.0.1:2".to_owned(),
+        version: control_state::VERSION.to_owned(),
+        ..JoinRequest::default()
+    };
+    let other = JoinRequest {
+        cluster_id: "another".to_owned(),
+        ..joining.clone()
+    };
+    observed.expect_refusal(R::WrongCluster, nodes.join(other).await);
+    let named = JoinRequest {
+        node: node.identity().node_name.clone(),
+        ..joining.clone()
+    };
+    let metadata = observed.expect_refusal(R::NodeNameTaken, nodes.join(named).await);
+    assert_eq!((&*metadata["name"], &*metadata["node"]), ("sha-n1", "1"));
+    let slow = JoinRequest {
+        profile: "global".to_owned(),
+        ..joining.clone()
+    };
+    let metadata = observed.expect_refusal(R::ProfileMismatch, nodes.join(slow).await);
+    assert_eq!(
+        (&*metadata["cluster"], &*metadata["node"]),
+        ("lan", "global")
+    );
+    nodes.join(joining).await.unwrap();
+    node.kill().await;
+    observed
+}

@@ -1,0 +1,44 @@
+//! Tests that start whole nodes in one process, usually as the three-site `server::dev` cluster.
+//!
+//! All tests share one binary, so that the node is linked only once. Each module covers one
+//! subject, and `conversations` also has the helpers that start a cluster and connect clients.
+//!
+//! Run one module with `cargo test -p cluster-tests drain::`.
+
+#![cfg(test)]
+
+mod abandon_cell;
+mod admin_rpcs;
+mod archive_limits;
+mod archive_lost;
+mod archive_repair;
+mod archiving;
+mod control_lost;
+mod conversations;
+mod dev_cluster;
+mod divergence;
+mod drain;
+mod drill;
+mod error_reasons;
+mod executors;
+mod flood;
+mod hostile_clients;
+mod intake_hook;
+mod isolated_site;
+mod journal;
+mod late_site;
+mod log_privacy;
+mod malformed_requests;
+mod membership;
+mod metrics;
+mod multi_cell;
+mod recover;
+mod replace_node;
+mod sites;
+mod skip_entry;
+mod spool_order;
+mod startup;
+mod stubs;
+mod trace_export;
+mod upgrade;
+mod verification;

@@ -1,0 +1,297 @@
+//! Tests that logs, status and support bundles never contain customer or agent text, or access
+//! tokens.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::api::{
+    CloseRequest, ListQueuesRequest, OpenRequest, PauseQueueRequest, RateRequest,
+    ResumeQueueRequest, SendRequest,
+};
+use client::{Client, TransferDestination};
+use config::LogFormat;
+use grpc::api::v1::conversation_service_client::ConversationServiceClient;
+use hyper_util::rt::TokioIo;
+use node_admin::ProcessHandles;
+use parking_lot::Mutex;
+use platform::{Env, memory};
+use server::dev::DevOptions;
+use telemetry::log::{LogOptions, subscriber};
+use testkit::canaries::{CANARIES, encodings, find_canaries};
+use tokio::time::timeout;
+use tonic::transport::{Endpoint, Uri};
+use tonic::{Code, Request};
+
+use crate::conversations::{
+    accept_by_any, addresses_leader_last, client_of, desks, formed, formed_with, open_conversation,
+    open_conversation_as, read_until,
+};
+use crate::divergence::{halted, wait_for_hash_chain};
+
+/// The most verbose log filter. It also names the dependencies that are filtered out by default.
+const TRACE_ALL: &str = "trace,openraft=trace,h2=trace,hyper=trace,hyper_util=trace,rustls=trace,tonic=trace,tower=trace";
+
+#[derive(Clone, Default)]
+pub(super) struct LogBuffer(Arc<Mutex<Vec<u8>>>);
+
+impl LogBuffer {
+    pub(super) fn text(&self) -> String {
+        String::from_utf8_lossy(&self.0.lock()).into_owned()
+    }
+}
+
+impl io::Write for LogBuffer {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.lock().extend_from_slice(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Captures everything that is logged on this thread until the guard is dropped.
+fn capture_logs(level: &str, format: LogFormat) -> (LogBuffer, tracing::subscriber::DefaultGuard) {
+    let memory = LogBuffer::default();
+    let out = memory.clone();
+    let options = LogOptions {
+        json: format == LogFormat::Json,
+        ..LogOptions::new(level)
+    };
+    let (subscriber, _) = subscriber(options, move || out.clone()).unwrap();
+    (memory, tracing::subscriber::set_default(subscriber))
+}
+
+/// Runs a complete conversation with a canary string in every text and name field.
+pub(crate) async fn dialogue(env: &Env, customers: &Client, agents: &Client) {
+    let [
+        key,
+        name,
+        first,
+        question,
+        reply,
+        note,
+        reason,
+        comment,
+        refused,
+        _,
+    ] = CANARIES;
+    let desks = desks(agents);
+    let open = OpenRequest {
+        account: "web-us".to_owned(),
+        customer: key.to_owned(),
+        display_name: name.to_owned(),
+        language: "en".to_owned(),
+        text: first.to_owned(),
+        ..OpenRequest::default()
+    };
+    let id = customers.customer().open(open).await.unwrap();
+    let id = id.conversation_id;
+    let mut conversation = customers.customer().stream_conversation(&id, 0);
+    let (desk, epoch) = accept_by_any(desks, env, &id).await;
+    desk.reply(&id, epoch, reply).await.unwrap();
+    read_until(&mut conversation, reply).await;
+    conversation.send(question).await.unwrap();
+    desk.note(&id, epoch, note).await.unwrap();
+    let long = refused.repeat(64 * 1024 / refused.len() + 1);
+    assert!(
+        conversation.send(&long).await.is_err(),
+        "the message is too long"
+    );
+    let elsewhere = TransferDestination::Queue("no-such-queue".to_owned());
+    assert!(desk.transfer(&id, epoch, elsewhere, note).await.is_err());
+    let stale = desk.reply(&id, epoch + 7, refused).await;
+    assert!(stale.is_err(), "the owner epoch is stale");
+    let customer = customers.customer();
+    customer.transcript_with_notes(&id).await.unwrap();
+    desk.close(&id, epoch, reason).await.unwrap();
+    let rating = RateRequest {
+        conversation_id: id.clone(),
+        score: 5,
+        comment: comment.to_owned(),
+        ..RateRequest::default()
+    };
+    customer.rate(rating).await.unwrap();
+    let again = CloseRequest {
+        conversation_id: id,
+        reason: reason.to_owned(),
+        ..CloseRequest::default()
+    };
+    // The result of the second close does not matter, only that its reason is not logged.
+    let _ = customer.close(again).await;
+    run_supervisor_actions(agents, (note, reason)).await;
+}
+
+/// Runs accepted and refused supervisor actions whose reasons contain canaries.
+async fn run_supervisor_actions(client: &Client, (first, second): (&str, &str)) {
+    let supervisor = client.supervisor();
+    let listed = supervisor.list_queues(ListQueuesRequest {}).await.unwrap();
+    let queue = listed.queues[0].queue.clone();
+    let pause = PauseQueueRequest {
+        queue: queue.clone(),
+        supervisor: "mia".to_owned(),
+        reason: first.to_owned(),
+        ..PauseQueueRequest::default()
+    };
+    supervisor.pause_queue(pause.clone()).await.unwrap();
+    supervisor.pause_queue(pause).await.unwrap_err();
+    let resume = ResumeQueueRequest {
+        queue,
+        supervisor: "mia".to_owned(),
+        reason: second.to_owned(),
+        ..ResumeQueueRequest::default()
+    };
+    supervisor.resume_queue(resume).await.unwrap();
+}
+
+/// Makes a call that carries a canary token and is refused.
+async fn call_with_token(env: &Env, address: &str) {
+    let (network, address) = (env.network.clone(), address.to_owned());
+    let connector = tower::service_fn(move |_: Uri| {
+        let (network, address) = (network.clone(), address.clone());
+        async move { network.dial(&address).await.map(TokioIo::new) }
+    });
+    let channel = Endpoint::from_static("http://node").connect_with_connector_lazy(connector);
+    let mut request = Request::new(client::api::GetTranscriptRequest {
+        conversation_id: "c1-999999".to_owned(),
+        ..Default::default()
+    });
+    let token = format!("Bearer {}", CANARIES[9]).parse().unwrap();
+    request.metadata_mut().insert("authorization", token);
+    let status = ConversationServiceClient::new(channel)
+        .get_transcript(request)
+        .await
+        .unwrap_err();
+    assert_eq!(status.code(), Code::NotFound, "{status}");
+}
+
+#[test]
+fn canary_is_detected_in_every_encoding() {
+    for canary in CANARIES {
+        for form in encodings(canary) {
+            let log_text = format!("one line\nfield={form} more");
+            assert!(!find_canaries(&log_text).is_empty(), "{form}");
+        }
+    }
+    assert!(find_canaries("Body(key 0, 21 bytes)").is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn trace_logging_contains_no_message_text_or_tokens() {
+    for (seed, format) in [(31, LogFormat::Json), (32, LogFormat::Text)] {
+        let (memory, _guard) = capture_logs(TRACE_ALL, format);
+        let env = memory::env(seed);
+        let dev = formed(&env, false).await;
+        let (order, _) = addresses_leader_last(&dev).await;
+        let (customers, agents) = (client_of(&env, &order[..1]), client_of(&env, &order[1..2]));
+        dialogue(&env, &customers, &agents).await;
+        call_with_token(&env, &order[0]).await;
+        timeout(Duration::from_secs(60), dev.shutdown())
+            .await
+            .expect("the nodes shut down");
+        let log_text = memory.text();
+        assert!(
+            log_text.contains("the node is ready"),
+            "the log must not be empty"
+        );
+        let found = find_canaries(&log_text);
+        assert!(found.is_empty(), "{found:#?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn panic_message_is_absent_from_logs_status_and_support_bundle() {
+    acd::arm_defects();
+    let memory = LogBuffer::default();
+    let out = memory.clone();
+    let (subscriber, logs) = subscriber(LogOptions::new(TRACE_ALL), move || out.clone()).unwrap();
+    let _guard = tracing::subscriber::set_default(subscriber);
+    let env = memory::env(34);
+    let process = ProcessHandles {
+        logs: Some(logs),
+        settings: None,
+    };
+    let options = DevOptions {
+        process,
+        ..DevOptions::default()
+    };
+    let dev = formed_with(&env, options).await;
+    wait_for_hash_chain(&dev).await;
+    let client = client_of(&env, &dev.api_addresses());
+    let id = open_conversation(&client).await;
+    let panicking_message = |defect: &str| SendRequest {
+        conversation_id: id.clone(),
+        text: format!("\u{2620} {defect} {}", CANARIES[2]),
+        ..SendRequest::default()
+    };
+    let refused = client
+        .customer()
+        .send(panicking_message("decide"))
+        .await
+        .unwrap_err();
+    assert_eq!(refused.reason_name(), "STATE_MACHINE_FAULT", "{refused:?}");
+    assert!(find_canaries(&refused.message).is_empty(), "{refused:?}");
+    let other = open_conversation_as(&client, "bob").await;
+    let evolve = SendRequest {
+        conversation_id: other,
+        ..panicking_message("evolve")
+    };
+    let customer = client.customer();
+    let sending = timeout(Duration::from_millis(500), customer.send(evolve));
+    assert!(
+        !matches!(sending.await, Ok(Ok(_))),
+        "no replica can have applied the entry"
+    );
+    let halt = halted(&dev, 0).await;
+    assert!(halt.reason.contains("panicked in apply"), "{}", halt.reason);
+    let operator = client.operator();
+    let status = operator.get_status(Default::default()).await.unwrap();
+    let found = find_canaries(&format!("{status:?}"));
+    assert!(found.is_empty(), "{found:#?}");
+    let part = operator
+        .get_support_bundle(Default::default())
+        .await
+        .unwrap();
+    for file in &part.files {
+        let found = find_canaries(&String::from_utf8_lossy(&file.content));
+        assert!(found.is_empty(), "{}: {found:#?}", file.name);
+    }
+    let log = part
+        .files
+        .iter()
+        .find(|file| file.name == "log.txt")
+        .unwrap();
+    let log = String::from_utf8_lossy(&log.content).into_owned();
+    assert!(log.contains("the replica is halted"), "{log}");
+    timeout(Duration::from_secs(60), dev.shutdown())
+        .await
+        .expect("the nodes shut down");
+    let found = find_canaries(&memory.text());
+    assert!(found.is_empty(), "{found:#?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn log_lines_identify_their_node() {
+    let (memory, _guard) = capture_logs("info", LogFormat::Json);
+    let env = memory::env(33);
+    let dev = formed(&env, false).await;
+    dev.shutdown().await;
+    let log_text = memory.text();
+    for node in dev.nodes() {
+        let identity = node.identity();
+        let ours = format!(
+            "\"message\":\"the node is ready\",\"site\":\"{}\",\"node\":\"{}\"",
+            identity.site, identity.node_name
+        );
+        assert_eq!(log_text.matches(&ours).count(), 1, "{ours}\n{log_text}");
+    }
+    let cells = log_text
+        .lines()
+        .filter(|line| line.contains("\"cell\":\"main\""));
+    assert!(
+        cells.count() >= 3,
+        "each replica logs a line that names its cell"
+    );
+}

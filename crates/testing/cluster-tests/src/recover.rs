@@ -1,0 +1,169 @@
+//! Tests of disaster recovery after a cluster has permanently lost the majority of its sites.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use bootstrap::NodeError;
+use config::Config;
+use platform::{Env, memory};
+use proto_api::v1::{ErrorReason, GetStatusResponse, Health};
+use server::dev::{DevOptions, SITES, config};
+use server::{Node, RecoverError, plan_recovery, recover, run};
+use tokio::time::{Duration, timeout};
+
+use crate::conversations::{
+    WAIT, accept_by_any, client_of, formed_with, open_conversation, open_conversation_as, texts,
+};
+use crate::dev_cluster::status_until;
+use crate::late_site::{
+    cell_of, four_site_config, join_site, open, open_in_other_cell, sign_in_rosa,
+};
+
+fn options() -> DevOptions {
+    DevOptions {
+        port: 0,
+        data: Some(PathBuf::from("/cluster")),
+        one_cell: false,
+        ..DevOptions::default()
+    }
+}
+
+pub(super) async fn start_node(
+    env: &Env,
+    at: usize,
+    data: &str,
+    join: &[String],
+) -> Result<Node, NodeError> {
+    let mut config = config(&options(), at);
+    config.node.data_dir = format!("/cluster/{data}");
+    config.cluster.join = join.to_vec();
+    start_and_wait_ready(env, config).await
+}
+
+/// Starts a node and waits until it is ready to serve clients.
+pub(super) async fn start_and_wait_ready(env: &Env, config: Config) -> Result<Node, NodeError> {
+    let env = Env {
+        random: env.random.fork(),
+        ..env.clone()
+    };
+    let node = run(config, env).await?;
+    let mut ready = node.ready();
+    let waited = timeout(WAIT, ready.wait_for(|ready| *ready)).await;
+    assert!(waited.is_ok(), "the node must become ready");
+    Ok(node)
+}
+
+/// Returns true if the cluster is healthy and every group has a voter at each site.
+fn is_fully_replicated(status: &GetStatusResponse) -> bool {
+    let sites: BTreeSet<&str> = SITES.iter().map(|(site, _)| *site).collect();
+    let votes = |group: &proto_api::v1::GroupView| {
+        let voters = group.members.iter().filter(|member| member.voter);
+        let voters: BTreeSet<&str> = voters.map(|member| &member.node[..3]).collect();
+        voters == sites
+    };
+    status.health() == Health::Ok && status.groups.iter().all(votes)
+}
+
+#[tokio::test(start_paused = true)]
+async fn surviving_node_recovers_its_data_and_new_nodes_join() {
+    let env = memory::env(97);
+    let dev = formed_with(&env, options()).await;
+    let customers = client_of(&env, &dev.api_addresses());
+    let id = open_conversation(&customers).await;
+    let conversation = customers.customer().stream_conversation(&id, 0);
+    conversation.send("is anybody there?").await.unwrap();
+    let is_healthy = |status: &GetStatusResponse| status.health() == Health::Ok;
+    status_until(&env, &dev.nodes()[0], is_healthy).await;
+    dev.shutdown().await;
+
+    let left = recover(&config(&options(), 0), &env).await.unwrap();
+    assert_eq!(left.plan.node, "sha-n1");
+    assert_eq!(left.plan.groups.len(), 1 + SITES.len());
+    assert!(left.plan.lost_cells.is_empty());
+    let node = start_node(&env, 0, "sha", &[]).await.unwrap();
+    let readers = client_of(&env, &[node.addresses().api.to_string()]);
+    assert_eq!(texts(&readers, &id).await, ["hello", "is anybody there?"]);
+    open_conversation_as(&readers, "joe").await;
+
+    let seed = [node.addresses().peer.to_string()];
+    let old = start_node(&env, 1, "fra", &seed).await;
+    let refused = old.map(drop).unwrap_err();
+    assert!(
+        matches!(refused, NodeError::ClusterMismatch { .. }),
+        "{refused}"
+    );
+    let mut others = Vec::new();
+    for (at, data) in [(1, "fra-again"), (2, "iad-again")] {
+        others.push(start_node(&env, at, data, &seed).await.unwrap());
+    }
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    status_until(&env, &others[0], is_fully_replicated).await;
+    node.kill().await;
+    let readers = client_of(&env, &[others[0].addresses().api.to_string()]);
+    assert_eq!(texts(&readers, &id).await, ["hello", "is anybody there?"]);
+    for other in &others {
+        other.kill().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn recovery_refuses_node_without_any_cell() {
+    let env = memory::env(98);
+    let dev = formed_with(&env, options()).await;
+    let mut config = config(&options(), 0);
+    config.node.name = "sha-n2".to_owned();
+    config.node.data_dir = "/cluster/spare".to_owned();
+    config.cluster.join = vec![dev.nodes()[1].addresses().peer.to_string()];
+    let spare = run(config.clone(), env.clone()).await.unwrap();
+    let mut ready = spare.ready();
+    // Drop the borrowed value right away. Holding it would block the node from updating its
+    // readiness at shutdown.
+    let is_ready = timeout(WAIT, ready.wait_for(|ready| *ready)).await.is_ok();
+    assert!(is_ready, "the node must become ready");
+    spare.shutdown().await;
+    dev.shutdown().await;
+    let refused = recover(&config, &env).await.unwrap_err();
+    assert!(matches!(refused, RecoverError::NoCell), "{refused}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn recovery_without_one_cell_moves_its_customers_to_another_cell() {
+    let env = memory::env(99);
+    let four_sites = DevOptions {
+        routing_config: Some(four_site_config()),
+        ..options()
+    };
+    let dev = formed_with(&env, four_sites).await;
+    let customers = client_of(&env, &dev.api_addresses());
+    let before = open(&customers, "joao", "hello").await;
+    let late = join_site(&env, &dev, "gru").await;
+    let gone = timeout(WAIT, open_in_other_cell(&customers, &before)).await;
+    let gone = gone.expect("the fourth site gets its own cell");
+    late.shutdown().await;
+    dev.shutdown().await;
+
+    // Frankfurt is a voter in three of the four cells.
+    let config = config(&options(), 1);
+    let recovery_plan = plan_recovery(&config, &env).await.unwrap();
+    assert_eq!(
+        recovery_plan.lost_cells,
+        ["gru-c1"],
+        "lost cells are reported before recovery starts"
+    );
+    assert_eq!(recover(&config, &env).await.unwrap().plan, recovery_plan);
+    let node = start_node(&env, 1, "fra", &[]).await.unwrap();
+    let client = client_of(&env, &[node.addresses().api.to_string()]);
+    let refused = client.customer().transcript(&gone.conversation_id).await;
+    let refused = refused.expect_err("the conversation's cell was lost");
+    assert_eq!(refused.reason, ErrorReason::ConversationLost);
+    assert_eq!(texts(&client, &before.conversation_id).await, ["hello"]);
+    let begun = open(&client, "maria", "hello").await;
+    assert_eq!(
+        cell_of(&begun),
+        cell_of(&before),
+        "the customer's region has moved to another cell"
+    );
+    // Rosa, whose home was the fourth site's cell, has moved to the same cell.
+    accept_by_any(vec![sign_in_rosa(&client)], &env, &before.conversation_id).await;
+    node.kill().await;
+}
