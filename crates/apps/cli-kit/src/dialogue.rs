@@ -5,7 +5,6 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::bail;
 use serde::Deserialize;
 
 /// Maximum line length of 4 MiB, which fits the largest conversation: 2,000 turns of 2 KiB.
@@ -56,14 +55,14 @@ pub enum ReadDialoguesError {
         source: std::io::Error,
     },
     /// A line is not a valid dialogue.
-    #[error("{}:{line}: {why:#}", file.display())]
+    #[error("{}:{line}: {why}", file.display())]
     Line {
         /// The path of the file.
         file: PathBuf,
         /// The line number, starting at 1.
         line: usize,
         /// The parse or validation error.
-        why: anyhow::Error,
+        why: String,
     },
     /// The files contain no dialogues.
     #[error("the files contain no dialogues")]
@@ -98,16 +97,20 @@ pub fn read(files: &[impl AsRef<Path>]) -> Result<Vec<Arc<Dialogue>>, ReadDialog
     }
 }
 
-fn parse(line: &str) -> anyhow::Result<Dialogue> {
+fn parse(line: &str) -> Result<Dialogue, String> {
     if line.len() > MAX_LINE_BYTES {
-        bail!("the line exceeds {MAX_LINE_BYTES} bytes");
+        return Err(format!("the line exceeds {MAX_LINE_BYTES} bytes"));
     }
-    let dialogue: Dialogue = serde_json::from_str(line)?;
+    let dialogue: Dialogue = serde_json::from_str(line).map_err(|error| error.to_string())?;
     if dialogue.turns.is_empty() {
-        bail!("dialogue {} has no turns", dialogue.id);
+        return Err(format!("dialogue {} has no turns", dialogue.id));
     }
     if let Some(at) = dialogue.turns.iter().position(|turn| turn.text.is_empty()) {
-        bail!("dialogue {}: turn {} has no text", dialogue.id, at + 1);
+        return Err(format!(
+            "dialogue {}: turn {} has no text",
+            dialogue.id,
+            at + 1
+        ));
     }
     Ok(dialogue)
 }
@@ -139,7 +142,7 @@ mod tests {
     #[test]
     fn reports_turn_without_text() {
         let bad = LINE.replace("Hello", "");
-        let error = parse(&bad).unwrap_err().to_string();
+        let error = parse(&bad).unwrap_err();
         assert_eq!(error, "dialogue a: turn 2 has no text");
     }
 }
