@@ -3,6 +3,9 @@
 //! Every formatted timestamp can be parsed again, so output can be pasted into a command. Durations
 //! are formatted in `table`, and calendar arithmetic is in the `platform` crate.
 
+use std::time::Duration;
+
+use jiff::civil::Time;
 use platform::day;
 
 /// The number of milliseconds in a day.
@@ -20,10 +23,8 @@ pub fn format_timestamp(wall_ms: u64) -> String {
     let Some(day) = day::day_from_unix_ms(wall_ms).filter(|_| wall_ms > 0) else {
         return "-".to_owned();
     };
-    let seconds = wall_ms % DAY_MS / 1_000;
-    let (hour, minute, second) = (seconds / 3_600, seconds / 60 % 60, seconds % 60);
-    let day = day::format_day(day);
-    format!("{day} {hour:02}:{minute:02}:{second:02}")
+    let time = Time::midnight().wrapping_add(Duration::from_millis(wall_ms));
+    format!("{} {}", day::format_day(day), time.strftime("%H:%M:%S"))
 }
 
 /// Parses `2026-12-19`, `2026-12-19T08:30` or `2026-12-19 08:30:05` into Unix milliseconds.
@@ -39,20 +40,14 @@ pub fn parse_timestamp(text: &str) -> Result<u64, String> {
 }
 
 /// Parses `08:30` or `08:30:05` into milliseconds since midnight.
-fn parse_time_of_day(time: &str) -> Option<u64> {
-    let parts = time.trim_end_matches('Z').split(':');
-    let number = |part: &str| match part.len() {
-        2 if part.bytes().all(|letter| letter.is_ascii_digit()) => part.parse::<u64>().ok(),
-        _ => None,
-    };
-    let parts: Vec<u64> = parts.map(number).collect::<Option<_>>()?;
-    let (hour, minute, second) = match parts[..] {
-        [hour, minute] => (hour, minute, 0),
-        [hour, minute, second] => (hour, minute, second),
-        _ => return None,
-    };
-    let is_time = hour < 24 && minute < 60 && second < 60;
-    is_time.then_some((hour * 3_600 + minute * 60 + second) * 1_000)
+fn parse_time_of_day(text: &str) -> Option<u64> {
+    let text = text.trim_end_matches('Z');
+    let time = ["%H:%M", "%H:%M:%S"].into_iter().find_map(|format| {
+        let time = Time::strptime(format, text).ok()?;
+        // `strptime` also accepts single digits and leap seconds.
+        (time.strftime(format).to_string() == text).then_some(time)
+    })?;
+    u64::try_from(time.duration_since(Time::midnight()).as_millis()).ok()
 }
 
 #[cfg(test)]
@@ -73,6 +68,7 @@ mod tests {
             "2026-13-01",
             "2026-12-19T8:30",
             "2026-12-19T24:00",
+            "2026-12-19T23:59:60",
         ] {
             assert!(
                 parse_timestamp(invalid)

@@ -250,21 +250,24 @@ fn csv(method: ServiceLevelMethod, rows: &[api::ReportRow]) -> String {
             .map(|within| within.seconds)
     };
     let thresholds: std::collections::BTreeSet<u32> = thresholds().collect();
-    let mut header =
-        "name,day,ended,answered,abandoned,answered_wait_ms,abandoned_wait_ms,handle_ms,\
-                      ratings,rating_sum,abandoned_short,occupancy_used,occupancy_units,\
-                      service_level,service_level_definition,service_level_within_s"
-            .to_owned();
+    let header = "name,day,ended,answered,abandoned,answered_wait_ms,abandoned_wait_ms,handle_ms,\
+                  ratings,rating_sum,abandoned_short,occupancy_used,occupancy_units,\
+                  service_level,service_level_definition,service_level_within_s";
+    let mut header: Vec<String> = header.split(',').map(str::to_owned).collect();
     for seconds in &thresholds {
-        header += &format!(",answered_within_{seconds}s,abandoned_within_{seconds}s");
+        header.extend(["answered", "abandoned"].map(|what| format!("{what}_within_{seconds}s")));
     }
-    let mut text = header + "\r\n";
+    let mut writer = csv::WriterBuilder::new()
+        .terminator(csv::Terminator::CRLF)
+        .from_writer(Vec::new());
+    // Writing cannot fail, because the output is in memory and all records have the same length.
+    let _ = writer.write_record(header);
     for row in rows {
         let day = match row.day_wall_ms {
             0 => String::new(),
             day => date::day(day),
         };
-        let mut cells = vec![escape_csv_field(&row.name), day];
+        let mut cells = vec![escape_formula(&row.name), day];
         let sums = [
             row.ended,
             row.answered,
@@ -291,22 +294,17 @@ fn csv(method: ServiceLevelMethod, rows: &[api::ReportRow]) -> String {
             let found = found.copied().unwrap_or_default();
             cells.extend([found.answered, found.abandoned].map(|count| count.to_string()));
         }
-        text += &(cells.join(",") + "\r\n");
+        let _ = writer.write_record(cells);
     }
-    text
+    String::from_utf8_lossy(&writer.into_inner().unwrap_or_default()).into_owned()
 }
 
-/// Escapes a name as a CSV field. Clients supply topic names, so anything that a spreadsheet would
-/// run as a formula is forced to text (OWASP, "CSV Injection").
-fn escape_csv_field(name: &str) -> String {
-    let is_formula = name.starts_with(['=', '+', '-', '@', '\t', '\r']);
-    let name = match is_formula {
+/// Forces a name that a spreadsheet would run as a formula to be text, because clients supply topic
+/// names (OWASP, "CSV Injection").
+fn escape_formula(name: &str) -> String {
+    match name.starts_with(['=', '+', '-', '@', '\t', '\r']) {
         true => format!("'{name}"),
         false => name.to_owned(),
-    };
-    match name.contains([',', '"', '\n', '\r']) {
-        true => format!("\"{}\"", name.replace('"', "\"\"")),
-        false => name,
     }
 }
 

@@ -44,26 +44,39 @@ pub fn parse_training_csv(table: &str) -> Result<Vec<(String, String)>, InvalidC
 /// Splits CSV text into rows of fields. Drops all quotation marks, including those inside a phrase,
 /// because they do not affect its intent.
 fn rows(table: &str) -> Vec<Vec<String>> {
-    let (mut rows, mut row, mut field) = (Vec::new(), Vec::new(), String::new());
-    let mut is_quoted = false;
-    for letter in table.chars().chain(['\n']) {
-        match letter {
-            '"' => is_quoted = !is_quoted,
-            ',' if !is_quoted => row.push(std::mem::take(&mut field)),
-            '\n' if !is_quoted => {
-                row.push(std::mem::take(&mut field));
-                rows.push(std::mem::take(&mut row));
-            }
-            '\r' => {}
-            letter => field.push(letter),
+    let table = table.replace('\r', "");
+    let mut reader = csv::ReaderBuilder::new()
+        .has_headers(false)
+        .flexible(true)
+        .from_reader(table.as_bytes());
+    let (mut rows, mut record, mut start) = (Vec::new(), csv::StringRecord::new(), 0);
+    // Reading cannot fail, because the input is UTF-8 in memory and rows may have any length.
+    while let Ok(true) = reader.read_record(&mut record) {
+        let end = reader.position().byte() as usize;
+        let source = table.get(start..end).unwrap_or_default();
+        start = end;
+        if has_unmatched_quote(source) {
+            // `csv` tolerates this. A row with one field makes the caller report it.
+            rows.push(vec![source.to_owned()]);
+            continue;
         }
-    }
-    if is_quoted {
-        // The text after an unmatched quote becomes one row with no intent, which the caller
-        // reports as an error.
-        rows.push(vec![field]);
+        // `csv` splits at a quoted comma unless the quote starts the field, as in `7, "a, b", c`.
+        let mut row: Vec<String> = Vec::new();
+        for field in &record {
+            match row.last_mut() {
+                Some(open) if has_unmatched_quote(open) && !source.contains("\"\"") => {
+                    open.extend([",", field])
+                }
+                _ => row.push(field.to_owned()),
+            }
+        }
+        rows.push(row.iter().map(|field| field.replace('"', "")).collect());
     }
     rows
+}
+
+fn has_unmatched_quote(text: &str) -> bool {
+    text.matches('"').count() % 2 == 1
 }
 
 #[cfg(test)]
@@ -85,6 +98,16 @@ mod tests {
         let read = [
             pair("card", "Hello, where\nis my card?"),
             pair("card", "我的卡呢"),
+        ];
+        assert_eq!(pairs(table), read);
+    }
+
+    #[test]
+    fn quotes_may_start_inside_a_field_or_be_escaped() {
+        let table = "7, \"hello, you\", greeting\n\"my 5\"\" phone\",greeting";
+        let read = [
+            pair("greeting", "hello, you"),
+            pair("greeting", "my 5 phone"),
         ];
         assert_eq!(pairs(table), read);
     }

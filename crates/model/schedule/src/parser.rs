@@ -271,18 +271,9 @@ fn add_dates(
 
 /// Parses a date in strict `YYYY-MM-DD` format.
 fn date(text: &str, column: usize) -> Result<Date, RuleParseError> {
-    let whole = text.len() == 10 && text.bytes().filter(|byte| *byte == b'-').count() == 2;
-    let known = whole.then(|| {
-        let mut parts = text.split('-');
-        let mut part = |length: usize| {
-            let part = parts.next()?;
-            let digits = part.len() == length && part.bytes().all(|byte| byte.is_ascii_digit());
-            digits.then(|| part.parse::<i16>().ok()).flatten()
-        };
-        let (year, month, day) = (part(4)?, part(2)?, part(2)?);
-        Date::new(year, i8::try_from(month).ok()?, i8::try_from(day).ok()?).ok()
-    });
-    known.flatten().ok_or_else(|| {
+    // `jiff` also accepts other ISO 8601 forms.
+    let is_canonical = |date: &Date| date.year() >= 0 && date.to_string() == text;
+    text.parse().ok().filter(is_canonical).ok_or_else(|| {
         let message = format!("{text:?} is not a valid date");
         RuleParseError::at(column, message, "use YYYY-MM-DD, such as \"2026-12-25\"")
     })

@@ -56,18 +56,33 @@ impl ArrivalProfile {
     /// # Errors
     /// Returns an error that identifies the first invalid line.
     pub fn parse(text: &str) -> Result<Self, ProfileError> {
-        let mut lines = text.lines().enumerate();
-        let header = lines.next().map_or("", |(_, header)| header);
-        let expected = header.split(',').count().saturating_sub(1);
+        let reader = csv::ReaderBuilder::new()
+            .has_headers(false)
+            .flexible(true)
+            .quoting(false)
+            .terminator(csv::Terminator::Any(b'\n'))
+            .trim(csv::Trim::All)
+            .from_reader(text.as_bytes());
+        // The reader skips empty lines, and its positions do not account for them.
+        let lines = (1..)
+            .zip(text.split('\n'))
+            .filter(|(_, line)| !line.is_empty());
+        let mut records = lines
+            .map(|(number, _)| number)
+            .zip(reader.into_records().flatten());
+        let expected = match records.next() {
+            Some((1, header)) => header.len().saturating_sub(1),
+            _ => 0,
+        };
         if expected == 0 {
             return Err(ProfileError::Empty);
         }
         let mut days = Vec::new();
-        for (at, line) in lines.filter(|(_, line)| !line.trim().is_empty()) {
-            let day = parse_day(at + 1, line)?;
+        for (line, record) in records.filter(|(_, record)| *record != [""][..]) {
+            let day = parse_day(line, &record)?;
             if day.len() != expected {
                 return Err(ProfileError::ColumnMismatch {
-                    line: at + 1,
+                    line,
                     found: day.len(),
                     expected,
                 });
@@ -129,13 +144,13 @@ impl ArrivalProfile {
     }
 }
 
-fn parse_day(line: usize, text: &str) -> Result<Vec<f64>, ProfileError> {
-    let counts = text.split(',').skip(1).map(|text| {
-        let count = text.trim().parse::<f64>().ok();
+fn parse_day(line: usize, record: &csv::StringRecord) -> Result<Vec<f64>, ProfileError> {
+    let counts = record.iter().skip(1).map(|text| {
+        let count = text.parse::<f64>().ok();
         let count = count.filter(|count| count.is_finite() && *count >= 0.0);
         count.ok_or_else(|| ProfileError::InvalidCount {
             line,
-            text: text.trim().chars().take(40).collect(),
+            text: text.chars().take(40).collect(),
         })
     });
     counts.collect()
@@ -164,6 +179,10 @@ mod tests {
         assert_eq!(
             refused("date,a\nx,1\ny,-1\n"),
             "line 3: `-1` is not a valid arrival count"
+        );
+        assert_eq!(
+            refused("date,a\r\n\r\n\nx, 1\r\n\ny,z"),
+            "line 6: `z` is not a valid arrival count"
         );
         assert_eq!(
             ArrivalProfile::parse("date,a\nx,0\n"),
