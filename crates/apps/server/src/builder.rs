@@ -39,7 +39,7 @@ use listener::{
 use node_admin::drill::DrillRegistry;
 use node_admin::isolation::NetworkIsolation;
 use node_admin::{LocalNodeAdmin, NodeAdminDeps};
-use platform::{CancellationSource, CancellationToken, Env, Listener};
+use platform::{Env, Listener};
 use ports::Group;
 use raft::{Directory, GroupHandle, GroupSpec, Host, Member, Profile};
 use requests::metrics::RpcMetrics;
@@ -54,6 +54,7 @@ use telemetry::log::LogHandles;
 use telemetry::traces::Telemetry;
 use tokio::sync::watch;
 use tokio::time::Instant;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::service::Routes;
 use types::ids::{NodeId, SiteId};
 use verify::live::{LocalVerification, VerifyJobs, VerifySources};
@@ -148,13 +149,13 @@ async fn start_control(
 fn new_verifications(
     env: &Env,
     storage: &NodeStorage,
-    stop: &CancellationSource,
+    stop: &CancellationToken,
 ) -> LocalVerification {
     let sources = VerifySources {
         env: env.clone(),
         wal: storage.wal.clone(),
         snapshots: storage.snapshots.clone(),
-        stop: stop.token(),
+        stop: stop.clone(),
     };
     Arc::new((VerifyJobs::default(), sources))
 }
@@ -194,7 +195,7 @@ fn services(
     env: &Env,
     storage: &NodeStorage,
     control: &ControlPlane,
-    stop: &CancellationSource,
+    stop: &CancellationToken,
     (deps, addresses): (&NodeDeps, ListenAddresses),
 ) -> Result<NodeServices, NodeError> {
     let identity = &storage.identity;
@@ -207,7 +208,7 @@ fn services(
         directory: control.directory.clone(),
         control: control.state.clone(),
         is_current: is_current(control.group.clone()),
-        stop: stop.token(),
+        stop: stop.clone(),
     });
     let connected_edges = ConnectedEdges::new(EdgeLocation {
         node: NodeId(identity.node_id),
@@ -262,7 +263,7 @@ fn services(
         node_status,
         node_admin: hands,
         spool,
-        control_sync: ControlSync::spawn(env, control.group.clone(), stop.token()),
+        control_sync: ControlSync::spawn(env, control.group.clone(), stop.clone()),
     })
 }
 
@@ -271,7 +272,7 @@ fn spool(
     storage: &NodeStorage,
     control: &ControlPlane,
     (forwarder, cells, calendar): (&Forwarder, &CellManager, &CalendarClock),
-    stop: &CancellationSource,
+    stop: &CancellationToken,
 ) -> Spool {
     let parts = SpoolDeps {
         node: storage.identity.node_id,
@@ -284,11 +285,11 @@ fn spool(
         calendar: calendar.clone(),
         warn_throttle: platform::Throttle::default(),
     };
-    Spool::start(parts, env, stop.token())
+    Spool::start(parts, env, stop.clone())
 }
 
 fn node_admin(
-    (env, stop): (&Env, &CancellationSource),
+    (env, stop): (&Env, &CancellationToken),
     (deps, identity, addresses): (&NodeDeps, &NodeIdentity, ListenAddresses),
     (control, forwarder, drills): (&ControlPlane, &Forwarder, &DrillRegistry),
     spool: &Spool,
@@ -305,7 +306,7 @@ fn node_admin(
         isolation: deps.isolation.clone(),
         drills: drills.clone(),
         spool: spool.clone(),
-        stop: stop.token(),
+        stop: stop.clone(),
     })
 }
 
@@ -314,7 +315,7 @@ fn build_cells(
     storage: &NodeStorage,
     control: &ControlPlane,
     (forwarder, connected_edges): (&Forwarder, &ConnectedEdges),
-    (stop, deps, calendar): (&CancellationSource, &NodeDeps, &CalendarClock),
+    (stop, deps, calendar): (&CancellationToken, &NodeDeps, &CalendarClock),
 ) -> CellManager {
     let identity = &storage.identity;
     CellManager::new(CellManagerDeps {
@@ -341,9 +342,9 @@ fn build_cells(
             options: storage.archive_options,
             journal: storage.wal.journal().cloned(),
             stats: Arc::default(),
-            stop: stop.token(),
+            stop: stop.clone(),
         },
-        stop: stop.token(),
+        stop: stop.clone(),
     })
 }
 
@@ -487,10 +488,16 @@ pub(crate) async fn build_node(
     (listeners, storage): (BoundListeners, NodeStorage),
     telemetry: Telemetry,
     deps: NodeDeps,
-    stop: CancellationSource,
+    stop: DropGuard,
 ) -> Result<Arc<RunningNode>, NodeError> {
     let control = start_control(env, &storage, &listeners.addresses).await?;
-    let inner = services(env, &storage, &control, &stop, (&deps, listeners.addresses))?;
+    let inner = services(
+        env,
+        &storage,
+        &control,
+        stop.token(),
+        (&deps, listeners.addresses),
+    )?;
     let peer = serve_peers(env, listeners.peer, &control, &inner);
     let client_services =
         serve_clients((config, env), listeners.api, (&storage, &control, &inner)).await?;
@@ -541,7 +548,7 @@ pub(crate) async fn build_node(
         bootstrap: control.bootstrap.clone(),
         memo: ReconcilerState::default(),
     };
-    let token = running.stop.token();
+    let token = running.stop.token().clone();
     let observations = inner.node_status.observations.clone();
     let aggregator = client_services.aggregator;
     let watching = aggregator.watch_peers(observations.clone(), control.profile, token.clone());
@@ -549,7 +556,7 @@ pub(crate) async fn build_node(
     let settings = apply_config_changes(
         running.live.subscribe(),
         running.clone(),
-        running.stop.token(),
+        running.stop.token().clone(),
     );
     env.edge.spawn("config watcher", settings).detach();
     spawn_site_monitor(env, &running, &reconciler.proposer, &inner.node_status);
@@ -573,7 +580,7 @@ fn spawn_site_monitor(
         forwarder: node_status.forwarder.clone(),
         observations: node_status.observations.clone(),
     };
-    let watching = sites.run(running.stop.token());
+    let watching = sites.run(running.stop.token().clone());
     env.raft.spawn("sites", watching).detach();
 }
 
@@ -585,14 +592,14 @@ fn spawn_control_watchers(
     advertised: AdvertisedAddresses,
     (forwarder, (control_sync, observations)): (Forwarder, (ControlSync, PeerObservations)),
 ) {
-    let (local_id, stop) = (running.identity.node_id, &running.stop);
+    let (local_id, stop) = (running.identity.node_id, running.stop.token());
     let quorum_probe = control.quorum_probe(&running.cells);
     let addresses = watcher::sync_peer_addresses(
         control.state.clone(),
         local_id,
         control.directory,
         forwarder.clone(),
-        stop.token(),
+        stop.clone(),
     );
     env.edge.spawn("address watcher", addresses).detach();
     let announce = watcher::announce(
@@ -601,10 +608,10 @@ fn spawn_control_watchers(
         local_id,
         advertised,
         forwarder.clone(),
-        stop.token(),
+        stop.clone(),
     );
     env.edge.spawn("announce", announce).detach();
-    let (node, token) = (running.clone(), stop.token());
+    let (node, token) = (running.clone(), stop.clone());
     env.raft
         .spawn("cell watcher", async move {
             let error = tokio::select! {
@@ -625,9 +632,9 @@ fn spawn_control_watchers(
         forwarder,
         is_moving_clients: Box::new(move || cluster.is_moving_clients()),
     };
-    env.raft.spawn("leads", balancer.run(stop.token())).detach();
+    env.raft.spawn("leads", balancer.run(stop.clone())).detach();
     let drain_watcher =
-        drain::watch_operator_drains(running.clone(), control.state.clone(), stop.token());
+        drain::watch_operator_drains(running.clone(), control.state.clone(), stop.clone());
     env.edge.spawn("drain watcher", drain_watcher).detach();
     let readiness = ReadinessMonitor {
         identity: running.identity.clone(),
@@ -643,7 +650,7 @@ fn spawn_control_watchers(
         observations,
     };
     env.edge
-        .spawn("readiness", readiness.run(stop.token()))
+        .spawn("readiness", readiness.run(stop.clone()))
         .detach();
 }
 

@@ -13,10 +13,10 @@ use control_state::{CONTROL_NAME, ControlStateWatch};
 use forward::Forwarder;
 use futures::future::join_all;
 use listener::Server;
-use platform::CancellationToken;
 use ports::{Group, StateMachine, TransferLeadershipError};
 use raft::GroupHandle;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio_util::sync::CancellationToken;
 use topology::ControlState;
 use types::ids::{NodeId, SiteId};
 
@@ -86,7 +86,7 @@ impl RunningNode {
     /// Stops the Raft groups, closes the connections and the log, and releases the data directory
     /// lock.
     pub(crate) async fn close(&self) {
-        self.stop.cancel();
+        self.stop.token().cancel();
         self.cells.shutdown().await;
         self.control.shutdown().await;
         self.host.stop();

@@ -22,7 +22,7 @@ use listener::{Health, ListenAddresses, Server};
 use node_admin::isolation::NetworkIsolation;
 use node_admin::{LocalNodeAdmin, ProcessHandles};
 use platform::real::{Production, Threads};
-use platform::{CancellationSource, Env, Listener};
+use platform::{Env, Listener};
 use ports::Group;
 use proto_api::v1::NodeView;
 use raft::{GroupHandle, GroupOptions, Host};
@@ -34,6 +34,7 @@ use storage::{DataDir, NodeIdentity, SnapshotStore, Wal};
 use telemetry::traces::{Telemetry, TraceOptions};
 use tokio::sync::watch;
 use tokio::time::Instant;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::builder::{NodeDeps, build_node};
 
@@ -60,7 +61,7 @@ pub(crate) struct RunningNode {
     pub(crate) cells: CellManager,
     pub(crate) host: Host,
     pub(crate) wal: Wal,
-    pub(crate) stop: CancellationSource,
+    pub(crate) stop: DropGuard,
     pub(crate) forwarder: Forwarder,
     pub(crate) telemetry: Telemetry,
     pub(crate) node_admin: LocalNodeAdmin,
@@ -237,7 +238,8 @@ pub(crate) async fn run_with_archive_options(
     if !problems.is_empty() {
         return Err(NodeError::Config(problems));
     }
-    let stop = CancellationSource::new();
+    let stop = CancellationToken::new();
+    let guard = stop.clone().drop_guard();
     let isolation = NetworkIsolation::new(&env);
     let env = isolation.wrap_env(env);
     let deps = NodeDeps {
@@ -254,8 +256,8 @@ pub(crate) async fn run_with_archive_options(
         site: config.site.name.clone(),
         node: config.node_name(),
     };
-    let (telemetry, env) = Telemetry::start(&traces, env, stop.token()).await?;
-    let started = start((&config, &env), archive, telemetry, deps, stop.clone()).await;
+    let (telemetry, env) = Telemetry::start(&traces, env, stop.clone()).await?;
+    let started = start((&config, &env), archive, telemetry, deps, guard).await;
     if started.is_err() {
         stop.cancel();
     }
@@ -267,7 +269,7 @@ async fn start(
     archive: ArchiveOptions,
     telemetry: Telemetry,
     deps: NodeDeps,
-    stop: CancellationSource,
+    stop: DropGuard,
 ) -> Result<Node, NodeError> {
     let listeners = bind(config, env).await?;
     let storage = open(config, env, &listeners.advertised, archive).await?;
@@ -279,7 +281,7 @@ async fn start(
         running.identity.clone(),
         running.cluster.watch_control(),
         running.forwarder.clone(),
-        running.stop.token(),
+        running.stop.token().clone(),
     );
     Ok(Node { running })
 }

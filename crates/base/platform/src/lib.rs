@@ -5,10 +5,9 @@
 //! `memory` provides deterministic in-memory ones.
 //!
 //! The crate also contains small utilities that the other crates share, such as bounded mailboxes,
-//! cancellation, metrics and tracing. Protocols and file formats are in `grpc`, `raft` and
+//! metrics and tracing. Protocols and file formats are in `grpc`, `raft` and
 //! `storage`.
 
-mod cancel;
 mod clock;
 mod compute;
 pub mod day;
@@ -33,7 +32,6 @@ pub mod real;
 
 use std::sync::Arc;
 
-pub use cancel::{CancellationSource, CancellationToken};
 pub use clock::WallClock;
 pub use compute::Compute;
 pub use disk::{Commit, CreateMode, Disk, DiskFile, DiskLock, DiskQueue, OpenFileOptions};

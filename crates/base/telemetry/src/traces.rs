@@ -14,11 +14,12 @@ use std::time::Duration;
 
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_client::TraceServiceClient;
 use opentelemetry_proto::tonic::resource::v1::Resource;
+use platform::Env;
 use platform::mailbox::Receiver;
 use platform::metrics::{Counter, MetricDesc, MetricKind};
 use platform::trace::{Span, Tracer};
-use platform::{CancellationToken, Env};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
 use platform::outbound::{ExternalService, root_cause_of};

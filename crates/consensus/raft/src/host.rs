@@ -6,9 +6,10 @@
 use std::sync::Arc;
 
 use grpc::raft::v1::raft_service_server::RaftServiceServer;
-use platform::{CancellationSource, Env};
+use platform::Env;
 use storage::{GroupId, Wal};
 use tokio::sync::Semaphore;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::directory::Directory;
 use crate::error::StartError;
@@ -24,7 +25,7 @@ pub struct Host {
     pub(crate) snapshot_permit: Arc<Semaphore>,
     /// The tick schedule shared by this node's replicas.
     pub(crate) tick_schedule: TickSchedule,
-    stop: Arc<CancellationSource>,
+    stop: Arc<DropGuard>,
 }
 
 impl Host {
@@ -32,9 +33,9 @@ impl Host {
     /// time.
     #[must_use]
     pub fn new(env: Env, identity: Identity, directory: Directory) -> Self {
-        let stop = Arc::new(CancellationSource::new());
+        let stop = Arc::new(CancellationToken::new().drop_guard());
         let tick_schedule = TickSchedule::with_random_phase(&env.random);
-        let transport = Transport::new(env, identity, directory, stop.token());
+        let transport = Transport::new(env, identity, directory, stop.token().clone());
         Self {
             transport,
             snapshot_permit: Arc::new(Semaphore::new(1)),
@@ -74,6 +75,6 @@ impl Host {
 
     /// Closes all connections to and from peers. Shut down each group before calling this.
     pub fn stop(&self) {
-        self.stop.cancel();
+        self.stop.token().cancel();
     }
 }

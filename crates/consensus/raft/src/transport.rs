@@ -23,8 +23,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
-use platform::{CancellationToken, Env};
+use platform::Env;
 use proto_internal::raft::v1 as pb;
+use tokio_util::sync::CancellationToken;
 
 pub use connect::http2_over;
 pub use inbox::Inbox;

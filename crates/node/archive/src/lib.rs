@@ -36,12 +36,13 @@ use actors::{CellReplica, EvictableRange, ReplicaView};
 use control_state::ControlStateWatch;
 use forward::Forwarder;
 use parking_lot::Mutex;
-use platform::{CancellationToken, Env};
+use platform::Env;
 use ports::Halt;
 use proto_api::v1::ArchiveView;
 use storage::Journal;
 use storage::archive::{Archive, ArchiveOptions, ArchiveStatus, CellRetention, IndexState};
 use tokio::sync::{Notify, watch};
+use tokio_util::sync::CancellationToken;
 use topology::placement::should_host_replica;
 use types::ids::{CellId, ConversationId, LogIndex, NodeId};
 

@@ -7,8 +7,9 @@
 use std::future::Future;
 use std::time::Duration;
 
-use platform::{CancellationToken, Executor, supervise};
+use platform::{Executor, supervise};
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
 /// Delay before restarting a task that panicked, because the cause may still be present.
 const RESTART_DELAY: Duration = Duration::from_secs(5);
@@ -57,7 +58,6 @@ fn restart_after_delay<B, F>(
 
 #[cfg(test)]
 mod tests {
-    use platform::CancellationSource;
     use tokio::sync::mpsc;
     use tokio::time::{Instant, timeout};
 
@@ -65,9 +65,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn panicking_task_restarts_after_a_delay_until_stopped() {
-        let (executor, stop) = (platform::memory::env(1).edge, CancellationSource::new());
+        let (executor, stop) = (
+            platform::memory::env(1).edge,
+            CancellationToken::new().drop_guard(),
+        );
         let (began, mut begins) = mpsc::channel(1);
-        spawn_supervised(&executor, stop.token(), "broken", move || {
+        spawn_supervised(&executor, stop.token().clone(), "broken", move || {
             let began = began.clone();
             async move {
                 began.send(()).await.expect("the receiver should be open");
@@ -79,7 +82,7 @@ mod tests {
             assert_eq!(begins.recv().await, Some(()));
             assert_eq!(start.elapsed().as_secs(), time * RESTART_DELAY.as_secs());
         }
-        stop.cancel();
+        stop.token().cancel();
         let ended = timeout(RESTART_DELAY * 2, begins.recv()).await;
         assert_eq!(ended, Ok(None), "the task must not restart after the stop");
     }

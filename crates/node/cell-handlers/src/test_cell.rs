@@ -8,7 +8,6 @@ use std::sync::{Arc, Mutex};
 use acd::reply::Reply;
 use actors::{CellDeps, CellReplica, ClientEdge, FaultAttribution, replica};
 use bytes::Bytes;
-use platform::CancellationSource;
 use platform::memory::ManualClock;
 use ports::{
     Committed, Group, GroupStatus, LeaderClient, Leadership, LogPosition, ProposeError, ReadError,
@@ -17,6 +16,7 @@ use ports::{
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::{ForwardCall, forward_call, forward_reply};
 use tokio::sync::watch;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use types::ids::*;
 use types::routing_config::*;
 
@@ -170,7 +170,7 @@ pub(crate) struct TestCell {
     /// The wall clock, which only moves when the test advances it.
     pub wall: ManualClock,
     group: Arc<SingleReplicaGroup>,
-    _stop: CancellationSource,
+    _stop: DropGuard,
     _plan: watch::Sender<Option<VersionedRoutingConfig>>,
 }
 
@@ -200,7 +200,7 @@ impl TestCell {
             plan: Arc::new(planned),
         };
         let plan = watch::Sender::new(Some(adopted));
-        let stop = CancellationSource::new();
+        let stop = CancellationToken::new().drop_guard();
         let wall = ManualClock::default();
         let env = platform::Env {
             clock: Arc::new(wall.clone()),
@@ -215,7 +215,7 @@ impl TestCell {
             faults: Arc::new(NoFaults),
             interrupted_after_ms: 300,
             archives: actors::Archives::none(),
-            stop: stop.token(),
+            stop: stop.token().clone(),
         });
         task.detach();
         let mut applied = view.applied();

@@ -32,7 +32,7 @@ use forward::connected_edges::ConnectedEdges;
 use forward::{Forwarder, millis};
 use futures::future::join_all;
 use parking_lot::RwLock;
-use platform::{CancellationSource, CancellationToken, Env, Task};
+use platform::{Env, Task};
 use ports::{CallResult, Group, GroupStatus, IntakeHook, LeaderClient as _};
 use proto_api::v1::{ArchiveView, GroupView, MemberView};
 use proto_internal::raft::v1::ForwardCall;
@@ -40,6 +40,7 @@ use proto_internal::raft::v1::forward_call::Request;
 use raft::{GroupHandle, GroupOptions, GroupSpec, Host};
 use storage::{GroupId, SnapshotStore, Wal};
 use tokio::time::{Instant, timeout_at};
+use tokio_util::sync::{CancellationToken, DropGuard};
 use topology::placement::{bootstrap_member, should_host_replica};
 use topology::state::{CellRecord, NodeRecord};
 use types::ids::{CellId, NodeId, RoutingConfigVersion};
@@ -122,7 +123,7 @@ pub struct LocalCell {
     /// The source of this replica's real-time statistics for supervisor streams.
     pub realtime_stats: cell_handlers::LocalStats,
     /// Cancels the tasks that belong to this cell.
-    stop: CancellationSource,
+    stop: DropGuard,
     _leader_tasks: Task<()>,
     _router: Task<()>,
     _members: Task<()>,
@@ -286,7 +287,7 @@ impl CellManager {
         let local = self.shared.cells.write().remove(&abandoned);
         if let Some(local) = local {
             self.shared.deps.forwarder.unregister_group(abandoned.0);
-            local.stop.cancel();
+            local.stop.token().cancel();
             local.group.shutdown().await;
             tracing::warn!(
                 cell = local.name,
@@ -350,10 +351,11 @@ impl CellManager {
             options: parts.options.clone(),
         };
         let handle = parts.host.start_group(spec, replica).await?;
-        let stop = parts.stop.child();
-        let archive = parts.archive.with_cancellation(stop.token());
+        let stop = parts.stop.child_token().drop_guard();
+        let archive = parts.archive.with_cancellation(stop.token().clone());
         let archive = CellArchive::start(archive, id, view.clone(), &handle);
-        let (cell_handle, duties) = self.serve((id, stop.token()), &handle, (&view, &archive));
+        let (cell_handle, duties) =
+            self.serve((id, stop.token().clone()), &handle, (&view, &archive));
         let homes = Arc::new(ControlShardMap::new(parts.control.clone()));
         let door = Arc::new(parts.forwarder.clone());
         let hook = parts.hook.clone().map(|hook| hook as Arc<dyn IntakeHook>);
@@ -362,7 +364,11 @@ impl CellManager {
             .with_calendar(Arc::new(parts.calendar.clone()))
             .with_routing_hook(hook);
         let realtime_stats = owner.local_stats(&cell.name);
-        let router = self.start_router((id, stop.token()), cell_handle, owner.wait_estimator());
+        let router = self.start_router(
+            (id, stop.token().clone()),
+            cell_handle,
+            owner.wait_estimator(),
+        );
         parts
             .forwarder
             .register_group(id.0, Arc::new(owner), handle.leadership());
@@ -376,7 +382,10 @@ impl CellManager {
             control: parts.control.clone(),
             forwarder: parts.forwarder.clone(),
         };
-        let members = parts.env.raft.spawn("members", members.run(stop.token()));
+        let members = parts
+            .env
+            .raft
+            .spawn("members", members.run(stop.token().clone()));
         let local = LocalCell {
             id,
             name: cell.name.clone(),

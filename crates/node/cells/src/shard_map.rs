@@ -12,13 +12,14 @@ use control_state::{CONTROL_NAME, ControlMachine, ControlStateWatch};
 use forward::connected_edges::ConnectedEdges;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use platform::{CancellationToken, Env};
+use platform::Env;
 use ports::ReadError;
 use proto_api::v1::{ErrorReason, Refusal};
 use raft::GroupHandle;
 use requests::errors::{self, RefusalExt as _, field_invalid, refusal};
 use tokio::sync::watch;
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 use topology::RoutingValidationError;
 use topology::command::FIRST_CELL;
 use topology::home::{AgentPlacement, HomeCellError};
@@ -55,7 +56,12 @@ impl ControlSync {
             sender.send_replace(true);
         };
         let catch_up = async move {
-            stop.run_until_cancelled(catch_up).await;
+            // Check `stop` first, because a replica that has shut down also ends the wait.
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => {}
+                () = catch_up => {}
+            }
         };
         env.edge.spawn("control catch-up", catch_up).detach();
         Self(known)

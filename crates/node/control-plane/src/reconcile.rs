@@ -16,7 +16,7 @@ use cells::members::member;
 use codec::cell::migration::{give_agents_to_wire, take_region_to_wire};
 use control_state::{ControlMachine, DerivedCache};
 use futures::future::join_all;
-use platform::{CancellationToken, Env};
+use platform::Env;
 use ports::{Group, GroupStatus};
 use proto_internal::raft::v1::HandOverRegionRequest;
 use proto_internal::raft::v1::forward_call::Request;
@@ -24,6 +24,7 @@ use proto_internal::raft::v1::forward_reply::Response;
 use raft::{Directory, GroupHandle, Member};
 use storage::NodeIdentity;
 use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
 use topology::command::{
     ApplyRoutingConfig, BootstrapCluster, ClusterId, CreateCell, NodeAddresses, RemoveNode,
     TimingProfile,

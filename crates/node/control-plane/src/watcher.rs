@@ -9,10 +9,11 @@ use std::time::Duration;
 use acd::version::NEWEST_VERSION;
 use control_state::{CONTROL_GROUP, ControlStateWatch};
 use forward::{Forwarder, millis};
-use platform::{CancellationToken, Env};
+use platform::Env;
 use ports::LeaderClient;
 use proto_internal::raft::v1::{AnnounceRequest, ForwardCall, forward_call};
 use raft::{Directory, Members};
+use tokio_util::sync::CancellationToken;
 use types::ids::NodeId;
 
 /// Timeout for one announcement.

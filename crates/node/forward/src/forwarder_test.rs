@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use listener::{ListenerLimits, ListenerRole, Server, ServiceSet};
 use parking_lot::Mutex;
-use platform::{CancellationSource, Env, Executor, mailbox, memory};
+use platform::{Env, Executor, mailbox, memory};
 use ports::{CallResult, LeaderClient, Leadership, OpenedStream, StreamRequest, StreamResponse};
 use proto_api::v1::{
     ErrorReason, NodeView, RealtimeStats, Refusal, SendIndicatorRequest, SendIndicatorResponse,
@@ -23,6 +23,7 @@ use raft::Directory;
 use requests::errors;
 use tokio::sync::watch;
 use tokio::time::Instant;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::service::Routes;
 use topology::ControlState;
 use topology::command::NodeAddresses;
@@ -216,7 +217,7 @@ pub(super) struct ForwardFixture {
     pub(super) env: Env,
     control: watch::Sender<Arc<ControlState>>,
     pub(super) directory: Directory,
-    stop: CancellationSource,
+    stop: DropGuard,
     pub(super) servers: Vec<Server>,
     connected_edges: Vec<ConnectedEdges>,
 }
@@ -260,7 +261,7 @@ impl ForwardFixture {
             env: memory::env(3),
             control: watch::Sender::new(Arc::new(parts)),
             directory: Directory::new(),
-            stop: CancellationSource::new(),
+            stop: CancellationToken::new().drop_guard(),
             servers: Vec::new(),
             connected_edges: Vec::new(),
         }
@@ -305,7 +306,7 @@ impl ForwardFixture {
             directory: self.directory.clone(),
             control: self.control.subscribe().into(),
             is_current: Box::new(|| true),
-            stop: self.stop.token(),
+            stop: self.stop.token().clone(),
         });
         if let Some((is_leader, handler)) = handler {
             let known = Leadership {

@@ -41,7 +41,7 @@ use std::time::Duration;
 use control_state::ControlStateWatch;
 use mutants::{Mutant, mutant_enabled};
 use parking_lot::{Mutex, RwLock};
-use platform::{CancellationToken, Env};
+use platform::Env;
 use ports::{CallResult, LeaderClient, Leadership, OpenedStream};
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest, forward_call};
@@ -50,6 +50,7 @@ use requests::{errors, is_read};
 use tokio::sync::watch;
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout_at};
+use tokio_util::sync::CancellationToken;
 use topology::state::CellRecord;
 use types::ids::{CellId, NodeId};
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use grpc::raft::v1::forward_service_client::ForwardServiceClient;
 use hyper_util::rt::TokioIo;
-use platform::{BoxConn, CancellationToken, ConnPurpose, Env, Network};
+use platform::{BoxConn, ConnPurpose, Env, Network};
 use proto_internal::raft::v1::{
     ForwardHello, ForwardRequest, ForwardResponse, ForwardWindow, forward_request, forward_response,
 };
@@ -18,6 +18,7 @@ use raft::Directory;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 use tonic::transport::{Channel, Endpoint, Uri};
 

@@ -28,13 +28,11 @@ use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use platform::{
-    BoxConn, CancellationSource, CancellationToken, ConnPurpose, Executor, Listener, PreambleError,
-    Random, Throttle,
-};
+use platform::{BoxConn, ConnPurpose, Executor, Listener, PreambleError, Random, Throttle};
 use requests::metrics::{RpcMetrics, StatusOverride};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
+use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::body::Body;
 use tonic::service::Routes;
 use tower::Service as _;
@@ -154,9 +152,9 @@ const CONNECTIONS_MAX: usize = 65_536;
 pub struct Server {
     connections: Arc<Semaphore>,
     runtime_limits: watch::Sender<RuntimeLimits>,
-    accepting: CancellationSource,
-    draining: CancellationSource,
-    aborting: CancellationSource,
+    accepting: DropGuard,
+    draining: DropGuard,
+    aborting: DropGuard,
 }
 
 /// A set of services and the executor that runs their connections and calls.
@@ -214,9 +212,9 @@ impl Server {
         random: &Random,
     ) -> Self {
         let (accepting, draining, aborting) = (
-            CancellationSource::new(),
-            CancellationSource::new(),
-            CancellationSource::new(),
+            CancellationToken::new().drop_guard(),
+            CancellationToken::new().drop_guard(),
+            CancellationToken::new().drop_guard(),
         );
         let runtime_limits = watch::Sender::new(RuntimeLimits {
             connections: limits.connections,
@@ -228,12 +226,17 @@ impl Server {
             limits,
             runtime_limits: runtime_limits.subscribe(),
             random: random.fork(),
-            draining: draining.token(),
-            aborting: aborting.token(),
+            draining: draining.token().clone(),
+            aborting: aborting.token().clone(),
             refusal_log_throttle: Throttle::default(),
         });
         let executor = shared.callers.accepting().clone();
-        let accept = accept(listener, shared, connections.clone(), accepting.token());
+        let accept = accept(
+            listener,
+            shared,
+            connections.clone(),
+            accepting.token().clone(),
+        );
         executor.spawn("accept", accept).detach();
         Self {
             connections,
@@ -251,7 +254,7 @@ impl Server {
 
     /// Stops accepting new connections.
     pub fn stop_accepting(&self) {
-        self.accepting.cancel();
+        self.accepting.token().cancel();
     }
 
     /// Returns the number of open connections.
@@ -262,7 +265,7 @@ impl Server {
     /// Shuts down all connections gracefully, and closes those that are still open at `until`.
     pub async fn drain(&self, until: Instant) {
         self.stop_accepting();
-        self.draining.cancel();
+        self.draining.token().cancel();
         let all = u32::try_from(CONNECTIONS_MAX).unwrap_or(u32::MAX);
         if timeout_at(until, self.connections.acquire_many(all))
             .await
@@ -278,8 +281,8 @@ impl Server {
 
     /// Stops accepting and closes all connections immediately.
     pub fn abort(&self) {
-        self.accepting.cancel();
-        self.aborting.cancel();
+        self.accepting.token().cancel();
+        self.aborting.token().cancel();
     }
 }
 

@@ -21,7 +21,7 @@ use config::{ConfigError, ConfigLoader, LiveConfig, ReloadResult};
 use control_state::ControlStateWatch;
 use forward::{Forwarder, millis};
 use listener::ListenAddresses;
-use platform::{CancellationToken, Env};
+use platform::Env;
 use ports::CallResult;
 use proto_api::v1::{
     DrillView, ErrorReason, GetLogLevelResponse, ReloadConfigResponse, SetLogLevelRequest,
@@ -36,6 +36,7 @@ use storage::NodeIdentity;
 use telemetry::log::LogHandles;
 use telemetry::log::level::{self, OverrideId};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use crate::drill::{DrillRegistry, DrillWatchdog};
 use crate::isolation::NetworkIsolation;

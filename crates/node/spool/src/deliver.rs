@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use cells::shard_map::ControlShardMap;
 use futures::{StreamExt as _, stream};
-use platform::CancellationToken;
 use ports::LeaderClient as _;
 use proto_api::v1::{ErrorReason, OpenRequest, Refusal, SendRequest};
 use proto_internal::raft::v1::{ForwardCall, SpoolRecord, forward_call};
 use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
 use types::ids::CellId;
 
 use super::Spool;

@@ -27,7 +27,7 @@ use cells::calendar::CalendarClock;
 use cells::quorum_probe::QuorumProbe;
 use control_state::ControlStateWatch;
 use forward::{Forwarder, call_timeout, millis};
-use platform::{CancellationToken, Throttle, WallClock as _};
+use platform::{Throttle, WallClock as _};
 use ports::{CallResult, LeaderClient, OpenedStream};
 use proto_api::v1::{CustomerAttribute, ErrorReason, OpenRequest, Refusal, SendRequest};
 use proto_internal::raft::v1::{
@@ -35,6 +35,7 @@ use proto_internal::raft::v1::{
 };
 use requests::errors::{self, RefusalExt};
 use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
 use types::ids::{CellId, ConversationId, NodeId, QueueId};
 use types::routing_config::WhenIsolated;
 

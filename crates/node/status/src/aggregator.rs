@@ -14,7 +14,6 @@ use control_state::CONTROL_NAME;
 use forward::millis;
 use forward::serve::NodeStatusSource;
 use futures::future::join_all;
-use platform::CancellationToken;
 use ports::ClusterAdmin;
 use proto_api::v1::{
     AbandonedCell, EndDrillRequest, EndDrillResponse, GetStatusResponse, GroupView, MemberView,
@@ -26,6 +25,7 @@ use raft::Profile;
 use requests::StatsDetail;
 use requests::errors::field_invalid;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 use topology::ControlState;
 use topology::rtt::SiteRtts;
 use types::ids::{NodeId, SiteId};

@@ -12,12 +12,13 @@ use acd::CellSnapshot;
 use cells::LocalCell;
 use codec::snapshot::StateHash;
 use parking_lot::Mutex;
-use platform::{AbortOnDrop, CancellationToken, Env};
+use platform::{AbortOnDrop, Env};
 use prost::Message;
 use proto_api::v1::{ReplicaVerification, replica_verification};
 use proto_internal::raft::v1::SnapshotMeta;
 use storage::{ChainHash, GroupId, GroupLog, LogRecord, SnapshotStore, Wal};
 use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
 use types::ids::{CellId, LogIndex};
 
 use super::survey::parse_skip_marker;

@@ -14,9 +14,10 @@ use futures::FutureExt;
 use mutants::{Mutant, mutant_enabled};
 use parking_lot::Mutex;
 use platform::trace::TraceContext;
-use platform::{CancellationToken, Env, Task, Tracer, mailbox};
+use platform::{Env, Task, Tracer, mailbox};
 use ports::{Archive, Group};
 use tokio::sync::{SemaphorePermit, oneshot, watch};
+use tokio_util::sync::CancellationToken;
 use types::ids::{AgentId, CellId, ConversationId, LogIndex, NodeId, Sequence, Session};
 use types::routing_config::VersionedRoutingConfig;
 

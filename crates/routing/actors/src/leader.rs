@@ -11,8 +11,8 @@ mod step;
 
 use std::sync::Arc;
 
-use platform::CancellationToken;
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 use types::buckets::OwnedBuckets;
 use types::ids::{CellId, MachineVersion, NodeId, SiteId};
 use types::routing_config::VersionedRoutingConfig;

@@ -18,7 +18,7 @@ use codec::routing_config::{priority, residency_to_wire};
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::{self, FuturesUnordered, StreamExt};
-use platform::{CancellationToken, Env, Task, WallClock};
+use platform::{Env, Task, WallClock};
 use ports::LeaderClient;
 use proto_internal::raft::v1::forward_call::Request;
 use proto_internal::raft::v1::forward_reply::Response;
@@ -26,6 +26,7 @@ use proto_internal::raft::v1::{
     AgentPresenceQuery, AgentPresenceRequest, CellLoadRequest, ForwardCall, WorkKind,
 };
 use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio_util::sync::CancellationToken;
 use types::ids::{AgentId, CellId, CellTime, QueueId, SiteId};
 
 use crate::cell_selection::WorkCategory;

@@ -10,8 +10,8 @@ use acd::command::{Actor, AgentStatus, Command, LogIn, Open, Send};
 use acd::reply::CommandResult;
 use actors::{CellDeps, CellHandle, ClientEdge, FaultAttribution};
 use parking_lot::Mutex;
-use platform::CancellationSource;
 use tokio::sync::watch;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use types::ids::{
     AccountId, AgentId, Body, CellId, ConversationId, CustomerKey, DeviceId, LogIndex, NodeId,
     RequestId, RoutingConfigVersion, Session, SiteId,
@@ -61,7 +61,7 @@ pub struct CellFixture {
     /// The injected edge and site faults.
     pub faults: Arc<FakeFaults>,
     _routing_config: watch::Sender<Option<VersionedRoutingConfig>>,
-    _stop: CancellationSource,
+    _stop: DropGuard,
     requests: std::cell::Cell<u32>,
 }
 
@@ -119,7 +119,7 @@ impl CellFixture {
             plan: Arc::new(config),
         }));
         let faults = Arc::new(FakeFaults::default());
-        let stop = CancellationSource::new();
+        let stop = CancellationToken::new().drop_guard();
         let (cell, task) = actors::start_standalone(CellDeps {
             cell: CellId(1),
             env: platform::memory::env(1),
@@ -129,7 +129,7 @@ impl CellFixture {
             faults: faults.clone(),
             interrupted_after_ms: 300,
             archives,
-            stop: stop.token(),
+            stop: stop.token().clone(),
         });
         task.detach();
         Self {

@@ -16,9 +16,10 @@ use client::{AgentLogin, AgentSession, AgentSessionEvent, AgentSessionHandle, Cl
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use platform::{CancellationSource, CancellationToken, Executor, Task};
+use platform::{Executor, Task};
 use tokio::sync::watch;
 use tokio::time::Instant;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::event_router::{AgentEventRouter, ReplayAgentEvent, ReplayAgentEventKind};
 
@@ -32,7 +33,7 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 pub struct ReplayAgents {
     members: Vec<Arc<ReplayAgent>>,
     tasks: Vec<Task<()>>,
-    stop: CancellationSource,
+    stop: DropGuard,
 }
 
 /// The state of one simulated agent.
@@ -57,7 +58,7 @@ impl ReplayAgents {
         agents: &[api::AgentSummary],
         event_router: &Arc<AgentEventRouter>,
     ) -> Self {
-        let stop = CancellationSource::new();
+        let stop = CancellationToken::new().drop_guard();
         let mut members = Vec::new();
         let mut tasks = Vec::new();
         for (index, agent) in agents.iter().enumerate() {
@@ -69,7 +70,7 @@ impl ReplayAgents {
                 handle: watch::Sender::new(None),
                 event_router: event_router.clone(),
             });
-            let run = member.clone().run(client.clone(), stop.token());
+            let run = member.clone().run(client.clone(), stop.token().clone());
             tasks.push(executor.spawn("seat", run));
             members.push(member);
         }
@@ -100,7 +101,7 @@ impl ReplayAgents {
 
     /// Ends all sessions and waits for their tasks to finish.
     pub async fn close(self) {
-        self.stop.cancel();
+        self.stop.token().cancel();
         for task in self.tasks {
             // The executor has already logged any panic in the task.
             task.await.ok();

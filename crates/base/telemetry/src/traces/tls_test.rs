@@ -16,8 +16,9 @@ use opentelemetry_proto::tonic::collector::trace::v1::{
 };
 use parking_lot::Mutex;
 use platform::trace::SpanKind;
-use platform::{BoxConn, CancellationSource, CreateMode, DiskQueue, OpenFileOptions, memory};
+use platform::{BoxConn, CreateMode, DiskQueue, OpenFileOptions, memory};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio_util::sync::CancellationToken;
 use tonic::transport::server::Connected;
 use tonic::transport::{Identity, Server, ServerTlsConfig};
 use tonic::{Request, Response, Status};
@@ -163,8 +164,8 @@ async fn collector_signed_by_configured_ca_receives_spans() {
     let collector = start_collector(&env).await;
     write_ca_file(&env, CA).await;
     let (logs, _guard) = capture_logs();
-    let stop = CancellationSource::new();
-    let started = Telemetry::start(&options(), env, stop.token()).await;
+    let stop = CancellationToken::new().drop_guard();
+    let started = Telemetry::start(&options(), env, stop.token().clone()).await;
     let (telemetry, env) = started.unwrap();
     assert_eq!(
         export_one_span(&telemetry, &env).await,
@@ -173,7 +174,7 @@ async fn collector_signed_by_configured_ca_receives_spans() {
         logs.ring.text().0
     );
     assert_eq!(*collector.0.lock(), ["work"]);
-    stop.cancel();
+    stop.token().cancel();
 }
 
 #[tokio::test(start_paused = true)]
@@ -182,8 +183,8 @@ async fn untrusted_collector_is_logged_once_with_advice() {
     let collector = start_collector(&env).await;
     write_ca_file(&env, OTHER_CA).await;
     let (logs, _guard) = capture_logs();
-    let stop = CancellationSource::new();
-    let started = Telemetry::start(&options(), env, stop.token()).await;
+    let stop = CancellationToken::new().drop_guard();
+    let started = Telemetry::start(&options(), env, stop.token().clone()).await;
     let (telemetry, env) = started.unwrap();
     for dropped in 1..=3 {
         assert_eq!(export_one_span(&telemetry, &env).await, (0, dropped));
@@ -198,7 +199,7 @@ async fn untrusted_collector_is_logged_once_with_advice() {
     assert!(warnings[0].contains("certificate"), "{output}");
     assert!(warnings[0].contains("UnknownIssuer"), "{output}");
     assert!(warnings[0].contains("telemetry.otlp_ca_file"), "{output}");
-    stop.cancel();
+    stop.token().cancel();
 }
 
 #[tokio::test(start_paused = true)]
@@ -214,7 +215,7 @@ async fn unreadable_ca_file_fails_startup() {
             if let Some(content) = file {
                 write_ca_file(&env, content.as_bytes()).await;
             }
-            let started = Telemetry::start(&options, env, CancellationSource::new().token()).await;
+            let started = Telemetry::start(&options, env, CancellationToken::new()).await;
             let refused = started
                 .map(drop)
                 .expect_err("startup must fail without a usable CA");

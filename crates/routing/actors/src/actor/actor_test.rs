@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use acd::command::{Actor, Command, Open, Send};
 use acd::reply::CommandResult;
-use platform::CancellationSource;
 use testkit::group::LocalGroup;
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 use types::ids::{
     AccountId, Body, CellId, ConversationId, CustomerKey, NodeId, RequestId, RoutingConfigVersion,
     Sequence, SiteId,
@@ -71,7 +71,7 @@ async fn actor_panic_is_isolated_and_counted() {
         plan: Arc::new(plan),
     };
     let (_plan, newest) = watch::channel(Some(plan));
-    let stop = CancellationSource::new();
+    let stop = CancellationToken::new().drop_guard();
     let (cell, task) = start_standalone(CellDeps {
         cell: CellId(1),
         env: platform::memory::env(1),
@@ -81,7 +81,7 @@ async fn actor_panic_is_isolated_and_counted() {
         faults: Arc::new(NoFault),
         interrupted_after_ms: 300,
         archives: crate::archived::Archives::none(),
-        stop: stop.token(),
+        stop: stop.token().clone(),
     });
     task.detach();
     group.lead(1);

@@ -17,10 +17,10 @@ use actors::{
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
-use platform::CancellationSource;
 use ports::{HaltRemedy, HaltRequest, LogChain, LogPosition, StateMachine};
 use testkit::group::{LocalGroup, chain_at};
 use tokio::sync::watch;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use types::buckets::OwnedBuckets;
 use types::ids::{CellId, CellTime, LogIndex, MachineVersion, SiteId};
 
@@ -79,7 +79,7 @@ struct TestLeader {
     group: Arc<LocalGroup>,
     voters: Arc<FakeVoters>,
     _plan: watch::Sender<Option<types::routing_config::VersionedRoutingConfig>>,
-    _stop: CancellationSource,
+    _stop: DropGuard,
 }
 
 impl TestLeader {
@@ -93,7 +93,7 @@ impl TestLeader {
             overrides: Mutex::default(),
         });
         let (plan, newest) = watch::channel(None);
-        let stop = CancellationSource::new();
+        let stop = CancellationToken::new().drop_guard();
         let parts = CellDeps {
             cell: CELL,
             env: platform::memory::env(1),
@@ -103,7 +103,7 @@ impl TestLeader {
             faults: Arc::new(NoFault),
             interrupted_after_ms: 300,
             archives: actors::Archives::none(),
-            stop: stop.token(),
+            stop: stop.token().clone(),
         };
         let (cell, task) = start_cell(parts, Arc::new(NewestVersionRegistry), voters.clone());
         task.detach();

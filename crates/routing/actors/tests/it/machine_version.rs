@@ -18,10 +18,10 @@ use actors::{
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
-use platform::CancellationSource;
 use ports::{HaltRequest, LogPosition, StateMachine};
 use testkit::group::LocalGroup;
 use tokio::sync::watch;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use types::buckets::OwnedBuckets;
 use types::ids::{CellId, CellTime, LogIndex, MachineVersion, SiteId};
 
@@ -71,7 +71,7 @@ struct TestLeader {
     group: Arc<LocalGroup>,
     registry: Arc<FakeRegistry>,
     _plan: watch::Sender<Option<types::routing_config::VersionedRoutingConfig>>,
-    _stop: CancellationSource,
+    _stop: DropGuard,
 }
 
 impl TestLeader {
@@ -83,7 +83,7 @@ impl TestLeader {
         registry.set(1, NEWEST_VERSION);
         registry.set(2, NEWEST_VERSION);
         let (plan, newest) = watch::channel(None);
-        let stop = CancellationSource::new();
+        let stop = CancellationToken::new().drop_guard();
         let parts = CellDeps {
             cell: CELL,
             env: platform::memory::env(1),
@@ -93,7 +93,7 @@ impl TestLeader {
             faults: Arc::new(NoFault),
             interrupted_after_ms: 300,
             archives: actors::Archives::none(),
-            stop: stop.token(),
+            stop: stop.token().clone(),
         };
         let (cell, task) = start_cell(parts, registry.clone(), Arc::new(UnreachableVoters));
         task.detach();
