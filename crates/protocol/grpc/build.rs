@@ -39,6 +39,9 @@ fn generate(variable: &str, package: &str, codec: &str) -> Result<(), Box<dyn Er
     descriptors.file.retain(|file| file.package() == package);
     tonic_prost_build::configure()
         .codec_path(codec)
+        // Nodes serve the public API from the method table. Only fakes in tests implement its server
+        // traits, and they should not have to change when an RPC is added.
+        .generate_default_stubs(package == "antiphon.api.v1")
         .extern_path(".antiphon.api.v1", "::proto_api::v1")
         .extern_path(".antiphon.hook.v1", "::proto_api::hook::v1")
         .extern_path(".antiphon.raft.v1", "::proto_internal::raft::v1")

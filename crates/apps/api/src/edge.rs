@@ -16,7 +16,7 @@ mod explain_agent;
 mod inbound;
 pub mod merge_pages;
 mod registry;
-mod stats_stream;
+pub(crate) mod stats_stream;
 mod stream;
 mod supervisor;
 
@@ -25,13 +25,11 @@ use std::sync::Arc;
 use cell_handlers::{CellLocator, StatsSource};
 use platform::{Tracer, WallClock};
 use ports::{ClusterAdmin, ClusterInfo, LeaderClient, NodeAdmin};
+use requests::methods::{Handlers, MethodTable};
 use requests::metrics::RpcMetrics;
 
-pub use agent::AgentApi;
-pub use cluster::ClusterApi;
-pub use customer::ConversationApi;
 pub use registry::StreamRegistry;
-pub use supervisor::SupervisorApi;
+pub(crate) use stream::Responses;
 
 /// The dependencies of an `Edge`.
 pub struct EdgeDeps {
@@ -65,6 +63,22 @@ impl Edge {
     /// Creates an edge from its dependencies.
     pub fn new(deps: EdgeDeps) -> Self {
         Self(Arc::new(deps))
+    }
+
+    /// Returns a table of the unary RPCs that run on the edge or on a cell's leader. The caller adds
+    /// the methods of other crates, and passes the table to [`crate::routes`].
+    pub fn method_table(&self) -> MethodTable {
+        let local = Handlers::new(&[
+            agent::declare,
+            cluster::declare,
+            customer::declare,
+            supervisor::declare,
+        ]);
+        let mut table = MethodTable::default();
+        table.add_local(local, self.clone());
+        table.add_routed(&cell_handlers::HANDLERS);
+
+        table
     }
 
     pub(crate) fn leader_client(&self) -> &dyn LeaderClient {

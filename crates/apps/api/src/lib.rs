@@ -8,8 +8,9 @@
 //!
 //! On that leader, the `cell-handlers` crate executes the request and builds the response.
 //!
-//! This crate reaches the rest of the system through the traits in `ports`, and does not depend on
-//! `raft` or `storage`. Leader discovery is in `forward`, and business rules are in `acd`.
+//! Unary RPCs are served from [`Edge::method_table`], and the three streams have typed handlers. At
+//! run time, this crate reaches the rest of the system through the traits in `ports`. Leader
+//! discovery is in `forward`, and business rules are in `acd`.
 
 pub mod edge;
 mod grpc_web;

@@ -16,7 +16,8 @@ use crate::server::routes;
 
 async fn node() -> (Routes, Arc<RpcMetrics>) {
     let (edge, _fake) = fake::edge();
-    let routes = routes(&edge, &Health::new().await, &[]).expect("the schema is well formed");
+    let routes = routes(&edge, &edge.full_method_table(), &Health::new().await, &[])
+        .expect("the schema is well formed");
     (routes, edge.rpc().clone())
 }
 

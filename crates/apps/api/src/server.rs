@@ -8,22 +8,20 @@
 
 mod cors;
 mod decode_errors;
+mod rpcs;
 
-use grpc::api::v1::agent_service_server::AgentServiceServer;
-use grpc::api::v1::cluster_service_server::ClusterServiceServer;
-use grpc::api::v1::conversation_service_server::ConversationServiceServer;
-use grpc::api::v1::supervisor_service_server::SupervisorServiceServer;
 use listener::Health;
 use prost::Message;
 use prost_types::FileDescriptorSet;
+use requests::PUBLIC_PACKAGE;
+use requests::methods::MethodTable;
 use requests::metrics::MetricsLayer;
-use requests::{PUBLIC_PACKAGE, limits};
 use tonic::service::Routes;
 use tonic_web::GrpcWebLayer;
 
 use self::cors::OriginFilterLayer;
 use self::decode_errors::DecodeErrorsLayer;
-use crate::edge::{AgentApi, ClusterApi, ConversationApi, Edge, SupervisorApi};
+use crate::edge::Edge;
 
 /// An error building the routes, caused by an invalid embedded protobuf schema.
 #[derive(Debug, thiserror::Error)]
@@ -36,25 +34,18 @@ pub enum RoutesError {
     Reflection(#[from] tonic_reflection::server::Error),
 }
 
-/// Builds the routes for all services of the API listener. `origins` lists the browser origins that
-/// may call them.
+/// Builds the routes for all services of the API listener. `methods` holds the unary RPCs, and
+/// `origins` lists the browser origins that may call them.
 ///
 /// # Errors
 ///
 /// Fails if the embedded protobuf descriptors cannot be served through reflection.
-pub fn routes(edge: &Edge, health: &Health, origins: &[String]) -> Result<Routes, RoutesError> {
-    let conversations = ConversationServiceServer::new(ConversationApi(edge.clone()))
-        .max_decoding_message_size(limits::RECEIVE_BYTES_MAX)
-        .max_encoding_message_size(limits::SEND_BYTES_MAX);
-    let agents = AgentServiceServer::new(AgentApi(edge.clone()))
-        .max_decoding_message_size(limits::RECEIVE_BYTES_MAX)
-        .max_encoding_message_size(limits::SEND_BYTES_MAX);
-    let supervisor = SupervisorServiceServer::new(SupervisorApi(edge.clone()))
-        .max_decoding_message_size(limits::RECEIVE_BYTES_MAX)
-        .max_encoding_message_size(limits::SEND_BYTES_MAX);
-    let cluster = ClusterServiceServer::new(ClusterApi(edge.clone()))
-        .max_decoding_message_size(limits::RECEIVE_CLUSTER_BYTES_MAX)
-        .max_encoding_message_size(limits::SEND_BYTES_MAX);
+pub fn routes(
+    edge: &Edge,
+    methods: &MethodTable,
+    health: &Health,
+    origins: &[String],
+) -> Result<Routes, RoutesError> {
     let health = health.service();
     let public = public_schema()?;
     let reflection = tonic_reflection::server::Builder::configure()
@@ -63,15 +54,10 @@ pub fn routes(edge: &Edge, health: &Health, origins: &[String]) -> Result<Routes
     let reflection_alpha = tonic_reflection::server::Builder::configure()
         .register_file_descriptor_set(public)
         .include_reflection_service(false);
-    let routes = Routes::new(conversations)
-        .add_service(agents)
-        .add_service(supervisor)
-        .add_service(cluster)
-        .add_service(tonic_health::pb::health_server::HealthServer::new(health))
+    let routes = Routes::new(tonic_health::pb::health_server::HealthServer::new(health))
         .add_service(reflection.build_v1()?)
         .add_service(reflection_alpha.build_v1alpha()?);
-    let router = routes
-        .into_axum_router()
+    let router = rpcs::add_routes(routes.into_axum_router(), edge, methods)
         .layer(DecodeErrorsLayer)
         .layer(MetricsLayer {
             metrics: edge.rpc().clone(),
@@ -84,7 +70,7 @@ pub fn routes(edge: &Edge, health: &Health, origins: &[String]) -> Result<Routes
 
 /// Returns the descriptors of the public package only. The internal node-to-node and storage
 /// schemas are not exposed.
-fn public_schema() -> Result<FileDescriptorSet, prost::DecodeError> {
+pub(crate) fn public_schema() -> Result<FileDescriptorSet, prost::DecodeError> {
     let mut schema = FileDescriptorSet::decode(proto_api::DESCRIPTORS)?;
     schema.file.retain(|file| file.package() == PUBLIC_PACKAGE);
     Ok(schema)

@@ -42,6 +42,7 @@ use node_admin::{LocalNodeAdmin, NodeAdminDeps};
 use platform::{Env, Listener};
 use ports::Group;
 use raft::{Directory, GroupHandle, GroupSpec, Host, Member, Profile};
+use requests::methods::MethodTable;
 use requests::metrics::RpcMetrics;
 use spool::{Spool, SpoolDeps};
 use status::cluster::{ClusterView, NodeRealtimeStats};
@@ -432,8 +433,13 @@ async fn serve_clients(
     let age = Duration::from_secs(config.limits.connection_age_s);
     let callers = ListenerRole::Clients(ServiceSet {
         metrics: Some(rpc.clone()),
-        routes: api::routes(&edge, &health, &config.cors.allowed_origins)
-            .map_err(|error| NodeError::Routes(error.into()))?,
+        routes: api::routes(
+            &edge,
+            &method_table(&edge),
+            &health,
+            &config.cors.allowed_origins,
+        )
+        .map_err(|error| NodeError::Routes(error.into()))?,
         executor: env.edge.clone(),
     });
     let bounds = ListenerLimits::api(connections, age);
@@ -677,4 +683,12 @@ fn connection_limits(config: &Config) -> RuntimeLimits {
         connections: usize::try_from(config.limits.connections).unwrap_or(usize::MAX),
         max_age: Some(Duration::from_secs(config.limits.connection_age_s)),
     }
+}
+
+/// Returns every unary RPC that clients can call.
+fn method_table(edge: &Edge) -> MethodTable {
+    let mut methods = edge.method_table();
+    methods.add_routed(&control_plane::handler::HANDLERS);
+    methods.add_routed(&node_admin::HANDLERS);
+    methods
 }

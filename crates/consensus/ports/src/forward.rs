@@ -11,6 +11,7 @@
 use std::fmt;
 use std::pin::Pin;
 
+use bytes::Bytes;
 use futures::Stream;
 use platform::mailbox;
 use platform::trace::TraceContext;
@@ -21,12 +22,11 @@ use proto_api::v1::{
     stream_conversation_response, transcript_item,
 };
 use proto_internal::raft::v1::{
-    ForwardCall, ForwardStreamRequest, forward_call, forward_reply, forward_stream_request,
-    forward_stream_response,
+    ForwardCall, ForwardStreamRequest, forward_stream_request, forward_stream_response,
 };
 
-/// The result of a forwarded unary call.
-pub type CallResult = Result<forward_reply::Response, Refusal>;
+/// The result of a unary call: the encoded response, or a refusal.
+pub type CallResult = Result<Bytes, Refusal>;
 
 /// Sends requests to the leader of the group that each request names.
 #[async_trait::async_trait]
@@ -269,11 +269,14 @@ pub trait ClusterAdmin: Send + Sync + 'static {
 /// Administrative operations on a single node: inspecting and changing its log and configuration.
 #[async_trait::async_trait]
 pub trait NodeAdmin: Send + Sync + 'static {
-    /// Executes `request` on the named node, or on this node if `node` is empty.
+    /// Returns true if `method` is the path of one of these operations.
+    fn handles(&self, method: &str) -> bool;
+
+    /// Executes `call` on the named node, or on this node if `node` is empty.
     ///
     /// Requests are idempotent. Waiting for another node is bounded by the call timeout.
     ///
     /// # Errors
     /// Returns `NODE_NOT_FOUND`, `NODE_UNREACHABLE`, or the target node's own refusal.
-    async fn execute(&self, node: &str, request: forward_call::Request) -> CallResult;
+    async fn execute(&self, node: &str, call: ForwardCall) -> CallResult;
 }

@@ -17,7 +17,7 @@ use acd::conversation::Conversation;
 use actors::{CellReplica, EvictableRange};
 use futures::future::join_all;
 use ports::Group;
-use proto_internal::raft::v1::{ArchiveDigestRequest, forward_call, forward_reply};
+use proto_internal::raft::v1::{ArchiveDigestRequest, ArchiveDigestResponse};
 use storage::archive::{ArchiveError, ChainError, Hash16, SealPosition};
 use tokio::time::sleep;
 use types::ids::{LogIndex, NodeId};
@@ -180,12 +180,12 @@ impl EvictionPoller {
                 (range_digest.await, Some(node_archive.today()))
             }
             false => {
-                let request = forward_call::Request::ArchiveDigest(ArchiveDigestRequest {
+                let request = ArchiveDigestRequest {
                     after,
                     upto,
                     count: expected.count,
                     digest: expected.digest.to_vec().into(),
-                });
+                };
                 parse_report(
                     self.archive
                         .call_peer(voter, request, PEER_CALL_TIMEOUT)
@@ -206,8 +206,8 @@ impl EvictionPoller {
     }
 }
 
-fn parse_report(answer: Option<forward_reply::Response>) -> (Option<RangeDigest>, Option<u32>) {
-    let Some(forward_reply::Response::ArchiveDigest(holds)) = answer else {
+fn parse_report(answer: Option<ArchiveDigestResponse>) -> (Option<RangeDigest>, Option<u32>) {
+    let Some(holds) = answer else {
         return (None, None);
     };
     let digest = holds.digest.as_ref().try_into().ok();

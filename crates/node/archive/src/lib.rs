@@ -53,7 +53,7 @@ use self::verified_ranges::VerifiedRanges;
 use self::writer::ArchiveWriter;
 
 pub use maintenance::ArchiveMaintenance;
-pub use peer_rpc::handle_request;
+pub use peer_rpc::HANDLERS;
 
 const DAY_MS: u64 = 86_400_000;
 /// Maximum number of lost conversations per cell that the node status lists by ID. Further ones are

@@ -9,9 +9,7 @@
 
 use acd::archive::ArchivedRange;
 use futures::future::join_all;
-use proto_internal::raft::v1::{
-    ArchiveCoverageRequest, ArchiveCoverageResponse, forward_call, forward_reply,
-};
+use proto_internal::raft::v1::{ArchiveCoverageRequest, ArchiveCoverageResponse};
 use storage::archive::CellRetention;
 use topology::ControlState;
 use topology::placement::should_host_replica;
@@ -162,17 +160,15 @@ impl NodeArchive {
     }
 
     async fn fetch_stored_extent(&self, node: u64, cell: u32, upto: u64) -> Option<StoredExtent> {
-        let request = forward_call::Request::ArchiveCoverage(ArchiveCoverageRequest { upto });
+        let request = ArchiveCoverageRequest { upto };
         let pending = self
             .forwarder
             .call_node(node, cell, request, PEER_CALL_TIMEOUT);
-        match pending.await? {
-            forward_reply::Response::ArchiveCoverage(held) => Some(StoredExtent {
-                after: held.after,
-                expired_upto: held.expired_upto,
-            }),
-            _ => None,
-        }
+        let held = pending.await?;
+        Some(StoredExtent {
+            after: held.after,
+            expired_upto: held.expired_upto,
+        })
     }
 }
 

@@ -9,9 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use acd::archive::ArchivedRange;
-use proto_internal::raft::v1::{
-    ArchiveCopyRequest, ArchiveHashesRequest, forward_call, forward_reply,
-};
+use proto_internal::raft::v1::{ArchiveCopyRequest, ArchiveHashesRequest};
 use storage::archive::{
     ArchiveRecord, HASHES_MAX, Hash16, RecordHash, RecordHashPage, SealPosition, chain_step,
 };
@@ -236,13 +234,13 @@ impl CellArchive {
         peer: u64,
         after: SealPosition,
     ) -> Result<PeerHashPage, String> {
-        let request = forward_call::Request::ArchiveHashes(ArchiveHashesRequest {
+        let request = ArchiveHashesRequest {
             sealed: after.sealed,
             conversation: after.conversation,
             upto: range.upto.0,
-        });
+        };
         let answer = self.call_peer(peer, request, PAGE_TIMEOUT).await;
-        let Some(forward_reply::Response::ArchiveHashes(page)) = answer else {
+        let Some(page) = answer else {
             return Err("the peer did not respond".to_owned());
         };
         let next = SealPosition {
@@ -292,13 +290,13 @@ impl CellArchive {
         first: SealPosition,
     ) -> Result<Vec<ArchiveRecord>, String> {
         let after = first.previous().unwrap_or_default();
-        let request = forward_call::Request::ArchiveCopy(ArchiveCopyRequest {
+        let request = ArchiveCopyRequest {
             sealed: after.sealed,
             conversation: after.conversation,
             upto: range.upto.0,
-        });
+        };
         let answer = self.call_peer(peer, request, PAGE_TIMEOUT).await;
-        let Some(forward_reply::Response::ArchiveCopy(page)) = answer else {
+        let Some(page) = answer else {
             return Err("the peer did not respond".to_owned());
         };
         let ours = |record: &ArchiveRecord| record.cell == self.shared.cell.0;

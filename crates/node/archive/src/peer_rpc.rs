@@ -4,15 +4,20 @@
 //! `forward` crate provides the transport. The `eviction`, `read` and `anti_entropy` modules use
 //! the responses.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::FuturesUnordered;
+use proto_api::rpc::Rpc;
 use proto_internal::raft::v1::{
-    ArchiveCopyRequest, ArchiveCopyResponse, ArchiveDigestRequest, ArchiveDigestResponse,
-    ArchiveFindRequest, ArchiveFindResponse, ArchiveGetRequest, ArchiveGetResponse, ArchiveHash,
-    ArchiveHashesRequest, ArchiveHashesResponse, forward_call, forward_reply,
+    ArchiveCopyRequest, ArchiveCopyResponse, ArchiveCoverageRequest, ArchiveDigestRequest,
+    ArchiveDigestResponse, ArchiveFindRequest, ArchiveFindResponse, ArchiveGetRequest,
+    ArchiveGetResponse, ArchiveHash, ArchiveHashesRequest, ArchiveHashesResponse,
+    ArchiveReportRequest,
 };
+use requests::errors::read_timed_out;
+use requests::methods::Handlers;
 use storage::archive::{RecordHash, SealPosition};
 
 use super::CellArchive;
@@ -26,12 +31,12 @@ pub(super) const PEER_CALL_TIMEOUT: Duration = Duration::from_secs(1);
 impl CellArchive {
     /// Sends a request about this cell's archive to one peer. Returns `None` if the call fails or
     /// times out.
-    pub(super) async fn call_peer(
+    pub(super) async fn call_peer<R: Rpc>(
         &self,
         peer: u64,
-        request: forward_call::Request,
+        request: R,
         within: Duration,
-    ) -> Option<forward_reply::Response> {
+    ) -> Option<R::Response> {
         let forwarder = &self.shared.node_archive.forwarder;
         forwarder
             .call_node(peer, self.shared.cell.0, request, within)
@@ -40,10 +45,10 @@ impl CellArchive {
 
     /// Sends a request to all other members concurrently and yields the responses as they arrive. A
     /// cell has at most five members.
-    pub(super) fn call_peers(
+    pub(super) fn call_peers<R: Rpc>(
         &self,
-        request: &forward_call::Request,
-    ) -> FuturesUnordered<impl Future<Output = Option<forward_reply::Response>>> {
+        request: &R,
+    ) -> FuturesUnordered<impl Future<Output = Option<R::Response>>> {
         let peers = self.peers().into_iter();
         peers
             .map(|peer| self.call_peer(peer, request.clone(), PEER_CALL_TIMEOUT))
@@ -168,33 +173,52 @@ impl CellArchive {
     }
 }
 
-/// Handles an archive request from a peer. Returns `None` if it is not an archive request or cannot
-/// be answered.
-pub async fn handle_request(
-    archive: &CellArchive,
-    request: &forward_call::Request,
-) -> Option<forward_reply::Response> {
-    use forward_call::Request;
-    use forward_reply::Response;
-    match request {
-        Request::ArchiveDigest(req) => {
-            Some(Response::ArchiveDigest(archive.handle_holds(req).await))
-        }
-        Request::ArchiveGet(req) => archive.handle_get(req).await.map(Response::ArchiveGet),
-        Request::ArchiveCoverage(req) => archive
-            .stored_extent(req.upto)
-            .map(|held| Response::ArchiveCoverage(held.into())),
-        Request::ArchiveFind(req) => archive.handle_find(req).await.map(Response::ArchiveFind),
-        Request::ArchiveReport(req) => {
-            let query = report::query(req);
-            let sums = archive.aggregate_local(&query, req.upto);
-            sums.await.ok().map(Response::ArchiveReport)
-        }
-        Request::ArchiveHashes(req) => archive
-            .handle_hashes(req)
-            .await
-            .map(Response::ArchiveHashes),
-        Request::ArchiveCopy(req) => archive.handle_copy(req).await.map(Response::ArchiveCopy),
-        _ => None,
-    }
+/// The methods that peers call on this node's archive of a cell. A request that the archive cannot
+/// answer is refused like a read that timed out.
+pub static HANDLERS: LazyLock<Handlers<CellArchive>> = LazyLock::new(|| Handlers::new(&[declare]));
+
+fn declare(handlers: &mut Handlers<CellArchive>) {
+    handlers.add::<ArchiveDigestRequest>(|archive, request, _| {
+        Box::pin(async move { Ok(archive.handle_holds(request).await) })
+    });
+    handlers.add::<ArchiveGetRequest>(|archive, request, _| {
+        Box::pin(async move { archive.handle_get(request).await.ok_or_else(read_timed_out) })
+    });
+    handlers.add::<ArchiveCoverageRequest>(|archive, request, _| {
+        Box::pin(async move {
+            let extent = archive.stored_extent(request.upto);
+            extent.map(Into::into).ok_or_else(read_timed_out)
+        })
+    });
+    handlers.add::<ArchiveFindRequest>(|archive, request, _| {
+        Box::pin(async move {
+            archive
+                .handle_find(request)
+                .await
+                .ok_or_else(read_timed_out)
+        })
+    });
+    handlers.add::<ArchiveReportRequest>(|archive, request, _| {
+        Box::pin(async move {
+            let query = report::query(request);
+            let totals = archive.aggregate_local(&query, request.upto).await;
+            totals.ok().ok_or_else(read_timed_out)
+        })
+    });
+    handlers.add::<ArchiveHashesRequest>(|archive, request, _| {
+        Box::pin(async move {
+            archive
+                .handle_hashes(request)
+                .await
+                .ok_or_else(read_timed_out)
+        })
+    });
+    handlers.add::<ArchiveCopyRequest>(|archive, request, _| {
+        Box::pin(async move {
+            archive
+                .handle_copy(request)
+                .await
+                .ok_or_else(read_timed_out)
+        })
+    });
 }

@@ -10,7 +10,7 @@
 use bytes::Bytes;
 use futures::StreamExt as _;
 use ports::{Archive, ArchiveError, ArchivePage, ArchiveQuery, GetReportResponse, ReportQuery};
-use proto_internal::raft::v1::{ArchiveGetRequest, forward_call, forward_reply};
+use proto_internal::raft::v1::ArchiveGetRequest;
 
 use super::CellArchive;
 use super::anti_entropy::is_retained;
@@ -92,10 +92,10 @@ impl Archive for CellArchive {
         // A diverged replica may have a different record, so prefer one from a fully verified
         // archive.
         let mut unverified = None;
-        let request = forward_call::Request::ArchiveGet(ArchiveGetRequest { conversation, upto });
+        let request = ArchiveGetRequest { conversation, upto };
         let mut responses = self.call_peers(&request);
         while let Some(answer) = responses.next().await {
-            let Some(forward_reply::Response::ArchiveGet(got)) = answer else {
+            let Some(got) = answer else {
                 all_complete = false;
                 continue;
             };

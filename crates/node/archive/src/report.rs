@@ -9,9 +9,7 @@ use std::collections::BTreeMap;
 use futures::StreamExt as _;
 use ports::{ArchiveError, ReportQuery, ReportRow};
 use proto_api::v1::{GetReportResponse, ReportDimension, WaitBucket};
-use proto_internal::raft::v1::{
-    ArchiveReportRequest, ArchiveReportResponse, forward_call, forward_reply,
-};
+use proto_internal::raft::v1::{ArchiveReportRequest, ArchiveReportResponse};
 use storage::archive::{Dimension, ReportTotals, WAIT_THRESHOLDS_S};
 
 use super::{CellArchive, DAY_MS};
@@ -29,16 +27,16 @@ impl CellArchive {
             Ok(_) => "this node's archive is incomplete".to_owned(),
             Err(error) => error.to_string(),
         };
-        let request = forward_call::Request::ArchiveReport(ArchiveReportRequest {
+        let request = ArchiveReportRequest {
             name: query.name.unwrap_or_default(),
             from_day: *query.days.start(),
             to_day: *query.days.end(),
             upto,
             group_by: query.by.into(),
-        });
+        };
         let mut peer_query = self.call_peers(&request);
         while let Some(answer) = peer_query.next().await {
-            if let Some(forward_reply::Response::ArchiveReport(sums)) = answer
+            if let Some(sums) = answer
                 && sums.complete
             {
                 return Ok(to_response(sums));

@@ -13,9 +13,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::iter;
 use ports::{Archive as _, ArchiveCursor, ArchiveError, ArchiveFilter, ArchivePage, ArchiveQuery};
-use proto_internal::raft::v1::{
-    ArchiveDamagedRecord, ArchiveFindRequest, ArchiveFindResponse, forward_call, forward_reply,
-};
+use proto_internal::raft::v1::{ArchiveDamagedRecord, ArchiveFindRequest, ArchiveFindResponse};
 use storage::archive::{
     ArchiveRecord, PAGE_BYTES_MAX, PageRequest, PageToken, SearchResults, SearchScope,
     UnreadableRecord,
@@ -166,7 +164,7 @@ impl CellArchive {
             whole && !lossy
         };
         if !is_intact(&best) {
-            let request = forward_call::Request::ArchiveFind(peer_query(query.clone(), upto));
+            let request = peer_query(query.clone(), upto);
             let mut asked = self.call_peers(&request);
             let started = Instant::now();
             let until = |best: &Option<SearchPage>| match best {
@@ -176,7 +174,7 @@ impl CellArchive {
             while !is_intact(&best)
                 && let Ok(Some(answer)) = timeout_at(until(&best), asked.next()).await
             {
-                let Some(forward_reply::Response::ArchiveFind(found)) = answer else {
+                let Some(found) = answer else {
                     continue;
                 };
                 let peer_page = SearchPage::from(found);

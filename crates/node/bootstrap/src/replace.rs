@@ -21,7 +21,7 @@ use forward::{Forwarder, millis};
 use platform::Env;
 use ports::LeaderClient;
 use proto_api::v1::{NodeView, Refusal, RemoveNodeRequest};
-use proto_internal::raft::v1::{ForwardCall, forward_call};
+use proto_internal::raft::v1::ForwardCall;
 use serde::{Deserialize, Serialize};
 use storage::{DataDir, GroupId, NodeIdentity, SnapshotError, WalOpenError, files};
 use tokio_util::sync::CancellationToken;
@@ -385,8 +385,7 @@ async fn request_removal(
     let call = ForwardCall {
         group: CONTROL_GROUP,
         deadline_ms: millis(REMOVE_TIMEOUT),
-        request: Some(forward_call::Request::RemoveNode(request)),
-        ..ForwardCall::default()
+        ..ForwardCall::new(&request)
     };
     forwarder.call(call).await.map(drop)
 }

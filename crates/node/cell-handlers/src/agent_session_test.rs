@@ -7,8 +7,7 @@ use proto_api::v1::agent_session_request::Request as Action;
 use proto_api::v1::agent_session_response::Response as AgentResponse;
 use proto_api::v1::stream_conversation_response::Response as CustomerResponse;
 use proto_api::v1::*;
-use proto_internal::raft::v1::forward_call::Request as Call;
-use proto_internal::raft::v1::forward_reply::Response as Answer;
+use proto_internal::raft::v1::AgentActionRequest;
 use tokio::time::timeout;
 use types::routing_config::{RoutingConfig, WrapUpMode};
 
@@ -150,11 +149,13 @@ async fn logout_ends_the_sessions_stream() {
         device_id: String::new(),
     };
     let out = node
-        .call(Call::AgentAction(AgentSessionRequest {
-            request: Some(Action::LogOut(log_out)),
-        }))
+        .call(AgentActionRequest {
+            action: Some(AgentSessionRequest {
+                request: Some(Action::LogOut(log_out)),
+            }),
+        })
         .await;
-    assert!(matches!(out, Ok(Answer::AgentAction(_))), "{out:?}");
+    assert!(out.is_ok(), "{out:?}");
     let refusal = loop {
         match timeout(TIMEOUT, ana.stream.down.recv())
             .await
@@ -176,18 +177,14 @@ async fn queues_agents_and_routing_decisions_can_be_read() {
         .await
         .conversation_id;
     until!(ana.next(), AgentResponse::Offer(_));
-    let Ok(Answer::ListQueues(queues)) = node.call(Call::ListQueues(ListQueuesRequest {})).await
-    else {
+    let Ok(queues) = node.call(ListQueuesRequest {}).await else {
         panic!("no queues");
     };
     assert_eq!(
         (queues.queues[0].queue.as_str(), queues.queues[0].offered),
         ("help", 1)
     );
-    let Ok(Answer::ListAgents(agents)) = node
-        .call(Call::ListAgents(ListAgentsRequest::default()))
-        .await
-    else {
+    let Ok(agents) = node.call(ListAgentsRequest::default()).await else {
         panic!("no agents");
     };
     let names: Vec<_> = agents
@@ -199,7 +196,7 @@ async fn queues_agents_and_routing_decisions_can_be_read() {
     let ask = GetConversationRequest {
         conversation_id: id,
     };
-    let Ok(Answer::GetConversation(shown)) = node.call(Call::GetConversation(ask)).await else {
+    let Ok(shown) = node.call(ask).await else {
         panic!("not shown")
     };
     assert_eq!(
@@ -263,9 +260,11 @@ async fn unary_close_can_request_wrap_up() {
     (close_request.agent, close_request.session) = ("ana".into(), ana.session);
     let request = Some(Action::Close(close_request));
     let done = node
-        .call(Call::AgentAction(AgentSessionRequest { request }))
+        .call(AgentActionRequest {
+            action: Some(AgentSessionRequest { request }),
+        })
         .await;
-    assert!(matches!(done, Ok(Answer::AgentAction(_))), "{done:?}");
+    assert!(done.is_ok(), "{done:?}");
     until!(ana.next(), AgentResponse::Summary(summary) if summary.state() == ConversationState::WrapUp);
 }
 
@@ -341,7 +340,9 @@ async fn not_owner_and_not_allowed_are_distinct_reasons() {
     });
     let request = Some(hold);
     let refused = node
-        .call(Call::AgentAction(AgentSessionRequest { request }))
+        .call(AgentActionRequest {
+            action: Some(AgentSessionRequest { request }),
+        })
         .await;
     let refused = refused.expect_err("the conversation is assigned to ana");
     assert_eq!(refused.reason(), ErrorReason::NotOwner);
@@ -349,13 +350,11 @@ async fn not_owner_and_not_allowed_are_distinct_reasons() {
     assert!(refused.message.contains("transfer"), "{}", refused.message);
     ana.send_action(close("c1", &id, owner_epoch, false));
     until!(ana.next(), AgentResponse::Summary(summary) if summary.state() == ConversationState::WrapUp);
-    let rate = |request_id: &str| {
-        Call::Rate(RateRequest {
-            conversation_id: id.clone(),
-            request_id: request_id.into(),
-            score: 5,
-            ..Default::default()
-        })
+    let rate = |request_id: &str| RateRequest {
+        conversation_id: id.clone(),
+        request_id: request_id.into(),
+        score: 5,
+        ..Default::default()
     };
     node.call(rate("s1")).await.expect("the first rating");
     let refused = node

@@ -13,11 +13,19 @@ use proto_api::v1::{
 };
 use requests::errors::{archive_unreachable, field_invalid};
 use requests::limits;
+use requests::methods::Handlers;
 use types::ids::{AccountId, CustomerKey};
 
 use super::LeaderHandler;
 use super::page_token::PageCursor;
 use crate::convert;
+
+/// Declares the archive reads, which the edge sends to every cell.
+pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
+    handlers
+        .add::<SearchArchiveRequest>(|leader, request, _| Box::pin(leader.search_archive(request)));
+    handlers.add::<GetReportRequest>(|leader, request, _| Box::pin(leader.report(request)));
+}
 
 impl LeaderHandler {
     pub(super) async fn search_archive(

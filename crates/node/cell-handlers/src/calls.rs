@@ -8,12 +8,10 @@ use std::ops::ControlFlow;
 use acd::command::{Command, Open};
 use acd::reply::{CommandResult, Sent};
 use actors::IndicatorSender;
-use ports::CallResult;
 use proto_api::v1::*;
-use proto_internal::raft::v1::forward_call::Request;
-use proto_internal::raft::v1::forward_reply::Response;
-use proto_internal::raft::v1::{AgentActionResponse, forward_reply};
+use proto_internal::raft::v1::{AgentActionRequest, AgentActionResponse, ForwardCall};
 use requests::errors::{acd_refusal as refused_by_domain, action_error, internal};
+use requests::methods::{Handlers, Target};
 use requests::{limits, validate};
 use types::ids::{NodeId, Sequence};
 
@@ -22,135 +20,96 @@ use super::direct_transfer::ActionFailure;
 use super::{LeaderHandler, agent_session};
 use crate::convert::{self, AuthorCache};
 
+/// Declares the methods for customers and agents.
+pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
+    handlers.add::<OpenRequest>(|leader, request, call| {
+        Box::pin(leader.open_conversation(request.clone(), &call.site))
+    });
+    handlers.routed::<SendRequest>(
+        |request| {
+            let target = Target::conversation(&request.conversation_id)?;
+            validate::send(request).map(|()| target)
+        },
+        |leader, request, _| Box::pin(leader.send(request)),
+    );
+    handlers.routed::<SendIndicatorRequest>(
+        |request| Target::conversation(&request.conversation_id),
+        |leader, request, _| Box::pin(async move { leader.send_indicator(request) }),
+    );
+    handlers.routed::<GetTranscriptRequest>(
+        |request| Target::conversation(&request.conversation_id),
+        |leader, request, _| Box::pin(leader.transcript(request)),
+    );
+    handlers.routed::<CloseRequest>(
+        |request| {
+            let target = Target::conversation(&request.conversation_id)?;
+            validate::close(request).map(|()| target)
+        },
+        |leader, request, _| Box::pin(leader.commit_converted(convert::close(request.clone()))),
+    );
+    handlers.routed::<RateRequest>(
+        |request| {
+            let target = Target::conversation(&request.conversation_id)?;
+            validate::rate(request).map(|()| target)
+        },
+        |leader, request, _| Box::pin(leader.commit_converted(convert::rate(request.clone()))),
+    );
+    handlers.add::<AgentActionRequest>(|leader, request, call| {
+        Box::pin(leader.agent_action(request, call))
+    });
+}
+
+/// Declares the supervisor actions.
+pub(super) fn declare_supervisor_actions(handlers: &mut Handlers<LeaderHandler>) {
+    handlers.routed::<EndConversationRequest>(
+        |request| validate::supervisor::end(request).map(Target::from),
+        |leader, request, _| Box::pin(leader.commit_converted(convert::end(request.clone()))),
+    );
+    handlers.routed::<RequeueConversationRequest>(
+        |request| validate::supervisor::requeue(request).map(Target::from),
+        |leader, request, _| Box::pin(leader.commit_converted(convert::requeue(request.clone()))),
+    );
+    handlers.routed::<AssignConversationRequest>(
+        |request| validate::supervisor::assign(request).map(Target::from),
+        |leader, request, _| Box::pin(leader.commit_converted(convert::assign(request.clone()))),
+    );
+    handlers.routed::<UnquarantineConversationRequest>(
+        |request| validate::supervisor::unquarantine(request).map(Target::from),
+        |leader, request, _| {
+            Box::pin(leader.commit_converted(convert::unquarantine(request.clone())))
+        },
+    );
+    handlers.routed::<SupervisorServiceTransferConversationRequest>(
+        |request| validate::supervisor::transfer(request).map(Target::from),
+        |leader, request, _| Box::pin(leader.supervisor_transfer(request)),
+    );
+    handlers.routed::<SetAgentStatusRequest>(
+        |request| {
+            validate::supervisor::set_agent_status(request)?;
+            Ok(Target::Agent(request.agent.clone()))
+        },
+        |leader, request, _| {
+            Box::pin(leader.commit_converted(convert::set_agent_status(request.clone())))
+        },
+    );
+    handlers.routed::<ReassignAgentRequest>(
+        |request| {
+            validate::supervisor::reassign_agent(request)?;
+            Ok(Target::Agent(request.agent.clone()))
+        },
+        |leader, request, _| {
+            Box::pin(leader.commit_converted(convert::reassign_agent(request.clone())))
+        },
+    );
+    handlers.add::<PauseQueueRequest>(|leader, request, _| {
+        Box::pin(leader.commit_converted(convert::pause(request.clone())))
+    });
+    handlers.add::<ResumeQueueRequest>(|leader, request, _| {
+        Box::pin(leader.commit_converted(convert::resume(request.clone())))
+    });
+}
+
 impl LeaderHandler {
-    /// Dispatches a unary call.
-    pub(super) async fn dispatch(
-        &self,
-        request: Request,
-        (site, edge): (&str, NodeId),
-    ) -> CallResult {
-        match request {
-            Request::Open(request) => self
-                .open_conversation(request, site)
-                .await
-                .map(Response::Open),
-            Request::Send(request) => self.send(&request).await.map(Response::Send),
-            Request::Indicator(request) => self.send_indicator(&request).map(Response::Indicator),
-            Request::GetTranscript(request) => {
-                self.transcript(&request).await.map(Response::GetTranscript)
-            }
-            Request::Close(request) => self
-                .commit(convert::close(request)?)
-                .await
-                .map(|()| Response::Close(CloseResponse {})),
-            Request::Rate(request) => self
-                .commit(convert::rate(request)?)
-                .await
-                .map(|()| Response::Rate(RateResponse {})),
-            Request::AgentAction(request) => self
-                .agent_action(request, (site, edge))
-                .await
-                .map(Response::AgentAction),
-            Request::EndConversation(request) => {
-                let done = self.commit(convert::end(request)?).await;
-                done.map(|()| Response::EndConversation(EndConversationResponse {}))
-            }
-            Request::ReserveAgent(_)
-            | Request::ReleaseReservation(_)
-            | Request::RemoteAgentPresence(_)
-            | Request::AgentPresence(_)
-            | Request::ReconcileReservations(_)
-            | Request::CellLoad(_)
-            | Request::CheckTransferTarget(_)
-            | Request::HandOverRegion(_)
-            | Request::TakeOverRegion(_)
-            | Request::HandOverAgents(_) => self.handle_peer_request(request).await,
-            request => self.dispatch_supervisor(request).await,
-        }
-    }
-
-    /// Dispatches a supervisor action, and passes any other call to `read`.
-    async fn dispatch_supervisor(&self, request: Request) -> CallResult {
-        let (command, answer) = match request {
-            Request::TransferConversation(request) => {
-                let waits = request.wait;
-                let command = convert::transfer(request)?;
-                self.check_queue_open(&command, waits)?;
-                let done = SupervisorServiceTransferConversationResponse {};
-                (command, Response::TransferConversation(done))
-            }
-            Request::RequeueConversation(request) => (
-                convert::requeue(request)?,
-                Response::RequeueConversation(RequeueConversationResponse {}),
-            ),
-            Request::AssignConversation(request) => (
-                convert::assign(request)?,
-                Response::AssignConversation(AssignConversationResponse {}),
-            ),
-            Request::UnquarantineConversation(request) => (
-                convert::unquarantine(request)?,
-                Response::UnquarantineConversation(UnquarantineConversationResponse {}),
-            ),
-            Request::SetAgentStatus(request) => (
-                convert::set_agent_status(request)?,
-                Response::SetAgentStatus(SetAgentStatusResponse {}),
-            ),
-            Request::ReassignAgent(request) => (
-                convert::reassign_agent(request)?,
-                Response::ReassignAgent(ReassignAgentResponse {}),
-            ),
-            Request::PauseQueue(request) => (
-                convert::pause(request)?,
-                Response::PauseQueue(PauseQueueResponse {}),
-            ),
-            Request::ResumeQueue(request) => (
-                convert::resume(request)?,
-                Response::ResumeQueue(ResumeQueueResponse {}),
-            ),
-            request => return self.read(request).await,
-        };
-        self.commit(command).await.map(|()| answer)
-    }
-
-    /// Dispatches a read-only call.
-    async fn read(&self, request: Request) -> Result<forward_reply::Response, Refusal> {
-        match request {
-            Request::ListEarlier(request) => {
-                self.list_earlier(&request).await.map(Response::ListEarlier)
-            }
-            Request::ListQueues(_) => self.list_queues().await.map(Response::ListQueues),
-            Request::GetQueue(request) => self.get_queue(&request).await.map(Response::GetQueue),
-            Request::ListAgents(request) => {
-                self.list_agents(&request).await.map(Response::ListAgents)
-            }
-            Request::GetAgent(request) => self.get_agent(&request).await.map(Response::GetAgent),
-            Request::ListConversations(request) => self
-                .list_conversations(&request)
-                .await
-                .map(Response::ListConversations),
-            Request::GetConversation(request) => self
-                .get_conversation(&request)
-                .await
-                .map(Response::GetConversation),
-            Request::SearchArchive(request) => self
-                .search_archive(&request)
-                .await
-                .map(Response::SearchArchive),
-            Request::GetReport(request) => self.report(&request).await.map(Response::GetReport),
-            Request::ExplainConversation(request) => self
-                .explain_conversation(&request)
-                .await
-                .map(Response::ExplainConversation),
-            Request::ExplainAgent(request) => self
-                .explain_agent(&request)
-                .await
-                .map(Response::ExplainAgent),
-            _ => Err(internal(
-                "the request was routed to a cell, which does not handle this request type",
-            )),
-        }
-    }
-
     pub(super) async fn execute(&self, command: Command) -> Result<CommandResult, Refusal> {
         self.perform(command)
             .await
@@ -159,6 +118,23 @@ impl LeaderHandler {
 
     pub(super) async fn commit(&self, command: Command) -> Result<(), Refusal> {
         self.execute(command).await.map(drop)
+    }
+
+    /// Commits the command that a request was converted to, and returns an empty response.
+    async fn commit_converted<T: Default>(
+        &self,
+        command: Result<Command, Refusal>,
+    ) -> Result<T, Refusal> {
+        self.commit(command?).await.map(|()| T::default())
+    }
+
+    async fn supervisor_transfer(
+        &self,
+        request: &SupervisorServiceTransferConversationRequest,
+    ) -> Result<SupervisorServiceTransferConversationResponse, Refusal> {
+        let command = convert::transfer(request.clone())?;
+        self.check_queue_open(&command, request.wait)?;
+        self.commit_converted(Ok(command)).await
     }
 
     async fn open_conversation(
@@ -251,19 +227,19 @@ impl LeaderHandler {
 
     async fn agent_action(
         &self,
-        request: AgentSessionRequest,
-        (site, edge): (&str, NodeId),
+        request: &AgentActionRequest,
+        call: &ForwardCall,
     ) -> Result<AgentActionResponse, Refusal> {
-        match request.request {
+        match request.action.clone().and_then(|action| action.request) {
             Some(agent_session_request::Request::Hello(hello)) => {
-                let log_in = agent_session::log_in(self, &hello, site).await?;
+                let log_in = agent_session::log_in(self, &hello, &call.site).await?;
                 Ok(AgentActionResponse {
                     done: None,
                     log_in: Some(log_in),
                 })
             }
             Some(act) => Ok(AgentActionResponse {
-                done: Some(agent_session::unary(self, act, edge).await?),
+                done: Some(agent_session::unary(self, act, NodeId(call.edge)).await?),
                 log_in: None,
             }),
             None => Err(internal("the forwarded agent request has no action")),

@@ -7,78 +7,94 @@ use acd::command::Command;
 use acd::cross_cell::{PRESENCE_QUERY_MAX, RemoteAgentSession, SharedWork};
 use acd::reply::CommandResult;
 use codec::cell::cross_cell;
-use ports::CallResult;
 use proto_api::v1::Refusal;
-use proto_internal::raft::v1::forward_call::Request;
-use proto_internal::raft::v1::forward_reply::Response;
 use proto_internal::raft::v1::{
     AgentPresenceRequest, AgentPresenceResponse, CellLoad, CellLoadRequest, CellLoadResponse,
-    ReconcileReservationsRequest, ReconcileReservationsResponse, ReleaseReservationResponse,
-    RemoteAgentPresenceResponse, WorkKind,
+    CheckTransferTargetRequest, HandOverRegionRequest, ReconcileReservationsRequest,
+    ReconcileReservationsResponse, ReleaseReservationResponse, RemoteAgentPresenceResponse,
+    WorkKind,
+};
+use proto_internal::store::v1::{
+    HandOverAgents, ReleaseReservation, RemoteAgentPresence, ReserveAgent, ReserveReply,
+    TakeOverRegion,
 };
 use requests::errors::{action_error, internal, not_leader};
+use requests::methods::Handlers;
 use router::CATEGORIES_PER_REQUEST_MAX;
 use types::ids::{CellId, ChannelId, QueueId, Session};
 
 use super::LeaderHandler;
 use crate::convert;
 
+/// Declares the methods that other cells and the control group call.
+pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
+    handlers.add::<ReserveAgent>(|leader, request, _| Box::pin(leader.reserve_agent(request)));
+    handlers.add::<ReleaseReservation>(|leader, request, _| {
+        Box::pin(leader.release_reservation(request))
+    });
+    handlers.add::<RemoteAgentPresence>(|leader, request, _| {
+        Box::pin(leader.record_remote_presence(request))
+    });
+    handlers.add::<AgentPresenceRequest>(|leader, request, _| {
+        Box::pin(async move { leader.agent_presence(request) })
+    });
+    handlers.add::<ReconcileReservationsRequest>(|leader, request, _| {
+        Box::pin(leader.reconcile_reservations(request.clone()))
+    });
+    handlers.add::<CellLoadRequest>(|leader, request, _| {
+        Box::pin(async move { leader.idle_capacity(request) })
+    });
+    handlers.add::<CheckTransferTargetRequest>(|leader, request, _| {
+        Box::pin(async move { leader.check_transfer(request) })
+    });
+    handlers
+        .add::<HandOverRegionRequest>(|leader, request, _| Box::pin(leader.give_region(request)));
+    handlers.add::<TakeOverRegion>(|leader, request, _| Box::pin(leader.take_region(request)));
+    handlers.add::<HandOverAgents>(|leader, request, _| Box::pin(leader.give_agents(request)));
+}
+
 impl LeaderHandler {
-    /// Dispatches a request from another cell.
-    pub(super) async fn handle_peer_request(&self, request: Request) -> CallResult {
-        match request {
-            Request::ReserveAgent(query) => {
-                let query = cross_cell::reserve(&query).map_err(decode_error)?;
-                let view = self.handle.view();
-                let before = view.with(|cell, _| {
-                    let now = view.now_with_state(cell);
-                    cell.state().existing_reply(&query, now)
-                });
-                if let Some(answer) = before.filter(|_| self.handle.is_serving()) {
-                    return Ok(Response::ReserveAgent(
-                        cross_cell::reservation_reply_to_wire(&answer),
-                    ));
-                }
-                match self.handle.execute(Command::Reserve(query)).await {
-                    Ok(CommandResult::Reservation(answer)) => Ok(Response::ReserveAgent(
-                        cross_cell::reservation_reply_to_wire(&answer),
-                    )),
-                    Ok(_) => Err(internal(
-                        "a remote agent request produced an unexpected result type",
-                    )),
-                    Err(error) => Err(action_error(&error)),
-                }
-            }
-            Request::ReleaseReservation(release) => {
-                let release = cross_cell::release_reservation(&release).map_err(decode_error)?;
-                self.commit(Command::ReleaseReservation(release)).await?;
-                Ok(Response::ReleaseReservation(ReleaseReservationResponse {}))
-            }
-            Request::RemoteAgentPresence(away) => {
-                let away = cross_cell::remote_agent_presence(&away).map_err(decode_error)?;
-                self.check_is_leader()?;
-                let view = self.handle.view();
-                if view.with(|cell, _| cell.state().remote_lease_report_has_effect(&away)) {
-                    self.commit(Command::RemoteAgentPresence(away)).await?;
-                }
-                Ok(Response::RemoteAgentPresence(
-                    RemoteAgentPresenceResponse {},
-                ))
-            }
-            Request::AgentPresence(query) => {
-                self.agent_presence(&query).map(Response::AgentPresence)
-            }
-            Request::ReconcileReservations(query) => {
-                let unknown = self.reconcile_reservations(query).await?;
-                Ok(Response::ReconcileReservations(unknown))
-            }
-            Request::CellLoad(query) => self.idle_capacity(&query).map(Response::CellLoad),
-            Request::CheckTransferTarget(query) => self.check_transfer(&query),
-            Request::HandOverRegion(query) => self.give_region(&query).await,
-            Request::TakeOverRegion(release) => self.take_region(&release).await,
-            Request::HandOverAgents(query) => self.give_agents(&query).await,
-            _ => Err(internal("unsupported request type from another cell")),
+    async fn reserve_agent(&self, request: &ReserveAgent) -> Result<ReserveReply, Refusal> {
+        let query = cross_cell::reserve(request).map_err(decode_error)?;
+        let view = self.handle.view();
+        let before = view.with(|cell, _| {
+            let now = view.now_with_state(cell);
+            cell.state().existing_reply(&query, now)
+        });
+        if let Some(reply) = before.filter(|_| self.handle.is_serving()) {
+            return Ok(cross_cell::reservation_reply_to_wire(&reply));
         }
+        match self.handle.execute(Command::Reserve(query)).await {
+            Ok(CommandResult::Reservation(reply)) => {
+                Ok(cross_cell::reservation_reply_to_wire(&reply))
+            }
+            Ok(_) => Err(internal(
+                "a remote agent request produced an unexpected result type",
+            )),
+            Err(error) => Err(action_error(&error)),
+        }
+    }
+
+    async fn release_reservation(
+        &self,
+        request: &ReleaseReservation,
+    ) -> Result<ReleaseReservationResponse, Refusal> {
+        let release = cross_cell::release_reservation(request).map_err(decode_error)?;
+        self.commit(Command::ReleaseReservation(release)).await?;
+        Ok(ReleaseReservationResponse {})
+    }
+
+    async fn record_remote_presence(
+        &self,
+        request: &RemoteAgentPresence,
+    ) -> Result<RemoteAgentPresenceResponse, Refusal> {
+        let report = cross_cell::remote_agent_presence(request).map_err(decode_error)?;
+        self.check_is_leader()?;
+        let view = self.handle.view();
+        if view.with(|cell, _| cell.state().remote_lease_report_has_effect(&report)) {
+            self.commit(Command::RemoteAgentPresence(report)).await?;
+        }
+        Ok(RemoteAgentPresenceResponse {})
     }
 
     pub(super) fn check_is_leader(&self) -> Result<(), Refusal> {

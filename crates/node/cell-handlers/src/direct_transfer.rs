@@ -9,8 +9,6 @@ use acd::reply::CommandResult;
 use actors::CellActionError;
 use codec::cell::cross_cell::{agent_target, agent_target_to_wire};
 use proto_api::v1::Refusal;
-use proto_internal::raft::v1::forward_call::Request;
-use proto_internal::raft::v1::forward_reply::Response;
 use proto_internal::raft::v1::{CheckTransferTargetRequest, CheckTransferTargetResponse};
 use requests::errors::{acd_refusal as refused_by_domain, action_error, internal};
 use types::ids::{CellId, ConversationId};
@@ -117,7 +115,7 @@ impl LeaderHandler {
             timeout_ms: TRANSFER_CHECK_TIMEOUT_MS,
             ..PeerCall::cell(home)
         };
-        let answer = peers.call(home, Request::CheckTransferTarget(check)).await;
+        let answer = peers.call(home, check).await;
         answer.map(drop).map_err(ActionFailure::Remote)
     }
 
@@ -125,7 +123,7 @@ impl LeaderHandler {
     pub(super) fn check_transfer(
         &self,
         check: &CheckTransferTargetRequest,
-    ) -> Result<Response, Refusal> {
+    ) -> Result<CheckTransferTargetResponse, Refusal> {
         self.check_is_leader()?;
         let to = check.to.as_ref().map(agent_target);
         let (Some(Ok(to)), Ok(queue), Ok(channel)) =
@@ -138,8 +136,6 @@ impl LeaderHandler {
         let view = self.handle.view();
         let may = view.with(|cell, _| cell.state().check_may_transfer_to(&to, &queue, &channel));
         may.map_err(|refusal| refused_by_domain(&refusal))?;
-        Ok(Response::CheckTransferTarget(
-            CheckTransferTargetResponse {},
-        ))
+        Ok(CheckTransferTargetResponse {})
     }
 }

@@ -11,8 +11,6 @@ use proto_api::v1::{
     CustomerAttribute, EndConversationRequest, ErrorReason, GetConversationRequest,
     GetTranscriptRequest, OpenRequest,
 };
-use proto_internal::raft::v1::forward_call::Request as Call;
-use proto_internal::raft::v1::forward_reply::Response as Answer;
 use types::routing_config::{
     AttributeConfig, HoursConfig, IntakeCriteria, IntakeRule, RecentContacts, RoutingConfig,
 };
@@ -89,11 +87,11 @@ async fn first_message_reclassifies_conversation_opened_without_one() {
     let queue_of = async |id: &str| {
         // Classification runs in the background.
         tokio::time::sleep(Duration::from_millis(10)).await;
-        let show = Call::GetConversation(GetConversationRequest {
+        let show = GetConversationRequest {
             conversation_id: id.into(),
-        });
+        };
         match node.call(show).await {
-            Ok(Answer::GetConversation(shown)) => shown.conversation.expect("exists").queue,
+            Ok(shown) => shown.conversation.expect("exists").queue,
             other => panic!("not shown: {other:?}"),
         }
     };
@@ -169,20 +167,20 @@ async fn attributes_and_history_select_the_queue() {
             attributes: vec![known],
             ..OpenRequest::default()
         };
-        match node.call(Call::Open(open)).await {
-            Ok(Answer::Open(opened)) => opened,
+        match node.call(open).await {
+            Ok(opened) => opened,
             other => panic!("not opened: {other:?}"),
         }
     };
     assert_eq!(open("o1", "li", "gold").await.queue, "gold");
     let first = open("o2", "wu", "silver").await;
     assert_eq!(first.queue, "help");
-    let end = Call::EndConversation(EndConversationRequest {
+    let end = EndConversationRequest {
         conversation_id: first.conversation_id,
         request_id: "e1".into(),
         supervisor: "mia".into(),
         reason: "solved".into(),
-    });
+    };
     node.call(end).await.expect("the conversation is open");
     assert_eq!(open("o3", "wu", "silver").await.queue, "again");
 }
@@ -200,14 +198,12 @@ async fn closed_queue_shows_opening_time_in_customers_time_zone() {
         queue.texts.closed = "Back at {opens}".into();
     })
     .await;
-    let open = |request_id: &str, time_zone: &str| {
-        Call::Open(OpenRequest {
-            request_id: request_id.into(),
-            account: "web-cn".into(),
-            customer: "li".into(),
-            time_zone: time_zone.into(),
-            ..OpenRequest::default()
-        })
+    let open = |request_id: &str, time_zone: &str| OpenRequest {
+        request_id: request_id.into(),
+        account: "web-cn".into(),
+        customer: "li".into(),
+        time_zone: time_zone.into(),
+        ..OpenRequest::default()
     };
     // The clock is at the start of 2026: 08:00 in Shanghai and 01:00 in Frankfurt, the channel
     // account's site.
@@ -242,12 +238,12 @@ async fn skewed_leader_clock_does_not_close_the_queue() {
     let others = ManualClock::default();
     others.advance_ms(3 * 3_600_000);
     node.leader = node.leader.clone().with_calendar(Arc::new(others));
-    let open = Call::Open(OpenRequest {
+    let open = OpenRequest {
         request_id: "o1".into(),
         account: "web-cn".into(),
         customer: "li".into(),
         ..OpenRequest::default()
-    });
+    };
     assert!(node.call(open).await.is_ok());
 }
 
@@ -325,30 +321,30 @@ async fn attributes_are_visible_to_hook_and_supervisors_but_not_customer() {
             name: "level".into(),
             value: level.into(),
         };
-        Call::Open(OpenRequest {
+        OpenRequest {
             request_id: level.into(),
             account: "web-cn".into(),
             customer: "li".into(),
             attributes: vec![known],
             ..OpenRequest::default()
-        })
+        }
     };
-    let Ok(Answer::Open(opened)) = node.call(open("gold")).await else {
+    let Ok(opened) = node.call(open("gold")).await else {
         panic!("not opened");
     };
-    let show = Call::GetConversation(GetConversationRequest {
+    let show = GetConversationRequest {
         conversation_id: opened.conversation_id.clone(),
-    });
-    let Ok(Answer::GetConversation(shown)) = node.call(show).await else {
+    };
+    let Ok(shown) = node.call(show).await else {
         panic!("not shown");
     };
     let shown = shown.conversation.expect("exists");
     assert_eq!(shown.attributes[0].value, "gold");
-    let read = Call::GetTranscript(GetTranscriptRequest {
+    let read = GetTranscriptRequest {
         conversation_id: opened.conversation_id,
         ..GetTranscriptRequest::default()
-    });
-    let Ok(Answer::GetTranscript(read)) = node.call(read).await else {
+    };
+    let Ok(read) = node.call(read).await else {
         panic!("not read");
     };
     let read = read.conversation.expect("exists");

@@ -6,7 +6,6 @@ use acd::command::Command;
 use acd::version::LAST_AGENT_SINCE;
 use proto_api::v1::agent_session_response::Response as AgentResponse;
 use proto_api::v1::{EndConversationRequest, Offer};
-use proto_internal::raft::v1::forward_call::Request as Call;
 use types::ids::QueueId;
 use types::routing_config::{
     IntakeCriteria, IntakeRule, RoutingConfig, StickyCondition, StickyRouting, WrapUpMode,
@@ -35,12 +34,12 @@ async fn served_by_ana(node: &TestCell) -> (TestAgent, TestAgent) {
     until!(ana.next(), AgentResponse::Conversation(held) => held);
     let bo = TestAgent::log_in(node, "bo", "device-bo").await;
     tokio::time::sleep(Duration::from_secs(1)).await;
-    let end = Call::EndConversation(EndConversationRequest {
+    let end = EndConversationRequest {
         conversation_id: first.conversation_id,
         request_id: "e1".into(),
         supervisor: "mia".into(),
         reason: "solved".into(),
-    });
+    };
     node.call(end).await.expect("the conversation is open");
     (ana, bo)
 }

@@ -30,7 +30,7 @@ mod session_view;
 mod stats_source;
 mod stream_driver;
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use actors::CellHandle;
@@ -38,11 +38,10 @@ use platform::WallClock;
 use platform::trace::{ActiveSpan, SpanKind, TraceContext};
 use ports::{CallResult, IntakeHook, LeaderClient, OpenedStream};
 use proto_api::v1::{Refusal, agent_session_request, stream_conversation_request};
-use proto_internal::raft::v1::{
-    ForwardCall, ForwardStreamRequest, forward_call, forward_stream_request,
-};
+use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest, forward_stream_request};
 use requests::errors::{internal, outcome_unknown, stream_protocol};
 use requests::limits;
+use requests::methods::Handlers;
 use tokio::time::timeout;
 use tracing::Instrument;
 use types::ids::{CellId, NodeId};
@@ -60,6 +59,17 @@ pub use page_token::PageCursor;
 pub(crate) use queue_position::QueuePositions;
 pub use queue_position::{EWT_PREDICTIONS, EwtAccuracy};
 pub use stats_source::{LocalStats, StatsSource};
+
+/// The unary methods that run on a cell's leader.
+pub static HANDLERS: LazyLock<Handlers<LeaderHandler>> = LazyLock::new(|| {
+    Handlers::new(&[
+        archive::declare,
+        calls::declare,
+        calls::declare_supervisor_actions,
+        cross_cell::declare,
+        lists::declare,
+    ])
+});
 
 /// Handles forwarded calls and streams for one cell.
 ///
@@ -139,12 +149,7 @@ impl LeaderHandler {
 
 impl LeaderHandler {
     /// Handles a traced call. Its span, log messages and proposals all belong to `trace`.
-    async fn dispatch_traced(
-        &self,
-        request: forward_call::Request,
-        origin: (&str, NodeId),
-        trace: TraceContext,
-    ) -> CallResult {
+    async fn dispatch_traced(&self, call: &ForwardCall, trace: TraceContext) -> CallResult {
         let mut span =
             self.handle
                 .tracer()
@@ -155,9 +160,7 @@ impl LeaderHandler {
             handle: self.handle.with_trace(trace),
             ..self.clone()
         };
-        let answering = traced
-            .dispatch(request, origin)
-            .instrument(trace.log_span());
+        let answering = HANDLERS.call(&traced, call).instrument(trace.log_span());
         let answered = answering.await;
         if let Some(span) = &mut span {
             span.set_number("antiphon.cell", self.cell.0.into());
@@ -175,18 +178,14 @@ impl LeaderClient for LeaderHandler {
         if call.group != self.cell.0 {
             return Err(internal("the call was delivered to the wrong cell"));
         }
-        let Some(request) = call.request else {
-            return Err(internal("the forwarded call has no request"));
-        };
         let deadline = match call.deadline_ms {
             0 => limits::UNARY_DEADLINE,
             requested => Duration::from_millis(requested).min(limits::UNARY_DEADLINE),
         };
-        let origin = (call.site.as_str(), NodeId(call.edge));
         let answering = async {
             match TraceContext::parse_sampled(&call.traceparent) {
-                None => self.dispatch(request, origin).await,
-                Some(trace) => self.dispatch_traced(request, origin, trace).await,
+                None => HANDLERS.call(self, &call).await,
+                Some(trace) => self.dispatch_traced(&call, trace).await,
             }
         };
         // An action that times out here may still commit.

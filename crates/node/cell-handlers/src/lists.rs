@@ -12,12 +12,38 @@ use acd::refusal::Refusal as Domain;
 use mutants::{Mutant, mutant_enabled};
 use proto_api::v1::*;
 use requests::errors::{acd_refusal as refused_by_domain, action_error, field_invalid};
+use requests::methods::{Handlers, Target};
 use requests::{limits, validate};
 use types::ids::{AgentId, ConversationId, LogIndex, QueueId};
 
 use super::LeaderHandler;
 use super::page_token::PageCursor;
 use crate::convert::{self, StateAt};
+
+/// Declares the reads. The edge sends those without a route to several cells and merges the results.
+pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
+    handlers.add::<ListQueuesRequest>(|leader, _, _| Box::pin(leader.list_queues()));
+    handlers.add::<GetQueueRequest>(|leader, request, _| Box::pin(leader.get_queue(request)));
+    handlers.add::<ListAgentsRequest>(|leader, request, _| Box::pin(leader.list_agents(request)));
+    handlers.add::<GetAgentRequest>(|leader, request, _| Box::pin(leader.get_agent(request)));
+    handlers.add::<ListConversationsRequest>(|leader, request, _| {
+        Box::pin(leader.list_conversations(request))
+    });
+    handlers
+        .add::<ExplainAgentRequest>(|leader, request, _| Box::pin(leader.explain_agent(request)));
+    handlers.routed::<GetConversationRequest>(
+        |request| Target::conversation(&request.conversation_id),
+        |leader, request, _| Box::pin(leader.get_conversation(request)),
+    );
+    handlers.routed::<ExplainConversationRequest>(
+        |request| Target::conversation(&request.conversation_id),
+        |leader, request, _| Box::pin(leader.explain_conversation(request)),
+    );
+    handlers.routed::<ListEarlierConversationsRequest>(
+        |request| Target::conversation(&request.conversation_id),
+        |leader, request, _| Box::pin(leader.list_earlier(request)),
+    );
+}
 
 impl LeaderHandler {
     /// Runs a closure on the cell state as a linearizable read.

@@ -11,10 +11,8 @@ use std::ops::ControlFlow;
 use acd::command::{CUSTOMERS_MAX, Command, GiveAgents, Open, TakeRegion};
 use codec::cell::migration;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use ports::CallResult;
+use proto_api::rpc::Rpc;
 use proto_api::v1::{ErrorReason, OpenRequest, OpenResponse, Refusal};
-use proto_internal::raft::v1::forward_call::Request;
-use proto_internal::raft::v1::forward_reply::Response;
 use proto_internal::raft::v1::{
     HandOverAgentsResponse, HandOverRegionRequest, HandOverRegionResponse, TakeOverRegionResponse,
 };
@@ -41,7 +39,10 @@ impl LeaderHandler {
     /// If `earlier` is set, the region has since belonged to a cell that was abandoned. This cell
     /// then sends only the customers who still have an open conversation here, and does not mark
     /// the list as complete.
-    pub(super) async fn give_region(&self, args: &HandOverRegionRequest) -> CallResult {
+    pub(super) async fn give_region(
+        &self,
+        args: &HandOverRegionRequest,
+    ) -> Result<HandOverRegionResponse, Refusal> {
         let region: SiteId = match args.region.parse() {
             Ok(region) => region,
             Err(_) => return Err(internal("the region to migrate has an invalid name")),
@@ -58,7 +59,7 @@ impl LeaderHandler {
         if !args.former_owner {
             self.send_customers(to, &region, Vec::new(), true).await?;
         }
-        Ok(Response::HandOverRegion(HandOverRegionResponse {}))
+        Ok(HandOverRegionResponse {})
     }
 
     /// Refuses a migration to an unknown cell. A delayed request could otherwise hand the region to
@@ -106,11 +107,15 @@ impl LeaderHandler {
             customers,
             is_last_batch,
         };
-        let request = Request::TakeOverRegion(migration::take_region_to_wire(&taken));
+        let request = migration::take_region_to_wire(&taken);
         self.call_peer(PeerCall::cell(to), request).await.map(drop)
     }
 
-    async fn call_peer(&self, args: PeerCall<'_>, request: Request) -> CallResult {
+    async fn call_peer<R: Rpc>(
+        &self,
+        args: PeerCall<'_>,
+        request: R,
+    ) -> Result<R::Response, Refusal> {
         let peers = self.peers.as_ref();
         let peers = peers.ok_or_else(|| {
             internal("cannot call another cell because no peer cells are configured")
@@ -123,10 +128,10 @@ impl LeaderHandler {
     pub(super) async fn take_region(
         &self,
         message: &proto_internal::store::v1::TakeOverRegion,
-    ) -> CallResult {
+    ) -> Result<TakeOverRegionResponse, Refusal> {
         let taken = migration::take_region(message).map_err(decode_error)?;
         self.commit(Command::TakeRegion(taken.into())).await?;
-        Ok(Response::TakeOverRegion(TakeOverRegionResponse {}))
+        Ok(TakeOverRegionResponse {})
     }
 
     /// Releases those of the listed agents who have no work, and returns all that have left this
@@ -134,7 +139,7 @@ impl LeaderHandler {
     pub(super) async fn give_agents(
         &self,
         args: &proto_internal::store::v1::HandOverAgents,
-    ) -> CallResult {
+    ) -> Result<HandOverAgentsResponse, Refusal> {
         let args = migration::give_agents(args).map_err(decode_error)?;
         self.check_is_leader()?;
         let view = self.handle.view();
@@ -151,9 +156,7 @@ impl LeaderHandler {
             });
             gone.map(|(agent, _)| agent.to_string()).collect()
         });
-        Ok(Response::HandOverAgents(HandOverAgentsResponse {
-            agents: gone,
-        }))
+        Ok(HandOverAgentsResponse { agents: gone })
     }
 
     /// Returns the log index of the placement that authorizes the agent to log in to this cell.
@@ -199,11 +202,8 @@ impl LeaderHandler {
             timeout_ms: PREVIOUS_CELL_TIMEOUT_MS,
             ..PeerCall::cell(previous)
         };
-        match self.call_peer(cell, Request::Open(request.clone())).await {
-            Ok(Response::Open(opened)) => Ok(ControlFlow::Break(opened)),
-            Ok(_) => Err(internal(
-                "the previous cell's response to Open has the wrong type",
-            )),
+        match self.call_peer(cell, request.clone()).await {
+            Ok(opened) => Ok(ControlFlow::Break(opened)),
             // The previous cell has no open conversation, or it was abandoned along with its data.
             Err(refusal) => match refusal.reason() {
                 ErrorReason::MigrationInProgress | ErrorReason::ConversationLost => {

@@ -6,7 +6,6 @@ use acd::command::{Command, TakeRegion};
 use acd::version::NEWEST_VERSION;
 use ports::{CallResult, LeaderClient, OpenedStream};
 use proto_api::v1::{ErrorReason, OpenRequest, Refusal};
-use proto_internal::raft::v1::forward_call::Request as Call;
 use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest};
 use requests::errors::{internal, not_leader};
 use tokio::time::{Duration, Instant, sleep};
@@ -74,8 +73,7 @@ async fn open_fails_within_one_attempt_if_previous_cell_has_no_leader() {
         group: CELL.0,
         site: "fra".into(),
         deadline_ms: ATTEMPT_MS,
-        request: Some(Call::Open(open)),
-        ..ForwardCall::default()
+        ..ForwardCall::new(&open)
     };
     let begun = Instant::now();
     let refused = node

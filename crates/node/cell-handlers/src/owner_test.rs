@@ -3,8 +3,6 @@
 use ports::{StreamRequest, StreamResponse};
 use proto_api::v1::stream_conversation_response::Response as CustomerResponse;
 use proto_api::v1::*;
-use proto_internal::raft::v1::forward_call::Request as Call;
-use proto_internal::raft::v1::forward_reply::Response as Answer;
 use requests::limits;
 use tokio::time::timeout;
 
@@ -45,10 +43,7 @@ async fn open_returns_existing_conversation_and_refuses_unknown_queue() {
         queue: "nowhere".into(),
         ..OpenRequest::default()
     };
-    let refused = node
-        .call(Call::Open(nowhere))
-        .await
-        .expect_err("no such queue");
+    let refused = node.call(nowhere).await.expect_err("no such queue");
     assert_eq!(refused.reason(), ErrorReason::QueueNotFound);
 }
 
@@ -72,7 +67,7 @@ async fn transcript_is_paginated_and_future_cursor_is_refused() {
             page_size: 2,
             with_notes: false,
         };
-        let Ok(Answer::GetTranscript(page)) = node.call(Call::GetTranscript(request)).await else {
+        let Ok(page) = node.call(request).await else {
             panic!("no page")
         };
         for item in &page.items {
@@ -95,10 +90,7 @@ async fn transcript_is_paginated_and_future_cursor_is_refused() {
         after_sequence: after_sequence + 1,
         ..Default::default()
     };
-    let refused = node
-        .call(Call::GetTranscript(beyond))
-        .await
-        .expect_err("ahead");
+    let refused = node.call(beyond).await.expect_err("ahead");
     assert_eq!(refused.reason(), ErrorReason::CursorOutOfRange);
     assert_eq!(refused.metadata["lastSequence"], after_sequence.to_string());
     let refused = attach(&node, &id, after_sequence + 1)
@@ -242,8 +234,7 @@ async fn listing_resumes_from_page_token() {
             page_token: token,
             ..Default::default()
         };
-        let Ok(Answer::ListConversations(page)) = node.call(Call::ListConversations(request)).await
-        else {
+        let Ok(page) = node.call(request).await else {
             panic!("no page");
         };
         assert!(page.applied_index > 0);
@@ -281,8 +272,7 @@ async fn listing_larger_than_one_scan_batch_returns_each_row_once() {
             state: ConversationState::Queued.into(),
             ..Default::default()
         };
-        let Ok(Answer::ListConversations(page)) = node.call(Call::ListConversations(request)).await
-        else {
+        let Ok(page) = node.call(request).await else {
             panic!("no page");
         };
         positions.extend(page.conversations.iter().map(|found| found.position));
@@ -340,7 +330,7 @@ async fn listing_by_unknown_queue_or_agent_is_not_found() {
         (queue_request, ErrorReason::QueueNotFound),
         (cell_for_agent, ErrorReason::AgentNotFound),
     ] {
-        let refused = node.call(Call::ListConversations(request)).await;
+        let refused = node.call(request).await;
         assert_eq!(refused.expect_err("unknown").reason(), reason);
     }
 }

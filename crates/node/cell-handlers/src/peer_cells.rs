@@ -5,9 +5,10 @@
 
 use std::sync::{Arc, Mutex};
 
-use ports::{CallResult, LeaderClient};
+use ports::LeaderClient;
+use proto_api::rpc::{Rpc, decode_response};
+use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use proto_internal::raft::v1::forward_call::Request;
 use types::ids::CellId;
 
 use super::remote_staffing::StaffingCache;
@@ -46,14 +47,17 @@ impl PeerCall<'_> {
 
 impl PeerCells {
     /// Sends a request to the leader of another cell and returns its response.
-    pub(super) async fn call(&self, target: PeerCall<'_>, request: Request) -> CallResult {
+    pub(super) async fn call<R: Rpc>(
+        &self,
+        target: PeerCall<'_>,
+        request: R,
+    ) -> Result<R::Response, Refusal> {
         let call = ForwardCall {
             group: target.cell.0,
             site: target.site.to_owned(),
             deadline_ms: target.timeout_ms,
-            request: Some(request),
-            ..ForwardCall::default()
+            ..ForwardCall::new(&request)
         };
-        self.leader_client.call(call).await
+        decode_response(self.leader_client.call(call).await)
     }
 }

@@ -4,8 +4,6 @@ use proto_api::v1::agent_session_request::Request as Action;
 use proto_api::v1::agent_session_response::Response as AgentResponse;
 use proto_api::v1::stream_conversation_response::Response as CustomerResponse;
 use proto_api::v1::*;
-use proto_internal::raft::v1::forward_call::Request as Call;
-use proto_internal::raft::v1::forward_reply::Response as Answer;
 use requests::StatsDetail;
 use types::ids::CellTime;
 
@@ -159,7 +157,7 @@ async fn reconnect_does_not_raise_estimate_and_supervisor_sees_the_same() {
     let ask = GetConversationRequest {
         conversation_id: wei.clone(),
     };
-    let Ok(Answer::GetConversation(shown)) = node.call(Call::GetConversation(ask)).await else {
+    let Ok(shown) = node.call(ask).await else {
         panic!("not shown")
     };
     assert_eq!(shown.conversation.unwrap().wait_estimate, Some(first));

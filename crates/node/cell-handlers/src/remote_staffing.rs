@@ -14,8 +14,6 @@ use codec::routing_config::residency_to_wire;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use proto_api::v1::CellAvailability;
-use proto_internal::raft::v1::forward_call::Request;
-use proto_internal::raft::v1::forward_reply::Response;
 use proto_internal::raft::v1::{CellLoad, CellLoadRequest, WorkKind};
 use tokio::time::{Instant, timeout};
 use types::ids::CellId;
@@ -158,10 +156,10 @@ impl PeerCells {
             timeout_ms: QUERY_TIMEOUT_MS,
             ..PeerCall::cell(cell)
         };
-        let pending = self.call(cell, Request::CellLoad(queries));
+        let pending = self.call(cell, queries);
         let answer = timeout(Duration::from_millis(QUERY_TIMEOUT_MS), pending).await;
         match answer {
-            Ok(Ok(Response::CellLoad(result))) => result.loads.first().copied(),
+            Ok(Ok(result)) => result.loads.first().copied(),
             _ => None,
         }
     }

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use ports::{CallResult, LeaderClient, OpenedStream};
+use proto_api::rpc::encode;
 use proto_api::v1::{CellAvailability, ExplainConversationRequest, Refusal};
-use proto_internal::raft::v1::forward_call::Request as Call;
-use proto_internal::raft::v1::forward_reply::Response as Answer;
-use proto_internal::raft::v1::{CellLoad, CellLoadResponse, ForwardCall, ForwardStreamRequest};
+use proto_internal::raft::v1::{
+    CellLoad, CellLoadRequest, CellLoadResponse, ForwardCall, ForwardStreamRequest,
+};
 use requests::errors::internal;
 use types::ids::CellId;
 
@@ -44,7 +45,7 @@ impl CellLocator for FakePeers {
 #[async_trait::async_trait]
 impl LeaderClient for FakePeers {
     async fn call(&self, call: ForwardCall) -> CallResult {
-        let Some(Call::CellLoad(query)) = call.request else {
+        let Some(query) = call.request::<CellLoadRequest>() else {
             return Err(internal("this fake only supports load queries"));
         };
         assert_ne!(call.group, CELL.0, "a cell must not query itself");
@@ -52,7 +53,7 @@ impl LeaderClient for FakePeers {
             staffed_from_level: (self.staffed == Some(CellId(call.group))).then_some(0),
             ..CellLoad::default()
         };
-        Ok(Answer::CellLoad(CellLoadResponse {
+        Ok(encode(&CellLoadResponse {
             loads: vec![room; query.kinds.len()],
         }))
     }
@@ -92,8 +93,8 @@ async fn explain_conversation_includes_peer_cell_staffing() {
     let conversation_id = open_conversation(&node, "o1", "li", "hello")
         .await
         .conversation_id;
-    let query = Call::ExplainConversation(ExplainConversationRequest { conversation_id });
-    let Ok(Answer::ExplainConversation(explained)) = node.call(query).await else {
+    let query = ExplainConversationRequest { conversation_id };
+    let Ok(explained) = node.call(query).await else {
         panic!("not explained");
     };
     let verdict = |cell: &str, staffed| CellAvailability {

@@ -1,15 +1,13 @@
 //! Tests for searching ended conversations on the leader of a cell.
 
 use proto_api::v1::*;
-use proto_internal::raft::v1::forward_call::Request as Call;
-use proto_internal::raft::v1::forward_reply::Response as Answer;
 
 use super::test_cell::TestCell;
 use super::test_clients::*;
 
 async fn found(node: &TestCell, search: SearchArchiveRequest) -> SearchArchiveResponse {
-    match node.call(Call::SearchArchive(search)).await {
-        Ok(Answer::SearchArchive(found)) => found,
+    match node.call(search).await {
+        Ok(found) => found,
         other => panic!("not found: {other:?}"),
     }
 }
@@ -27,8 +25,8 @@ async fn ended(node: &TestCell, customers: &[&str]) -> Vec<String> {
             supervisor: "mia".into(),
             reason: "a test".into(),
         };
-        let ended = node.call(Call::EndConversation(end)).await;
-        assert!(matches!(ended, Ok(Answer::EndConversation(_))), "{ended:?}");
+        let ended = node.call(end).await;
+        assert!(ended.is_ok(), "{ended:?}");
         ids.push(id);
         node.wall.advance_ms(1_000);
     }

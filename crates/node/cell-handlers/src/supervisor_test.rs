@@ -5,8 +5,6 @@ use std::time::Duration;
 use proto_api::v1::agent_session_request::Request as Action;
 use proto_api::v1::agent_session_response::Response as AgentResponse;
 use proto_api::v1::*;
-use proto_internal::raft::v1::forward_call::Request as Call;
-use proto_internal::raft::v1::forward_reply::Response as Answer;
 
 use super::test_cell::TestCell;
 use super::test_clients::*;
@@ -23,39 +21,39 @@ async fn agent_with_conversation(node: &TestCell, agent: &str) -> (TestAgent, St
     (test_agent, opened.conversation_id, owner_epoch)
 }
 
-fn requeue(id: &str, request_id: &str) -> Call {
-    Call::RequeueConversation(RequeueConversationRequest {
+fn requeue(id: &str, request_id: &str) -> RequeueConversationRequest {
+    RequeueConversationRequest {
         conversation_id: id.into(),
         request_id: request_id.into(),
         supervisor: "mia".into(),
         reason: "too slow".into(),
-    })
+    }
 }
 
-fn pause(request_id: &str) -> Call {
-    Call::PauseQueue(PauseQueueRequest {
+fn pause(request_id: &str) -> PauseQueueRequest {
+    PauseQueueRequest {
         queue: "help".into(),
         request_id: request_id.into(),
         supervisor: "mia".into(),
         reason: "maintenance".into(),
-    })
+    }
 }
 
-fn resume(request_id: &str) -> Call {
-    Call::ResumeQueue(ResumeQueueRequest {
+fn resume(request_id: &str) -> ResumeQueueRequest {
+    ResumeQueueRequest {
         queue: "help".into(),
         request_id: request_id.into(),
         supervisor: "mia".into(),
         reason: "done".into(),
-    })
+    }
 }
 
 async fn explained(node: &TestCell, id: &str) -> ExplainConversationResponse {
     let query = ExplainConversationRequest {
         conversation_id: id.into(),
     };
-    match node.call(Call::ExplainConversation(query)).await {
-        Ok(Answer::ExplainConversation(explained)) => explained,
+    match node.call(query).await {
+        Ok(explained) => explained,
         other => panic!("not explained: {other:?}"),
     }
 }
@@ -64,8 +62,8 @@ async fn explained_agent(node: &TestCell, agent: &str) -> ExplainAgentResponse {
     let query = ExplainAgentRequest {
         agent: agent.into(),
     };
-    match node.call(Call::ExplainAgent(query)).await {
-        Ok(Answer::ExplainAgent(explained)) => explained,
+    match node.call(query).await {
+        Ok(explained) => explained,
         other => panic!("not explained: {other:?}"),
     }
 }
@@ -80,12 +78,11 @@ fn idle_kinds(explained: &ExplainAgentResponse) -> Vec<idle_cause::Kind> {
 
 /// Returns the wait of the only conversation, as reported in four different response fields.
 async fn waits_ms(node: &TestCell, id: &str) -> [u64; 4] {
-    let Ok(Answer::ListQueues(queues)) = node.call(Call::ListQueues(ListQueuesRequest {})).await
-    else {
+    let Ok(queues) = node.call(ListQueuesRequest {}).await else {
         panic!("no queues");
     };
-    let listed = Call::ListConversations(ListConversationsRequest::default());
-    let Ok(Answer::ListConversations(listed)) = node.call(listed).await else {
+    let listed = ListConversationsRequest::default();
+    let Ok(listed) = node.call(listed).await else {
         panic!("no conversations");
     };
     let explained = explained(node, id).await;
@@ -114,10 +111,7 @@ async fn requeue_notifies_agent_and_returns_refused_draft() {
     let node = TestCell::start().await;
     let (mut ana, id, owner_epoch) = agent_with_conversation(&node, "ana").await;
     let done = node.call(requeue(&id, "s1")).await;
-    assert!(
-        matches!(done, Ok(Answer::RequeueConversation(_))),
-        "{done:?}"
-    );
+    assert!(done.is_ok(), "{done:?}");
     let gone = until!(ana.next(), AgentResponse::Removed(gone) => gone);
     assert_eq!(gone.conversation_id, id);
     assert_eq!(gone.reason, "requeued: by supervisor mia, too slow");
@@ -195,7 +189,7 @@ async fn transfer_reason_names_queue_even_if_already_offered() {
         ),
         wait: false,
     };
-    let done = node.call(Call::TransferConversation(request)).await;
+    let done = node.call(request).await;
     assert!(done.is_ok(), "{done:?}");
     let gone = until!(ana.next(), AgentResponse::Removed(gone) => gone);
     assert_eq!(
@@ -222,14 +216,14 @@ async fn transfer_to_closed_queue_requires_wait_flag() {
     let (mut ana, id, owner_epoch) = agent_with_conversation(&node, "ana").await;
     let transfer = |request_id: &str, wait| {
         use supervisor_service_transfer_conversation_request::Target;
-        Call::TransferConversation(SupervisorServiceTransferConversationRequest {
+        SupervisorServiceTransferConversationRequest {
             conversation_id: id.clone(),
             request_id: request_id.into(),
             supervisor: "mia".into(),
             reason: "a sale".into(),
             target: Some(Target::ToQueue("sales".into())),
             wait,
-        })
+        }
     };
     let refused = node.call(transfer("s1", false)).await;
     let refused = refused.expect_err("the queue is closed");
@@ -259,7 +253,7 @@ async fn paused_queue_reports_supervisor_and_reason_everywhere() {
     let unstaffed = explained(&node, &id).await;
     assert_eq!(wait_kinds(&unstaffed), [wait_cause::Kind::NoAgentsLoggedIn]);
     let done = node.call(pause("s1")).await;
-    assert!(matches!(done, Ok(Answer::PauseQueue(_))), "{done:?}");
+    assert!(done.is_ok(), "{done:?}");
     let mut ana = TestAgent::log_in(&node, "ana", "d1").await;
     let paused = explained(&node, &id).await;
     assert_eq!(wait_kinds(&paused), [wait_cause::Kind::PausedBySupervisor]);
@@ -269,11 +263,11 @@ async fn paused_queue_reports_supervisor_and_reason_everywhere() {
         ("mia", "maintenance")
     );
     let shown = node
-        .call(Call::GetQueue(GetQueueRequest {
+        .call(GetQueueRequest {
             queue: "help".into(),
-        }))
+        })
         .await;
-    let Ok(Answer::GetQueue(shown)) = shown else {
+    let Ok(shown) = shown else {
         panic!("not shown")
     };
     let queue = shown.queue.expect("a queue");
@@ -318,7 +312,7 @@ async fn explain_agent_reports_status_overrides_and_declined_offers() {
     use idle_cause::Kind;
     assert_eq!(idle_kinds(&off), [Kind::LoggedOut, Kind::NoWaitingWork]);
     let mut ana = TestAgent::log_in(&node, "ana", "d1").await;
-    let set = Call::SetAgentStatus(SetAgentStatusRequest {
+    let set = SetAgentStatusRequest {
         agent: "ana".into(),
         request_id: "s1".into(),
         supervisor: "mia".into(),
@@ -327,7 +321,7 @@ async fn explain_agent_reports_status_overrides_and_declined_offers() {
             reason: "training".into(),
         }),
         reason: "new product".into(),
-    });
+    };
     assert!(node.call(set).await.is_ok());
     let reported = until!(ana.next(), AgentResponse::Agent(reported) => reported);
     assert_eq!(
@@ -387,15 +381,12 @@ async fn explain_refuses_unknown_agent_and_conversation() {
     let query = ExplainAgentRequest {
         agent: "nobody".into(),
     };
-    let refused = node
-        .call(Call::ExplainAgent(query))
-        .await
-        .expect_err("unknown");
+    let refused = node.call(query).await.expect_err("unknown");
     assert_eq!(refused.reason(), ErrorReason::AgentNotFound);
     let query = ExplainConversationRequest {
         conversation_id: "c1-999".into(),
     };
-    let refused = node.call(Call::ExplainConversation(query)).await;
+    let refused = node.call(query).await;
     let refused = refused.expect_err("unknown");
     assert_eq!(refused.reason(), ErrorReason::ConversationNotFound);
 }

@@ -13,8 +13,9 @@ use ports::{
     Committed, Group, GroupStatus, LeaderClient, Leadership, LogPosition, ProposeError, ReadError,
     StateMachine, TransferLeadershipError,
 };
+use proto_api::rpc::{Rpc, decode_response};
 use proto_api::v1::Refusal;
-use proto_internal::raft::v1::{ForwardCall, forward_call, forward_reply};
+use proto_internal::raft::v1::ForwardCall;
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use types::ids::*;
@@ -245,17 +246,13 @@ impl TestCell {
         });
     }
 
-    pub(crate) async fn call(
-        &self,
-        request: forward_call::Request,
-    ) -> Result<forward_reply::Response, Refusal> {
+    pub(crate) async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, Refusal> {
         let call = ForwardCall {
             group: CELL.0,
             site: "fra".into(),
             deadline_ms: 1_000,
-            request: Some(request),
-            ..ForwardCall::default()
+            ..ForwardCall::new(&request)
         };
-        self.leader.call(call).await
+        decode_response(self.leader.call(call).await)
     }
 }

@@ -12,8 +12,6 @@ use proto_api::v1::agent_session_response::Response as AgentResponse;
 use proto_api::v1::stream_conversation_request::Request as CustomerRequest;
 use proto_api::v1::stream_conversation_response::Response as CustomerResponse;
 use proto_api::v1::*;
-use proto_internal::raft::v1::forward_call::Request as Call;
-use proto_internal::raft::v1::forward_reply::Response as Answer;
 use proto_internal::raft::v1::{
     ForwardStreamRequest, forward_stream_request, forward_stream_response,
 };
@@ -74,8 +72,8 @@ pub(super) async fn open_conversation(
         text: text.into(),
         ..OpenRequest::default()
     };
-    match node.call(Call::Open(open)).await {
-        Ok(Answer::Open(open_conversation)) => open_conversation,
+    match node.call(open).await {
+        Ok(open_conversation) => open_conversation,
         other => panic!("not opened: {other:?}"),
     }
 }
@@ -95,11 +93,8 @@ pub(super) async fn send_unary(
     request_id: &str,
     text: &str,
 ) -> Result<SendResponse, ErrorReason> {
-    match node.call(Call::Send(a_send(id, request_id, text))).await {
-        Ok(Answer::Send(send_unary)) => Ok(send_unary),
-        Ok(other) => panic!("unexpected response: {other:?}"),
-        Err(refusal) => Err(refusal.reason()),
-    }
+    let sent = node.call(a_send(id, request_id, text)).await;
+    sent.map_err(|refusal| refusal.reason())
 }
 
 pub(super) async fn attach(node: &TestCell, id: &str, cursor: u64) -> Result<TestStream, Refusal> {

@@ -33,10 +33,10 @@ use forward::{Forwarder, millis};
 use futures::future::join_all;
 use parking_lot::RwLock;
 use platform::{Env, Task};
-use ports::{CallResult, Group, GroupStatus, IntakeHook, LeaderClient as _};
-use proto_api::v1::{ArchiveView, GroupView, MemberView};
+use ports::{Group, GroupStatus, IntakeHook, LeaderClient as _};
+use proto_api::rpc::{Rpc, decode_response};
+use proto_api::v1::{ArchiveView, GroupView, MemberView, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use proto_internal::raft::v1::forward_call::Request;
 use raft::{GroupHandle, GroupOptions, GroupSpec, Host};
 use storage::{GroupId, SnapshotStore, Wal};
 use tokio::time::{Instant, timeout_at};
@@ -580,14 +580,17 @@ impl CellManager {
     }
 
     /// Sends a request to the cell's leader, which may be local or remote.
-    pub async fn call_leader(&self, cell: CellId, request: Request) -> CallResult {
+    pub async fn call_leader<R: Rpc>(
+        &self,
+        cell: CellId,
+        request: R,
+    ) -> Result<R::Response, Refusal> {
         let call = ForwardCall {
             group: cell.0,
             deadline_ms: millis(LEADER_CALL_TIMEOUT),
-            request: Some(request),
-            ..ForwardCall::default()
+            ..ForwardCall::new(&request)
         };
-        self.shared.deps.forwarder.call(call).await
+        decode_response(self.shared.deps.forwarder.call(call).await)
     }
 
     /// Returns the cell's voters that any responding node can reach. They may be serving the cell

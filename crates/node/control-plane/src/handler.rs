@@ -4,20 +4,18 @@
 //! the one that the caller expects, and the response lists the cells that have adopted it. The
 //! rules are in the `topology` crate, and the `actors` crate implements adoption.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use cells::CellManager;
 use ports::{CallResult, LeaderClient, OpenedStream, ReadError};
-use proto_api::v1::{
-    ApplyRoutingConfigRequest, ApplyRoutingConfigResponse, ErrorReason, GetRoutingConfigRequest,
-    GetRoutingConfigResponse, Refusal,
-};
+use proto_api::v1::*;
 use proto_internal::raft::v1::{
-    AnnounceRequest, AnnounceResponse, ForwardCall, ForwardStreamRequest, JoinRequest,
-    JoinResponse, forward_call, forward_reply,
+    AnnounceRequest, AnnounceResponse, ForwardCall, ForwardStreamRequest, JoinRequest, JoinResponse,
 };
 use requests::errors::{self, RefusalExt as _, refusal};
+use requests::methods::{Handlers, Target};
+use requests::{limits, validate};
 use tokio::time::Instant;
 use topology::ControlCommand;
 use topology::command::ApplyRoutingConfig;
@@ -54,54 +52,108 @@ pub fn validate_routing_config(text: &str) -> Result<(), Vec<String>> {
     }
 }
 
+/// The unary methods that run on the control group's leader.
+pub static HANDLERS: LazyLock<Handlers<ControlHandler>> =
+    LazyLock::new(|| Handlers::new(&[declare_configuration, declare_membership]));
+
+/// Declares the methods for the routing configuration and the voter layout.
+fn declare_configuration(handlers: &mut Handlers<ControlHandler>) {
+    handlers.routed::<GetRoutingConfigRequest>(
+        |_| Ok(Target::Control),
+        |control, request, _| Box::pin(control.get_routing_config(request)),
+    );
+    handlers.routed::<ListRoutingConfigsRequest>(
+        |_| Ok(Target::Control),
+        |control, _, _| Box::pin(control.versions()),
+    );
+    handlers.routed::<ApplyRoutingConfigRequest>(
+        |request| {
+            let target = route_change(&request.request_id, &request.requested_by)?;
+            validate::max_bytes("toml", &request.toml, limits::ROUTING_CONFIG_BYTES_MAX)?;
+            Ok(target)
+        },
+        |control, request, call| {
+            Box::pin(control.apply_routing_config(request.clone(), deadline(call)))
+        },
+    );
+    handlers.routed::<RevertRoutingConfigRequest>(
+        |request| route_change(&request.request_id, &request.requested_by),
+        |control, request, call| Box::pin(control.revert(request.clone(), deadline(call))),
+    );
+    handlers.routed::<GetLayoutRequest>(
+        |_| Ok(Target::Control),
+        |control, _, _| Box::pin(control.layout()),
+    );
+    handlers.routed::<StageLayoutRequest>(
+        |request| route_change(&request.request_id, &request.requested_by),
+        |control, request, _| Box::pin(control.stage_layout(request)),
+    );
+    handlers.routed::<ApplyLayoutRequest>(
+        |request| route_change(&request.request_id, &request.requested_by),
+        |control, request, _| Box::pin(control.apply_layout(request)),
+    );
+}
+
+/// Declares the methods that add, drain and remove nodes, sites and cells.
+fn declare_membership(handlers: &mut Handlers<ControlHandler>) {
+    handlers.routed::<RemoveNodeRequest>(
+        |request| {
+            let target = route_change(&request.request_id, &request.requested_by)?;
+            validate::name("node", &request.node)?;
+            validate::name_or_empty("successor", &request.successor)?;
+            Ok(target)
+        },
+        |control, request, _| Box::pin(control.remove_node(request)),
+    );
+    handlers.routed::<ReplaceSiteRequest>(
+        |request| {
+            let target = route_change(&request.request_id, &request.requested_by)?;
+            validate::name("site", &request.site)?;
+            validate::name_or_empty("successor", &request.successor)?;
+            Ok(target)
+        },
+        |control, request, _| Box::pin(control.replace_site(request)),
+    );
+    handlers.routed::<AbandonCellRequest>(
+        |request| {
+            let target = route_change(&request.request_id, &request.requested_by)?;
+            validate::name("cell", &request.cell)?;
+            Ok(target)
+        },
+        |control, request, _| Box::pin(control.abandon_cell(request)),
+    );
+    handlers.routed::<DrainRequest>(
+        |request| {
+            let target = route_change(&request.request_id, &request.requested_by)?;
+            validate::supervisor::audit_reason(&request.reason)?;
+            Ok(target)
+        },
+        |control, request, _| Box::pin(control.drain(request)),
+    );
+    handlers.routed::<ResumeRequest>(
+        |request| route_change(&request.request_id, &request.requested_by),
+        |control, request, _| Box::pin(control.resume(request)),
+    );
+    handlers.add::<JoinRequest>(|control, request, _| Box::pin(control.join(request)));
+    handlers
+        .add::<AnnounceRequest>(|control, request, _| Box::pin(control.announce(request.clone())));
+}
+
+/// Validates the fields that every change has, and targets the control group.
+fn route_change(request_id: &str, requested_by: &str) -> Result<Target, Refusal> {
+    validate::request_id(request_id)?;
+    validate::name_or_empty("staff", requested_by)?;
+    Ok(Target::Control)
+}
+
+fn deadline(call: &ForwardCall) -> Instant {
+    Instant::now() + Duration::from_millis(call.deadline_ms)
+}
+
 #[async_trait::async_trait]
 impl LeaderClient for ControlHandler {
     async fn call(&self, call: ForwardCall) -> CallResult {
-        use forward_call::Request;
-        use forward_reply::Response;
-        let deadline = Instant::now() + Duration::from_millis(call.deadline_ms);
-        match call.request {
-            Some(Request::GetRoutingConfig(request)) => self
-                .get_routing_config(&request)
-                .await
-                .map(Response::GetRoutingConfig),
-            Some(Request::ApplyRoutingConfig(request)) => self
-                .apply_routing_config(request, deadline)
-                .await
-                .map(Response::ApplyRoutingConfig),
-            Some(Request::ListRoutingConfigs(_)) => {
-                self.versions().await.map(Response::ListRoutingConfigs)
-            }
-            Some(Request::RevertRoutingConfig(request)) => self
-                .revert(request, deadline)
-                .await
-                .map(Response::RevertRoutingConfig),
-            Some(Request::RemoveNode(request)) => {
-                self.remove_node(&request).await.map(Response::RemoveNode)
-            }
-            Some(Request::ReplaceSite(request)) => {
-                self.replace_site(&request).await.map(Response::ReplaceSite)
-            }
-            Some(Request::AbandonCell(request)) => {
-                self.abandon_cell(&request).await.map(Response::AbandonCell)
-            }
-            Some(Request::Drain(request)) => self.drain(&request).await.map(Response::Drain),
-            Some(Request::Resume(request)) => self.resume(&request).await.map(Response::Resume),
-            Some(Request::GetLayout(_)) => self.layout().await.map(Response::GetLayout),
-            Some(Request::StageLayout(request)) => {
-                self.stage_layout(&request).await.map(Response::StageLayout)
-            }
-            Some(Request::ApplyLayout(request)) => {
-                self.apply_layout(&request).await.map(Response::ApplyLayout)
-            }
-            Some(Request::Join(request)) => self.join(&request).await.map(Response::Join),
-            Some(Request::Announce(request)) => {
-                self.announce(request).await.map(Response::Announce)
-            }
-            _ => Err(errors::internal(
-                "a cell request was sent to the control group",
-            )),
-        }
+        HANDLERS.call(self, &call).await
     }
 
     async fn open(&self, _first: ForwardStreamRequest) -> Result<OpenedStream, Refusal> {

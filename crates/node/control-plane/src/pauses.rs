@@ -11,8 +11,6 @@ use futures::future::join_all;
 use proto_api::v1::{
     ErrorReason, ListQueuesRequest, PauseQueueRequest, QueueOverride, ResumeQueueRequest,
 };
-use proto_internal::raft::v1::forward_call::Request;
-use proto_internal::raft::v1::forward_reply::Response;
 use tokio::time::timeout;
 use types::ids::CellId;
 
@@ -58,22 +56,28 @@ impl Reconciler {
 
     async fn apply_pause_action(&self, new: CellId, action: PauseAction) -> Result<(), String> {
         let request_id = self.env.random.uuid();
-        let request = match action {
-            PauseAction::Pause(queue, queue_override) => Request::PauseQueue(PauseQueueRequest {
-                queue,
-                request_id,
-                supervisor: queue_override.supervisor,
-                reason: queue_override.reason,
-            }),
-            PauseAction::Resume(queue) => Request::ResumeQueue(ResumeQueueRequest {
-                queue,
-                request_id,
-                supervisor: SYSTEM_AUTHOR.to_owned(),
-                reason: RESUME_REASON.to_owned(),
-            }),
+        let result = match action {
+            PauseAction::Pause(queue, queue_override) => {
+                let request = PauseQueueRequest {
+                    queue,
+                    request_id,
+                    supervisor: queue_override.supervisor,
+                    reason: queue_override.reason,
+                };
+                self.cells.call_leader(new, request).await.map(drop)
+            }
+            PauseAction::Resume(queue) => {
+                let request = ResumeQueueRequest {
+                    queue,
+                    request_id,
+                    supervisor: SYSTEM_AUTHOR.to_owned(),
+                    reason: RESUME_REASON.to_owned(),
+                };
+                self.cells.call_leader(new, request).await.map(drop)
+            }
         };
-        match self.cells.call_leader(new, request).await {
-            Ok(_) => Ok(()),
+        match result {
+            Ok(()) => Ok(()),
             Err(refusal) => match refusal.reason() {
                 // A supervisor already made the same change.
                 ErrorReason::QueuePaused | ErrorReason::QueueNotPaused => Ok(()),
@@ -120,9 +124,9 @@ impl Reconciler {
     /// Returns the queues that supervisors have paused in a cell, or `None` if it does not respond
     /// in time.
     async fn paused_in(&self, cell: CellId) -> Option<PausedQueues> {
-        let request = Request::ListQueues(ListQueuesRequest::default());
+        let request = ListQueuesRequest::default();
         let result = timeout(LIST_QUEUES_TIMEOUT, self.cells.call_leader(cell, request)).await;
-        let Ok(Ok(Response::ListQueues(listed))) = result else {
+        let Ok(Ok(listed)) = result else {
             return None;
         };
         let queue_override = listed.queues.into_iter();

@@ -19,8 +19,6 @@ use futures::future::join_all;
 use platform::Env;
 use ports::{Group, GroupStatus};
 use proto_internal::raft::v1::HandOverRegionRequest;
-use proto_internal::raft::v1::forward_call::Request;
-use proto_internal::raft::v1::forward_reply::Response;
 use raft::{Directory, GroupHandle, Member};
 use storage::NodeIdentity;
 use tokio::time::{Instant, timeout};
@@ -245,9 +243,8 @@ impl Reconciler {
         cell: CellId,
         target: GiveAgents,
     ) -> Vec<(AgentId, LogIndex)> {
-        let request = Request::HandOverAgents(give_agents_to_wire(&target));
-        let Ok(Response::HandOverAgents(response)) = self.cells.call_leader(cell, request).await
-        else {
+        let request = give_agents_to_wire(&target);
+        let Ok(response) = self.cells.call_leader(cell, request).await else {
             return Vec::new();
         };
         let released: BTreeSet<String> = response.agents.into_iter().collect();
@@ -263,14 +260,12 @@ impl Reconciler {
     /// that served the region earlier supply that list.
     async fn move_region(&self, region: SiteId, from: CellId, to: CellId) -> Result<(), String> {
         let parts = self.proposer.state().latest();
-        let give = |former_owner| {
-            Request::HandOverRegion(HandOverRegionRequest {
-                region: region.to_string(),
-                to: to.0,
-                former_owner,
-            })
+        let give = |former_owner| HandOverRegionRequest {
+            region: region.to_string(),
+            to: to.0,
+            former_owner,
         };
-        let (target, request) = match parts.is_abandoned(from) {
+        let result = match parts.is_abandoned(from) {
             true => {
                 for cell in parts.previous_owners(&region, to) {
                     let reply = self.cells.call_leader(cell, give(true)).await;
@@ -282,12 +277,12 @@ impl Reconciler {
                     customers: Vec::new(),
                     is_last_batch: true,
                 };
-                (to, Request::TakeOverRegion(take_region_to_wire(&taken)))
+                let request = take_region_to_wire(&taken);
+                self.cells.call_leader(to, request).await.map(drop)
             }
-            false => (from, give(false)),
+            false => self.cells.call_leader(from, give(false)).await.map(drop),
         };
-        let answer = self.cells.call_leader(target, request).await;
-        answer.map_err(|refusal| refusal.message)?;
+        result.map_err(|refusal| refusal.message)?;
         let moved = ControlCommand::MoveRegion { region, cell: to };
         self.propose(moved).await
     }

@@ -11,7 +11,7 @@ use control_state::{CONTROL_GROUP, ControlStateWatch};
 use forward::{Forwarder, millis};
 use platform::Env;
 use ports::LeaderClient;
-use proto_internal::raft::v1::{AnnounceRequest, ForwardCall, forward_call};
+use proto_internal::raft::v1::{AnnounceRequest, ForwardCall};
 use raft::{Directory, Members};
 use tokio_util::sync::CancellationToken;
 use types::ids::NodeId;
@@ -106,8 +106,7 @@ async fn announce_once(
     let call = ForwardCall {
         group: CONTROL_GROUP,
         deadline_ms: millis(ANNOUNCE_TIMEOUT),
-        request: Some(forward_call::Request::Announce(request)),
-        ..ForwardCall::default()
+        ..ForwardCall::new(&request)
     };
     match forwarder.call(call).await {
         Ok(_) => true,

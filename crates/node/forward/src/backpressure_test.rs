@@ -13,8 +13,7 @@ use proto_api::v1::{
     stream_conversation_request, stream_conversation_response,
 };
 use proto_internal::raft::v1::{
-    ForwardCall, ForwardStreamRequest, forward_call, forward_reply, forward_stream_request,
-    forward_stream_response,
+    ForwardCall, ForwardStreamRequest, forward_stream_request, forward_stream_response,
 };
 use requests::errors;
 use requests::errors::slow_consumer;
@@ -344,13 +343,10 @@ async fn node_admin_call_runs_on_the_target_node_and_returns_its_refusal() {
     let nodes = TwoNodes::new().await;
     let wait = Duration::from_secs(2);
     let admin_call = |node, request| nodes.edge.node_admin_call(node, request, wait);
-    let reload = forward_call::Request::ReloadConfig(ReloadConfigRequest::default());
+    let reload = ForwardCall::new(&ReloadConfigRequest::default());
     let done = admin_call(2, reload.clone()).await;
-    assert!(matches!(
-        done,
-        Some(Ok(forward_reply::Response::ReloadConfig(_)))
-    ));
-    let set = forward_call::Request::SetLogLevel(SetLogLevelRequest::default());
+    assert!(done.is_some_and(|result| result.is_ok()));
+    let set = ForwardCall::new(&SetLogLevelRequest::default());
     let refused = admin_call(2, set).await.unwrap().unwrap_err();
     assert_eq!(refused.reason(), ErrorReason::FieldInvalid);
     // Node 3 is not listening.

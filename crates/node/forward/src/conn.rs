@@ -13,12 +13,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use platform::mailbox;
-use ports::StreamResponse;
+use ports::{CallResult, StreamResponse};
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::{
     ForwardCall, ForwardDiscard, ForwardRequest, ForwardResponse, ForwardStop,
-    ForwardStreamRequest, ForwardWindow, ForwardWindowUpdate, forward_reply, forward_request,
-    forward_response,
+    ForwardStreamRequest, ForwardWindow, ForwardWindowUpdate, forward_request, forward_response,
 };
 use requests::errors;
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -36,7 +35,7 @@ const DOWNSTREAM_CAPACITY: usize = WINDOW.messages as usize + 1;
 
 /// The call or stream that is registered under a call ID.
 enum PendingCall {
-    Call(oneshot::Sender<Result<forward_reply::Response, Refusal>>),
+    Call(oneshot::Sender<CallResult>),
     Stream(StreamReader),
 }
 
@@ -109,7 +108,7 @@ impl ForwardConn {
     pub(super) async fn call(
         self: &Arc<Self>,
         request: ForwardCall,
-    ) -> Result<Result<forward_reply::Response, Refusal>, CallFailure> {
+    ) -> Result<CallResult, CallFailure> {
         let (answer, answered) = oneshot::channel();
         let call = self
             .register(PendingCall::Call(answer))
@@ -180,12 +179,7 @@ impl ForwardConn {
                     self.deliver_message(response.call, StreamResponse::Message(Box::new(message)));
                 }
             }
-            Some(Frame::Reply(answer)) => {
-                let answer = answer
-                    .response
-                    .ok_or_else(|| errors::internal("the peer sent an empty response"));
-                self.complete_call(response.call, answer);
-            }
+            Some(Frame::Reply(payload)) => self.complete_call(response.call, Ok(payload)),
             Some(Frame::Failed(refusal)) => self.fail(response.call, refusal),
             Some(Frame::WindowUpdate(grant)) => {
                 if let Some(PendingCall::Stream(reader)) = self.table.lock().get(&response.call) {
@@ -196,7 +190,7 @@ impl ForwardConn {
         }
     }
 
-    fn complete_call(&self, call: u64, answer: Result<forward_reply::Response, Refusal>) {
+    fn complete_call(&self, call: u64, answer: CallResult) {
         if let Some(PendingCall::Call(waiting)) = self.table.lock().remove(&call) {
             // The caller may have stopped waiting.
             let _ = waiting.send(answer);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ports::LeaderClient;
-use proto_internal::raft::v1::{SpoolRecord, forward_call};
+use proto_internal::raft::v1::SpoolRecord;
 use tokio::time::Instant;
 
 use super::forwarder_test::{ForwardFixture, indicator_call};
@@ -17,7 +17,7 @@ async fn calls_blocked_on_a_hung_disk_are_bounded_and_do_not_block_other_calls()
     bench.node(2, "c", Some(leader)).await;
     let within = Duration::from_secs(1);
     let copy = || {
-        let request = forward_call::Request::Spool(SpoolRecord::default());
+        let request = SpoolRecord::default();
         forwarder.call_node(2, 0, request, within)
     };
     for _ in 0..DISK_CALLS_MAX {

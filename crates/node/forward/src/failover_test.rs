@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use ports::{CallResult, LeaderClient, Leadership, OpenedStream};
 use proto_api::v1::{ErrorReason, Refusal, SendRequest, StreamConversationRequest};
-use proto_internal::raft::v1::{
-    ForwardCall, ForwardStreamRequest, forward_call, forward_stream_request,
-};
+use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest, forward_stream_request};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -79,7 +77,7 @@ async fn pending_read_is_retried_on_the_new_leader() {
 async fn pending_write_fails_with_unknown_outcome_once_a_new_leader_is_known() {
     let (_fixture, forwarder) = with_unresponsive_leader().await;
     let started = Instant::now();
-    let send = call(forward_call::Request::Send(SendRequest::default()));
+    let send = call(SendRequest::default());
     let refused = forwarder
         .call(send)
         .await

@@ -10,13 +10,15 @@ use listener::{ListenerLimits, ListenerRole, Server, ServiceSet};
 use parking_lot::Mutex;
 use platform::{Env, Executor, mailbox, memory};
 use ports::{CallResult, LeaderClient, Leadership, OpenedStream, StreamRequest, StreamResponse};
+use proto_api::rpc::{Rpc, encode};
 use proto_api::v1::{
-    ErrorReason, NodeView, RealtimeStats, Refusal, SendIndicatorRequest, SendIndicatorResponse,
-    SendRequest, StreamConversationRequest, StreamConversationResponse,
+    ErrorReason, NodeView, RealtimeStats, Refusal, ReloadConfigRequest, SendIndicatorRequest,
+    SendIndicatorResponse, SendRequest, SetLogLevelRequest, StreamConversationRequest,
+    StreamConversationResponse,
 };
 use proto_internal::raft::v1::{
     ForwardCall, ForwardStreamRequest, NodeStatusResponse, SkipMarkerRequest, SkipMarkerResponse,
-    SpoolRecord, VerifyReplicaRequest, forward_call, forward_reply, forward_stream_request,
+    SpoolRecord, SpoolResponse, VerifyReplicaRequest, forward_stream_request,
     forward_stream_response,
 };
 use raft::Directory;
@@ -61,7 +63,7 @@ impl NodeStatusSource for StubNode {
         Err(errors::not_leader(None))
     }
 
-    async fn store_spool_copy(&self, _kept: SpoolRecord) -> CallResult {
+    async fn store_spool_copy(&self, _kept: SpoolRecord) -> Result<SpoolResponse, Refusal> {
         std::future::pending().await
     }
 
@@ -96,22 +98,22 @@ impl NodeStatusSource for StubNode {
         None
     }
 
-    async fn archive_request(&self, _cell: u32, _request: &forward_call::Request) -> CallResult {
+    async fn archive_request(&self, _call: &ForwardCall) -> CallResult {
         Err(errors::not_leader(None))
     }
 }
 
 #[async_trait::async_trait]
 impl ports::NodeAdmin for StubNode {
-    async fn execute(&self, node: &str, request: forward_call::Request) -> CallResult {
+    fn handles(&self, method: &str) -> bool {
+        [SetLogLevelRequest::PATH, ReloadConfigRequest::PATH].contains(&method)
+    }
+
+    async fn execute(&self, node: &str, call: ForwardCall) -> CallResult {
         assert_eq!(node, "", "the target node should already be resolved");
-        match request {
-            forward_call::Request::SetLogLevel(_) => {
-                Err(errors::field_invalid("filter", "is invalid"))
-            }
-            _ => Ok(forward_reply::Response::ReloadConfig(
-                proto_api::v1::ReloadConfigResponse::default(),
-            )),
+        match call.is::<SetLogLevelRequest>() {
+            true => Err(errors::field_invalid("filter", "is invalid")),
+            false => Ok(encode(&proto_api::v1::ReloadConfigResponse::default())),
         }
     }
 }
@@ -180,7 +182,7 @@ impl LeaderClient for FakeHandler {
         self.edges.lock().push(call.edge);
         self.call_count.fetch_add(1, Ordering::Relaxed);
         match self.is_leader {
-            true => Ok(forward_reply::Response::Indicator(SendIndicatorResponse {})),
+            true => Ok(encode(&SendIndicatorResponse {})),
             false => Err(errors::not_leader(self.hint)),
         }
     }
@@ -353,17 +355,14 @@ impl ForwardFixture {
 }
 
 pub(super) fn indicator_call() -> ForwardCall {
-    call(forward_call::Request::Indicator(
-        SendIndicatorRequest::default(),
-    ))
+    call(SendIndicatorRequest::default())
 }
 
-pub(super) fn call(request: forward_call::Request) -> ForwardCall {
+pub(super) fn call(request: impl Rpc) -> ForwardCall {
     ForwardCall {
         group: MAIN,
         deadline_ms: 2_000,
-        request: Some(request),
-        ..ForwardCall::default()
+        ..ForwardCall::new(&request)
     }
 }
 
@@ -386,10 +385,10 @@ async fn call_follows_the_leader_hint() {
     let forwarder = fixture.node(1, "c", None).await;
     fixture.node(2, "c", Some(follower.clone())).await;
     fixture.node(3, "c", Some(leader.clone())).await;
-    assert!(matches!(
+    assert_eq!(
         forwarder.call(indicator_call()).await,
-        Ok(forward_reply::Response::Indicator(_))
-    ));
+        Ok(encode(&SendIndicatorResponse {}))
+    );
     assert_eq!(leader.call_count.load(Ordering::Relaxed), 1);
     assert!(forwarder.call(indicator_call()).await.is_ok());
     assert!(
@@ -493,7 +492,7 @@ async fn unanswered_mutating_call_has_an_unknown_outcome() {
     });
     second.register_group(MAIN, Arc::new(UnresponsiveHandler), leadership.subscribe());
     let refused = forwarder
-        .call(call(forward_call::Request::Send(SendRequest::default())))
+        .call(call(SendRequest::default()))
         .await
         .unwrap_err();
     assert_eq!(refused.reason(), ErrorReason::OutcomeUnknown);

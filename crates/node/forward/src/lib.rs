@@ -44,9 +44,9 @@ use parking_lot::{Mutex, RwLock};
 use platform::Env;
 use ports::{CallResult, LeaderClient, Leadership, OpenedStream};
 use proto_api::v1::{ErrorReason, Refusal};
-use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest, forward_call};
+use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest};
 use raft::Directory;
-use requests::{errors, is_read};
+use requests::errors;
 use tokio::sync::watch;
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout_at};
@@ -284,7 +284,7 @@ impl Forwarder {
             relay_to: path.onward_to,
             ..call.clone()
         };
-        let (group, reads) = (call.group, is_read_only(&call));
+        let (group, reads) = (call.group, call.read_only);
         let answered = tokio::select! {
             biased;
             answered = timeout_at(deadline, path.conn.call(call)) => answered,
@@ -471,10 +471,9 @@ pub fn call_timeout(call: &ForwardCall) -> Duration {
 /// Returns true if an active mutant makes the local replica answer the call, even when it is not
 /// the leader.
 fn mutant_answers_locally(call: &ForwardCall) -> bool {
-    let request = call.request.as_ref();
-    let is_list = matches!(request, Some(forward_call::Request::ListConversations(_)));
+    let is_list = call.is::<proto_api::v1::ListConversationsRequest>();
     (mutant_enabled(Mutant::ListAtFollower) && is_list)
-        || (mutant_enabled(Mutant::ReadAtFollower) && request.is_some_and(is_read))
+        || (mutant_enabled(Mutant::ReadAtFollower) && call.read_only)
 }
 
 /// Returns true if the call was definitely not executed, so that it can be retried on another node.
@@ -483,11 +482,6 @@ fn is_retryable(refusal: &Refusal) -> bool {
         refusal.reason(),
         ErrorReason::NotLeader | ErrorReason::ClusterForming
     )
-}
-
-/// Returns true if the call is read-only.
-fn is_read_only(call: &ForwardCall) -> bool {
-    call.request.as_ref().is_some_and(is_read)
 }
 
 /// Maps the outcome of a call on a connection to the result that the caller sees.
@@ -508,7 +502,7 @@ fn as_answer(
 /// Returns the refusal for a call that timed out: a retryable error for a read, and an unknown
 /// outcome otherwise.
 pub(crate) fn timeout_refusal(call: &ForwardCall) -> Refusal {
-    match is_read_only(call) {
+    match call.read_only {
         true => errors::read_timed_out(),
         false => errors::outcome_unknown(),
     }

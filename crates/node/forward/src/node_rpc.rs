@@ -7,10 +7,11 @@
 use std::time::Duration;
 
 use ports::CallResult;
-use proto_api::v1::RealtimeStats;
+use proto_api::rpc::{Rpc, decode_response};
+use proto_api::v1::{RealtimeStats, Refusal};
 use proto_internal::raft::v1::{
     ForwardCall, NodeStatusRequest, NodeStatusResponse, RealtimeStatsRequest, ReplicaHashesRequest,
-    ReplicaHashesResponse, SkipMarkerRequest, VerifyReplicaRequest, forward_call, forward_reply,
+    ReplicaHashesResponse, SkipMarkerRequest, SkipMarkerResponse,
 };
 use requests::{StatsDetail, errors};
 use tokio::time::{Instant, timeout_at};
@@ -21,11 +22,8 @@ use super::{Forwarder, NODE_CONN_WAIT, millis, timeout_refusal};
 impl Forwarder {
     /// Fetches a node's own status, with `within` as the timeout.
     pub async fn node_status(&self, node: u64, within: Duration) -> Option<NodeStatusResponse> {
-        let request = forward_call::Request::NodeStatus(NodeStatusRequest {});
-        match self.call_node(node, 0, request, within).await? {
-            forward_reply::Response::NodeStatus(status) => Some(status),
-            _ => None,
-        }
+        let request = NodeStatusRequest {};
+        self.call_node(node, 0, request, within).await
     }
 
     /// Fetches the real-time statistics of a node's replica of a cell, with `within` as the
@@ -36,13 +34,10 @@ impl Forwarder {
         (cell, detail): (u32, StatsDetail),
         within: Duration,
     ) -> Option<RealtimeStats> {
-        let request = forward_call::Request::RealtimeStats(RealtimeStatsRequest {
+        let request = RealtimeStatsRequest {
             include_agents: detail == StatsDetail::Agents,
-        });
-        match self.call_node(node, cell, request, within).await? {
-            forward_reply::Response::RealtimeStats(stats) => Some(stats),
-            _ => None,
-        }
+        };
+        self.call_node(node, cell, request, within).await
     }
 
     /// Fetches the hashes that a node's replica of a cell has at a log index, with `within` as the
@@ -54,11 +49,8 @@ impl Forwarder {
         index: u64,
         within: Duration,
     ) -> Option<ReplicaHashesResponse> {
-        let request = forward_call::Request::ReplicaHashes(ReplicaHashesRequest { index });
-        match self.call_node(node, cell, request, within).await? {
-            forward_reply::Response::ReplicaHashes(mark) => Some(mark),
-            _ => None,
-        }
+        let request = ReplicaHashesRequest { index };
+        self.call_node(node, cell, request, within).await
     }
 
     /// Sends an admin request to a node. Returns `None` if the request could not be sent and so was
@@ -66,7 +58,7 @@ impl Forwarder {
     pub async fn node_admin_call(
         &self,
         node: u64,
-        request: forward_call::Request,
+        call: ForwardCall,
         within: Duration,
     ) -> Option<CallResult> {
         let deadline = Instant::now() + within;
@@ -75,8 +67,7 @@ impl Forwarder {
             .await?;
         let call = ForwardCall {
             deadline_ms: millis(deadline.saturating_duration_since(Instant::now())),
-            request: Some(request),
-            ..ForwardCall::default()
+            ..call
         };
         let on_timeout = timeout_refusal(&call);
         match timeout_at(deadline, conn.call(call)).await {
@@ -86,18 +77,6 @@ impl Forwarder {
         }
     }
 
-    /// Starts verification of a node's replica of a cell, or polls its progress.
-    pub async fn verify_replica(
-        &self,
-        node: u64,
-        cell: u32,
-        ask: VerifyReplicaRequest,
-        within: Duration,
-    ) -> Option<forward_reply::Response> {
-        let request = forward_call::Request::VerifyReplica(ask);
-        self.call_node(node, cell, request, within).await
-    }
-
     /// Requests that a node, as the cell's Raft leader, append a skip marker for a log entry.
     pub async fn append_skip_marker(
         &self,
@@ -105,21 +84,23 @@ impl Forwarder {
         cell: u32,
         marker: SkipMarkerRequest,
         within: Duration,
-    ) -> CallResult {
-        let request = forward_call::Request::SkipMarker(marker);
-        let answer = self.try_call_node(node, cell, request, within).await;
-        answer.unwrap_or_else(|| Err(errors::outcome_unknown()))
+    ) -> Result<SkipMarkerResponse, Refusal> {
+        let result = self
+            .try_call_node(node, cell, ForwardCall::new(&marker), within)
+            .await;
+        decode_response(result.ok_or_else(errors::outcome_unknown)?)
     }
 
     /// Sends a request to a node. Returns `None` if the call times out, fails or is refused.
-    pub async fn call_node(
+    pub async fn call_node<R: Rpc>(
         &self,
         node: u64,
         group: u32,
-        request: forward_call::Request,
+        request: R,
         within: Duration,
-    ) -> Option<forward_reply::Response> {
-        self.try_call_node(node, group, request, within).await?.ok()
+    ) -> Option<R::Response> {
+        let call = ForwardCall::new(&request);
+        decode_response(self.try_call_node(node, group, call, within).await?).ok()
     }
 
     /// Sends a request to a node and returns its response or refusal. Returns `None` if no response
@@ -128,7 +109,7 @@ impl Forwarder {
         &self,
         node: u64,
         group: u32,
-        request: forward_call::Request,
+        call: ForwardCall,
         within: Duration,
     ) -> Option<CallResult> {
         let deadline = Instant::now() + within;
@@ -136,8 +117,7 @@ impl Forwarder {
         let call = ForwardCall {
             group,
             deadline_ms: millis(deadline.saturating_duration_since(Instant::now())),
-            request: Some(request),
-            ..ForwardCall::default()
+            ..call
         };
         timeout_at(deadline, conn.call(call)).await.ok()?.ok()
     }

@@ -14,9 +14,10 @@ use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use platform::Throttle;
 use ports::{CallResult, OpenedStream};
+use proto_api::rpc::decode_response;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::{
-    ForwardCall, ForwardStreamRequest, NodeStatusRequest, forward_call, forward_reply,
+    ForwardCall, ForwardStreamRequest, NodeStatusRequest, NodeStatusResponse,
 };
 use requests::errors;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -24,10 +25,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::conn::ForwardConn;
 use super::link::PeerLink;
 use super::route::Route;
-use super::{
-    Forwarder, OPEN_DEADLINE, RETRY_DELAY, as_answer, call_timeout, is_read_only, is_retryable,
-    millis,
-};
+use super::{Forwarder, OPEN_DEADLINE, RETRY_DELAY, as_answer, call_timeout, is_retryable, millis};
 
 /// Interval between probes for a relay while calls are waiting for a disconnected peer.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
@@ -137,15 +135,12 @@ impl Forwarder {
         let call = ForwardCall {
             deadline_ms: millis(PROBE_TIMEOUT),
             relay_to: peer,
-            request: Some(forward_call::Request::NodeStatus(NodeStatusRequest {})),
-            ..ForwardCall::default()
+            ..ForwardCall::new(&NodeStatusRequest {})
         };
         let probe = async |via: u64| {
             let answer = self.open_conn(via)?.call(call.clone()).await;
             // An older version does not relay requests and returns its own status.
-            let Ok(Ok(forward_reply::Response::NodeStatus(status))) = answer else {
-                return None;
-            };
+            let status: NodeStatusResponse = decode_response(answer.ok()?).ok()?;
             let node = status.node?;
             (node.node_id == peer).then_some(via)
         };
@@ -162,7 +157,7 @@ impl Forwarder {
     /// Relays a call for an edge that cannot reach the target node directly.
     pub(super) async fn relay_call(&self, mut call: ForwardCall) -> CallResult {
         let conn = self.take_relay_target(&mut call.relay_to)?;
-        let (deadline, reads) = (Instant::now() + call_timeout(&call), is_read_only(&call));
+        let (deadline, reads) = (Instant::now() + call_timeout(&call), call.read_only);
         as_answer(timeout_at(deadline, conn.call(call)).await, reads)
     }
 

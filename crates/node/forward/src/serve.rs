@@ -8,19 +8,22 @@
 //! `cell-handlers` and `control-plane` execute the calls.
 
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use control_state::ControlStateWatch;
 use grpc::raft::v1::forward_service_server::{ForwardService, ForwardServiceServer};
 use ports::{CallResult, LeaderClient, NodeAdmin};
+use proto_api::rpc::decode_response;
 use proto_api::v1::{RealtimeStats, Refusal, ReplicaVerification};
 use proto_internal::raft::v1::{
     ForwardCall, ForwardHello, ForwardRequest, ForwardResponse, ForwardWindow, JoinRequest,
-    JoinResponse, NodeStatusResponse, ReplicaHashesResponse, SkipMarkerRequest, SkipMarkerResponse,
-    SpoolRecord, VerifyReplicaRequest, WatchDrillRequest, WatchDrillResponse, forward_call,
-    forward_reply, forward_request, forward_response,
+    JoinResponse, NodeStatusRequest, NodeStatusResponse, RealtimeStatsRequest,
+    ReplicaHashesRequest, ReplicaHashesResponse, SkipMarkerRequest, SkipMarkerResponse,
+    SpoolRecord, SpoolResponse, VerifyReplicaRequest, WatchDrillRequest, WatchDrillResponse,
+    forward_request, forward_response,
 };
+use requests::methods::Handlers;
 use requests::{StatsDetail, errors};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -66,7 +69,7 @@ pub trait NodeStatusSource: Send + Sync + 'static {
     /// Returns the real-time statistics of a cell's local replica, if there is one.
     fn realtime_stats(&self, cell: u32, detail: StatsDetail) -> Option<RealtimeStats>;
     /// Handles a request for the archive of a cell's local replica.
-    async fn archive_request(&self, cell: u32, request: &forward_call::Request) -> CallResult;
+    async fn archive_request(&self, call: &ForwardCall) -> CallResult;
     /// Returns the state hashes of a cell's local replica at a log index, if there is a replica.
     fn cell_state_hash(&self, cell: u32, index: u64) -> Option<ReplicaHashesResponse>;
     /// Starts verifying a cell's local replica, or reports the progress of that verification.
@@ -83,10 +86,40 @@ pub trait NodeStatusSource: Send + Sync + 'static {
         marker: SkipMarkerRequest,
     ) -> Result<SkipMarkerResponse, Refusal>;
     /// Stores a copy of a spooled customer message for another node at the same isolated site.
-    async fn store_spool_copy(&self, message: SpoolRecord) -> CallResult;
+    async fn store_spool_copy(&self, message: SpoolRecord) -> Result<SpoolResponse, Refusal>;
     /// Responds to a poll from a site whose drill has been running for `ran`. Returns `None` if
     /// this node's log is unhealthy, because the node then cannot count toward a quorum.
     fn watch_drill(&self, site: &str, ran: Duration) -> Option<WatchDrillResponse>;
+}
+
+/// The methods that peers call on a specific node, whether or not it leads the call's group.
+static NODE_HANDLERS: LazyLock<Handlers<Arc<dyn NodeStatusSource>>> =
+    LazyLock::new(|| Handlers::new(&[declare]));
+
+fn declare(handlers: &mut Handlers<Arc<dyn NodeStatusSource>>) {
+    handlers
+        .add::<NodeStatusRequest>(|node, _, _| Box::pin(async move { Ok(node.local_status()) }));
+    handlers.add::<RealtimeStatsRequest>(|node, request, call| {
+        Box::pin(async move {
+            let detail = StatsDetail::from_agents_flag(request.include_agents);
+            let stats = node.realtime_stats(call.group, detail);
+            stats.ok_or_else(|| errors::not_leader(None))
+        })
+    });
+    handlers.add::<ReplicaHashesRequest>(|node, request, call| {
+        Box::pin(async move {
+            let hashes = node.cell_state_hash(call.group, request.index);
+            hashes.ok_or_else(|| errors::not_leader(None))
+        })
+    });
+    handlers.add::<VerifyReplicaRequest>(|node, request, call| {
+        Box::pin(async move {
+            let verification = node.verify_replica(call.group, request.clone());
+            verification.ok_or_else(|| errors::not_leader(None))
+        })
+    });
+    handlers.add::<SkipMarkerRequest>(|node, request, call| node.skip(call.group, request.clone()));
+    handlers.add::<SpoolRecord>(|node, request, _| node.store_spool_copy(request.clone()));
 }
 
 impl ForwardHandler {
@@ -210,16 +243,10 @@ impl ForwardService for ForwardHandler {
         let call = ForwardCall {
             group: 0,
             deadline_ms: millis(JOIN_DEADLINE),
-            request: Some(forward_call::Request::Join(request.into_inner())),
-            ..ForwardCall::default()
+            ..ForwardCall::new(request.get_ref())
         };
-        match self.forwarder.call(call).await {
-            Ok(forward_reply::Response::Join(joined)) => Ok(Response::new(joined)),
-            Ok(_) => Err(Status::internal(
-                "unexpected response type from the control group",
-            )),
-            Err(refusal) => Err(errors::status(refusal)),
-        }
+        let joined = decode_response(self.forwarder.call(call).await);
+        joined.map(Response::new).map_err(errors::status)
     }
 
     async fn watch_drill(
@@ -240,43 +267,9 @@ impl ForwardService for ForwardHandler {
     }
 }
 
-/// Returns true if the request is an admin request for this node itself, not for a group that it
-/// may lead.
-fn is_node_admin_request(request: &forward_call::Request) -> bool {
-    use forward_call::Request;
-    matches!(
-        request,
-        Request::GetLogLevel(_)
-            | Request::SetLogLevel(_)
-            | Request::ReloadConfig(_)
-            | Request::GetSupportBundle(_)
-            | Request::ListSpooledMessages(_)
-            | Request::DropSpooledMessage(_)
-            | Request::IsolateNode(_)
-    )
-}
-
-/// Returns true if the request is for this node's archive of a cell.
-fn is_archive_request(request: &forward_call::Request) -> bool {
-    use forward_call::Request;
-    matches!(
-        request,
-        Request::ArchiveDigest(_)
-            | Request::ArchiveGet(_)
-            | Request::ArchiveCoverage(_)
-            | Request::ArchiveFind(_)
-            | Request::ArchiveReport(_)
-            | Request::ArchiveHashes(_)
-            | Request::ArchiveCopy(_)
-    )
-}
-
 /// Returns true if handling the call waits for the local disk, which can take arbitrarily long.
 pub(super) fn waits_for_disk(call: &ForwardCall) -> bool {
-    let request = call.request.as_ref().filter(|_| call.relay_to == 0);
-    request.is_some_and(|request| {
-        is_archive_request(request) || matches!(request, forward_call::Request::Spool(_))
-    })
+    call.relay_to == 0 && (call.is_for_archive() || call.is::<SpoolRecord>())
 }
 
 /// Resolves when `node` is removed from the cluster.
@@ -292,51 +285,18 @@ async fn removed(mut control: ControlStateWatch, node: NodeId) {
 
 impl ForwardHandler {
     /// Handles a unary call received from `edge`.
-    pub(super) async fn handle_call(
-        &self,
-        edge: NodeId,
-        call: ForwardCall,
-    ) -> Result<forward_reply::Response, Refusal> {
-        match &call.request {
-            _ if call.relay_to != 0 => return self.forwarder.relay_call(call).await,
-            Some(forward_call::Request::NodeStatus(_)) => {
-                return Ok(forward_reply::Response::NodeStatus(
-                    self.introspection.local_status(),
-                ));
-            }
-            Some(forward_call::Request::RealtimeStats(req)) => {
-                let detail = StatsDetail::from_agents_flag(req.include_agents);
-                let stats = self.introspection.realtime_stats(call.group, detail);
-                let stats = stats.ok_or_else(|| errors::not_leader(None))?;
-                return Ok(forward_reply::Response::RealtimeStats(stats));
-            }
-            Some(request) if is_archive_request(request) => {
-                return self
-                    .introspection
-                    .archive_request(call.group, request)
-                    .await;
-            }
-            Some(forward_call::Request::ReplicaHashes(req)) => {
-                let mark = self.introspection.cell_state_hash(call.group, req.index);
-                let mark = mark.ok_or_else(|| errors::not_leader(None))?;
-                return Ok(forward_reply::Response::ReplicaHashes(mark));
-            }
-            Some(forward_call::Request::VerifyReplica(ask)) => {
-                let verification = self.introspection.verify_replica(call.group, ask.clone());
-                let verification = verification.ok_or_else(|| errors::not_leader(None))?;
-                return Ok(forward_reply::Response::VerifyReplica(verification));
-            }
-            Some(forward_call::Request::SkipMarker(marker)) => {
-                let logged = self.introspection.skip(call.group, marker.clone()).await?;
-                return Ok(forward_reply::Response::SkipMarker(logged));
-            }
-            Some(forward_call::Request::Spool(spooled)) => {
-                return self.introspection.store_spool_copy(spooled.clone()).await;
-            }
-            Some(request) if is_node_admin_request(request) => {
-                return self.admin.execute("", request.clone()).await;
-            }
-            _ => {}
+    pub(super) async fn handle_call(&self, edge: NodeId, call: ForwardCall) -> CallResult {
+        if call.relay_to != 0 {
+            return self.forwarder.relay_call(call).await;
+        }
+        if NODE_HANDLERS.contains(&call.method) {
+            return NODE_HANDLERS.call(&self.introspection, &call).await;
+        }
+        if call.is_for_archive() {
+            return self.introspection.archive_request(&call).await;
+        }
+        if self.admin.handles(&call.method) {
+            return self.admin.execute("", call).await;
         }
         let wait = Duration::from_millis(call.deadline_ms);
         let on_timeout = timeout_refusal(&call);

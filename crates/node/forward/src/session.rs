@@ -21,8 +21,8 @@ use platform::{Executor, mailbox};
 use ports::{ClientStream, OpenedStream, ResponseStream, StreamRequest, StreamResponse};
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::{
-    ForwardCall, ForwardReply, ForwardRequest, ForwardResponse, ForwardStreamRequest,
-    ForwardStreamResponse, ForwardWindow, ForwardWindowUpdate, forward_request, forward_response,
+    ForwardCall, ForwardRequest, ForwardResponse, ForwardStreamRequest, ForwardStreamResponse,
+    ForwardWindow, ForwardWindowUpdate, forward_request, forward_response,
 };
 use requests::errors;
 use tokio::sync::mpsc::error::TrySendError;
@@ -248,9 +248,7 @@ impl ForwardSession {
         let (handler, out, edge) = (self.handler.clone(), self.out.clone(), self.edge);
         let answering = async move {
             let frame = match handler.handle_call(edge, unary).await {
-                Ok(response) => forward_response::Frame::Reply(ForwardReply {
-                    response: Some(response),
-                }),
+                Ok(response) => forward_response::Frame::Reply(response),
                 Err(refusal) => forward_response::Frame::Failed(refusal),
             };
             // If the edge has disconnected, it retries elsewhere.

@@ -14,7 +14,7 @@ pub mod isolation;
 mod metrics_scrape;
 mod support_bundle;
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use config::{ConfigError, ConfigLoader, LiveConfig, ReloadResult};
@@ -24,13 +24,14 @@ use listener::ListenAddresses;
 use platform::Env;
 use ports::CallResult;
 use proto_api::v1::{
-    DrillView, ErrorReason, GetLogLevelResponse, ReloadConfigResponse, SetLogLevelRequest,
-    SetLogLevelResponse,
+    DrillView, DropSpooledMessageRequest, ErrorReason, GetLogLevelRequest, GetLogLevelResponse,
+    GetSupportBundleRequest, ListSpooledMessagesRequest, ReloadConfigRequest, ReloadConfigResponse,
+    SetLogLevelRequest, SetLogLevelResponse,
 };
-use proto_internal::raft::v1::forward_call::Request;
-use proto_internal::raft::v1::forward_reply::Response;
-use proto_internal::raft::v1::{IsolateNodeRequest, IsolateNodeResponse};
+use proto_internal::raft::v1::{ForwardCall, IsolateNodeRequest, IsolateNodeResponse};
 use requests::errors::{self, RefusalExt, field_invalid};
+use requests::methods::{Handlers, Target};
+use requests::validate;
 use spool::Spool;
 use storage::NodeIdentity;
 use telemetry::log::LogHandles;
@@ -102,11 +103,71 @@ pub struct NodeAdminDeps {
 #[derive(Clone)]
 pub struct LocalNodeAdmin(Arc<NodeAdminDeps>);
 
+/// The unary methods that administer a single node.
+pub static HANDLERS: LazyLock<Handlers<LocalNodeAdmin>> =
+    LazyLock::new(|| Handlers::new(&[declare]));
+
+/// Declares the methods, each routed to the node that its request names.
+fn declare(handlers: &mut Handlers<LocalNodeAdmin>) {
+    handlers.routed::<GetLogLevelRequest>(
+        |request| Target::node(&request.node),
+        |admin, _, _| Box::pin(async move { admin.log_level() }),
+    );
+    handlers.routed::<SetLogLevelRequest>(
+        |request| {
+            validate::name_or_empty("staff", &request.requested_by)?;
+            Target::node(&request.node)
+        },
+        |admin, request, _| Box::pin(async move { admin.set_log_level(request) }),
+    );
+    handlers.routed::<ReloadConfigRequest>(
+        |request| {
+            validate::name_or_empty("staff", &request.requested_by)?;
+            Target::node(&request.node)
+        },
+        |admin, request, _| Box::pin(async move { admin.reload_config(&request.requested_by) }),
+    );
+    handlers.routed::<GetSupportBundleRequest>(
+        |request| Target::node(&request.node),
+        |admin, _, _| Box::pin(async move { Ok(support_bundle::collect(&admin.0).await) }),
+    );
+    handlers.routed::<ListSpooledMessagesRequest>(
+        |request| Target::node(&request.node),
+        |admin, _, _| {
+            Box::pin(async move { Ok(admin.0.spool.list_messages(&admin.0.identity.node_name)) })
+        },
+    );
+    handlers.routed::<DropSpooledMessageRequest>(
+        |request| {
+            validate::name("message_id", &request.message_id)?;
+            validate::name("account", &request.account)?;
+            validate::name("customer", &request.customer)?;
+            validate::name_or_empty("staff", &request.requested_by)?;
+            Target::node(&request.node)
+        },
+        |admin, request, _| {
+            Box::pin(
+                admin
+                    .0
+                    .spool
+                    .drop_message(&admin.0.identity.node_name, request),
+            )
+        },
+    );
+    handlers.add::<IsolateNodeRequest>(|admin, request, _| {
+        Box::pin(async move { Ok(admin.start_drill(request)) })
+    });
+}
+
 #[async_trait::async_trait]
 impl ports::NodeAdmin for LocalNodeAdmin {
-    async fn execute(&self, node: &str, request: Request) -> CallResult {
+    fn handles(&self, method: &str) -> bool {
+        HANDLERS.contains(method)
+    }
+
+    async fn execute(&self, node: &str, call: ForwardCall) -> CallResult {
         if node.is_empty() || node == self.0.identity.node_name {
-            return self.handle_locally(request).await;
+            return HANDLERS.call(self, &call).await;
         }
         let control = self.0.control.latest();
         let found = control
@@ -120,7 +181,7 @@ impl ports::NodeAdmin for LocalNodeAdmin {
         let response = self
             .0
             .forwarder
-            .node_admin_call(id.0, request, PEER_TIMEOUT)
+            .node_admin_call(id.0, call, PEER_TIMEOUT)
             .await;
         response.unwrap_or_else(|| {
             let message = format!("node {node} is unreachable");
@@ -157,35 +218,6 @@ impl LocalNodeAdmin {
     /// Creates the handler for this node's administration requests.
     pub fn new(deps: NodeAdminDeps) -> Self {
         Self(Arc::new(deps))
-    }
-
-    /// Runs an admin request on this node.
-    async fn handle_locally(&self, request: Request) -> CallResult {
-        match request {
-            Request::GetLogLevel(_) => self.log_level().map(Response::GetLogLevel),
-            Request::SetLogLevel(request) => {
-                self.set_log_level(&request).map(Response::SetLogLevel)
-            }
-            Request::ReloadConfig(request) => self
-                .reload_config(&request.requested_by)
-                .map(Response::ReloadConfig),
-            Request::GetSupportBundle(_) => Ok(Response::GetSupportBundle(
-                support_bundle::collect(&self.0).await,
-            )),
-            Request::ListSpooledMessages(_) => {
-                let stored = self.0.spool.list_messages(&self.0.identity.node_name);
-                Ok(Response::ListSpooledMessages(stored))
-            }
-            Request::DropSpooledMessage(request) => {
-                let node = &self.0.identity.node_name;
-                let dropped = self.0.spool.drop_message(node, &request).await;
-                dropped.map(Response::DropSpooledMessage)
-            }
-            Request::IsolateNode(request) => Ok(Response::IsolateNode(self.start_drill(&request))),
-            _ => Err(errors::internal(
-                "a Raft group request was sent to the node admin handler",
-            )),
-        }
     }
 
     /// Starts a drill: isolates this node, shortly after responding, until the requested duration

@@ -1,5 +1,6 @@
 //! What every part of a node needs in order to handle a request.
 //!
+//! - [`methods`] is the method table: the target and the handler of each unary RPC.
 //! - [`validate`] checks the fields of a request without reading any state.
 //! - [`errors`] maps every refusal and failure to a stable reason and a gRPC status.
 //! - [`limits`] defines the size limits, timeouts and retry hints.
@@ -9,12 +10,11 @@
 pub mod config_diff;
 pub mod errors;
 pub mod limits;
+pub mod methods;
 pub mod metrics;
 #[cfg(test)]
 mod reference_test;
 pub mod validate;
-
-use proto_internal::raft::v1::forward_call::Request as ForwardedRequest;
 
 /// The Raft group ID of the control group.
 pub const CONTROL_GROUP: u32 = 0;
@@ -36,34 +36,6 @@ impl StatsDetail {
             false => Self::Totals,
         }
     }
-}
-
-/// Returns true if a call does not change state and is therefore always safe to retry after a lost
-/// response.
-pub fn is_read(request: &ForwardedRequest) -> bool {
-    matches!(
-        request,
-        ForwardedRequest::Indicator(_)
-            | ForwardedRequest::GetTranscript(_)
-            | ForwardedRequest::ListEarlier(_)
-            | ForwardedRequest::ListQueues(_)
-            | ForwardedRequest::GetQueue(_)
-            | ForwardedRequest::ListAgents(_)
-            | ForwardedRequest::GetAgent(_)
-            | ForwardedRequest::ListConversations(_)
-            | ForwardedRequest::GetConversation(_)
-            | ForwardedRequest::SearchArchive(_)
-            | ForwardedRequest::GetReport(_)
-            | ForwardedRequest::ExplainConversation(_)
-            | ForwardedRequest::ExplainAgent(_)
-            | ForwardedRequest::GetRoutingConfig(_)
-            | ForwardedRequest::ListRoutingConfigs(_)
-            | ForwardedRequest::GetLayout(_)
-            | ForwardedRequest::NodeStatus(_)
-            | ForwardedRequest::GetLogLevel(_)
-            | ForwardedRequest::GetSupportBundle(_)
-            | ForwardedRequest::ListSpooledMessages(_)
-    )
 }
 
 /// The protobuf package of the client API, and the only one exposed through reflection.

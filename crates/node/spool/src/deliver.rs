@@ -11,8 +11,9 @@ use std::time::Duration;
 use cells::shard_map::ControlShardMap;
 use futures::{StreamExt as _, stream};
 use ports::LeaderClient as _;
+use proto_api::rpc::Rpc;
 use proto_api::v1::{ErrorReason, OpenRequest, Refusal, SendRequest};
-use proto_internal::raft::v1::{ForwardCall, SpoolRecord, forward_call};
+use proto_internal::raft::v1::{ForwardCall, SpoolRecord};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use types::ids::CellId;
@@ -170,8 +171,8 @@ impl Spool {
             device_counter: message.device_counter,
             ..otherwise
         };
-        let sending = forward_call::Request::Send(message);
-        let refusal = match self.call_leader(conversation.cell.0, sending).await {
+
+        let refusal = match self.call_leader(conversation.cell.0, message).await {
             Ok(()) => return Ok(()),
             Err(refusal) => refusal,
         };
@@ -191,8 +192,7 @@ impl Spool {
     /// meantime.
     async fn open_conversation(&self, opening: OpenRequest) -> Result<(), Refusal> {
         let home = self.home_cell(&opening)?;
-        self.call_leader(home.0, forward_call::Request::Open(opening))
-            .await
+        self.call_leader(home.0, opening).await
     }
 
     fn home_cell(&self, opening: &OpenRequest) -> Result<CellId, Refusal> {
@@ -204,12 +204,11 @@ impl Spool {
         )
     }
 
-    async fn call_leader(&self, group: u32, request: forward_call::Request) -> Result<(), Refusal> {
+    async fn call_leader(&self, group: u32, request: impl Rpc) -> Result<(), Refusal> {
         let call = ForwardCall {
             group,
             site: self.0.site.clone(),
-            request: Some(request),
-            ..ForwardCall::default()
+            ..ForwardCall::new(&request)
         };
         self.0.forwarder.call(call).await.map(|_| ())
     }

@@ -30,9 +30,7 @@ use forward::{Forwarder, call_timeout, millis};
 use platform::{Throttle, WallClock as _};
 use ports::{CallResult, LeaderClient, OpenedStream};
 use proto_api::v1::{CustomerAttribute, ErrorReason, OpenRequest, Refusal, SendRequest};
-use proto_internal::raft::v1::{
-    ForwardCall, ForwardStreamRequest, SpoolRecord, SpoolResponse, forward_call, forward_reply,
-};
+use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest, SpoolRecord, SpoolResponse};
 use requests::errors::{self, RefusalExt};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -166,29 +164,22 @@ impl Spool {
     /// Spools a customer message and returns the refusal to send to the client, normally `SPOOLED`.
     /// Returns `None` if the queue does not allow spooling or the write failed.
     async fn try_spool(&self, call: &ForwardCall) -> Option<Refusal> {
-        match &call.request {
-            Some(forward_call::Request::Send(message)) => self.spool_or_delegate(message).await,
-            Some(forward_call::Request::Open(opening)) => {
-                let spooled = SpoolRecord {
-                    message: None,
-                    open: Some(opening.clone()),
-                };
-                self.store_and_replicate(spooled).await
-            }
-            _ => None,
+        if let Some(message) = call.request::<SendRequest>() {
+            return self.spool_or_delegate(&message).await;
         }
+        let spooled = SpoolRecord {
+            message: None,
+            open: Some(call.request()?),
+        };
+        self.store_and_replicate(spooled).await
     }
 
     /// Returns false if the routing configuration rules out spooling this call. That is decided
     /// here only for a call that opens a conversation. Other messages are checked when they are
     /// spooled.
     fn may_spool(&self, call: &ForwardCall) -> bool {
-        match &call.request {
-            Some(forward_call::Request::Open(opening)) => {
-                self.may_spool_open(CellId(call.group), opening)
-            }
-            _ => true,
-        }
+        call.request::<OpenRequest>()
+            .is_none_or(|opening| self.may_spool_open(CellId(call.group), &opening))
     }
 
     /// Spools a message of an existing conversation, delegating to another node if this one is not
@@ -207,9 +198,7 @@ impl Spool {
     /// Returns the refusal that the leader would give a new customer whose queue is closed now.
     /// Returns `None` for a customer who has an open conversation or spooled messages.
     fn closed_queue_refusal(&self, call: &ForwardCall) -> Option<Refusal> {
-        let Some(forward_call::Request::Open(opening)) = &call.request else {
-            return None;
-        };
+        let opening = &call.request::<OpenRequest>()?;
         let open = cell_handlers::convert::open(opening.clone(), &self.0.site).ok()?;
         let is_existing_customer = self
             .open_conversation_queue(CellId(call.group), &open)
@@ -268,14 +257,14 @@ impl Spool {
             // If there are two such nodes, prefer one that is connected.
             site_nodes.min_by_key(|node| !self.0.forwarder.is_connected(*node))?
         };
-        let request = forward_call::Request::Spool(SpoolRecord {
+        let request = SpoolRecord {
             message: Some(message.clone()),
             open: None,
-        });
+        };
         match self
             .0
             .forwarder
-            .node_admin_call(site_nodes, request, DELEGATE_TIMEOUT)
+            .node_admin_call(site_nodes, ForwardCall::new(&request), DELEGATE_TIMEOUT)
             .await?
         {
             Ok(_) => Some(spooled_refusal(&self.0.site)),
@@ -358,7 +347,7 @@ impl Spool {
     /// Copies `messages` to a node in order. Returns true if it stored all of them.
     async fn copy_to(&self, node: u64, messages: &[(u64, Arc<SpoolRecord>)]) -> bool {
         for (_, spooled) in messages {
-            let request = forward_call::Request::Spool(SpoolRecord::clone(spooled));
+            let request = SpoolRecord::clone(spooled);
             let pending = self.0.forwarder.call_node(node, 0, request, COPY_TIMEOUT);
             if pending.await.is_none() {
                 return false;
@@ -373,19 +362,20 @@ impl Spool {
     /// # Errors
     /// Fails if the spool is full or the disk fails. Returns `NOT_LEADER` if the message's queue
     /// does not allow spooling.
-    pub async fn handle_peer_request(&self, spooled: SpoolRecord) -> CallResult {
+    pub async fn handle_peer_request(
+        &self,
+        spooled: SpoolRecord,
+    ) -> Result<SpoolResponse, Refusal> {
         if spooled.open.is_none() {
             let message = spooled.message.unwrap_or_default();
             return match self.spool_if_allowed(&message).await {
-                Some(response) if response.reason() == ErrorReason::Spooled => {
-                    Ok(forward_reply::Response::Spool(SpoolResponse {}))
-                }
+                Some(response) if response.reason() == ErrorReason::Spooled => Ok(SpoolResponse {}),
                 Some(refusal) => Err(refusal),
                 None => Err(errors::not_leader(None)),
             };
         }
         match self.0.store.insert(spooled).await {
-            Ok(()) => Ok(forward_reply::Response::Spool(SpoolResponse {})),
+            Ok(()) => Ok(SpoolResponse {}),
             Err(error) => {
                 self.log_spool_failure(&error);
                 Err(errors::exhausted("spooled messages", store::MESSAGES_MAX))
@@ -396,11 +386,10 @@ impl Spool {
 
 /// Returns true if the call carries a customer message.
 fn is_customer_message(call: &ForwardCall) -> bool {
-    match &call.request {
-        Some(forward_call::Request::Send(_)) => true,
-        Some(forward_call::Request::Open(opening)) => !opening.text.is_empty(),
-        _ => false,
-    }
+    call.is::<SendRequest>()
+        || call
+            .request::<OpenRequest>()
+            .is_some_and(|opening| !opening.text.is_empty())
 }
 
 /// Returns the queue of the customer's open conversation, if there is one.

@@ -9,10 +9,8 @@
 use std::time::Duration;
 
 use forward::call_timeout;
-use proto_api::v1::stream_conversation_request;
-use proto_internal::raft::v1::{
-    ForwardCall, ForwardStreamRequest, forward_call, forward_stream_request,
-};
+use proto_api::v1::{OpenRequest, SendRequest, stream_conversation_request};
+use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest, forward_stream_request};
 use tokio::time::timeout;
 use types::ids::CellId;
 
@@ -32,14 +30,11 @@ impl Spool {
         if self.pending_count() == 0 {
             return true;
         }
-        let sender = match &call.request {
-            Some(forward_call::Request::Open(opening)) => {
-                Some((opening.account.clone(), opening.customer.clone()))
-            }
-            Some(forward_call::Request::Send(message)) => {
-                self.conversation_customer(&message.conversation_id)
-            }
-            _ => None,
+        let sender = match call.request::<OpenRequest>() {
+            Some(opening) => Some((opening.account, opening.customer)),
+            None => call
+                .request::<SendRequest>()
+                .and_then(|message| self.conversation_customer(&message.conversation_id)),
         };
         let Some(sender) = sender else {
             return true;

@@ -40,8 +40,8 @@ use platform::{Env, ResourceUsage};
 use ports::{CallResult, Group, Halt};
 use proto_api::v1::{NodeView, RealtimeStats, Refusal, ReplicaVerification};
 use proto_internal::raft::v1::{
-    NodeStatusResponse, ReplicaHashesResponse, SkipMarkerRequest, SkipMarkerResponse, SpoolRecord,
-    VerifyReplicaRequest, WatchDrillResponse, forward_call,
+    ForwardCall, NodeStatusResponse, ReplicaHashesResponse, SkipMarkerRequest, SkipMarkerResponse,
+    SpoolRecord, SpoolResponse, VerifyReplicaRequest, WatchDrillResponse,
 };
 use raft::GroupHandle;
 use requests::{StatsDetail, errors};
@@ -136,14 +136,11 @@ impl NodeStatusSource for NodeStatus {
         )
     }
 
-    async fn archive_request(&self, cell: u32, request: &forward_call::Request) -> CallResult {
-        let archive = self
-            .cells
-            .get(CellId(cell))
-            .map(|cell| cell.archive.clone());
+    async fn archive_request(&self, call: &ForwardCall) -> CallResult {
+        let cell = self.cells.get(CellId(call.group));
+        let archive = cell.map(|cell| cell.archive.clone());
         let archive = archive.ok_or_else(|| errors::not_leader(None))?;
-        let response = archive::handle_request(&archive, request).await;
-        response.ok_or_else(errors::read_timed_out)
+        archive::HANDLERS.call(&archive, call).await
     }
 
     fn cell_state_hash(&self, cell: u32, index: u64) -> Option<ReplicaHashesResponse> {
@@ -174,7 +171,7 @@ impl NodeStatusSource for NodeStatus {
         crate::skip::write_marker(&cell, marker, self.env.clock.now_ms()).await
     }
 
-    async fn store_spool_copy(&self, message: SpoolRecord) -> CallResult {
+    async fn store_spool_copy(&self, message: SpoolRecord) -> Result<SpoolResponse, Refusal> {
         self.spool.handle_peer_request(message).await
     }
 

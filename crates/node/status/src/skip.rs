@@ -13,9 +13,7 @@ use ports::{Group, HaltRemedy, ProposeError};
 use proto_api::v1::{
     ErrorReason, GroupView, HaltView, Refusal, SkipEntryRequest, SkipEntryResponse,
 };
-use proto_internal::raft::v1::{
-    NodeStatusResponse, SkipMarkerRequest, SkipMarkerResponse, forward_reply,
-};
+use proto_internal::raft::v1::{NodeStatusResponse, SkipMarkerRequest, SkipMarkerResponse};
 use raft::SkipMarker;
 use requests::errors;
 use tokio::time::{Instant, sleep};
@@ -271,15 +269,10 @@ async fn write_at(
         return Ok(written.marker_index);
     }
     let forwarder = &aggregator.node_status.forwarder;
-    match forwarder
+    let written = forwarder
         .append_skip_marker(node, cell.0, marker, REQUEST_TIMEOUT)
-        .await?
-    {
-        forward_reply::Response::SkipMarker(written) => Ok(written.marker_index),
-        _ => Err(errors::internal(
-            "unexpected response to a skip marker request",
-        )),
-    }
+        .await?;
+    Ok(written.marker_index)
 }
 
 /// Waits for the replicas to apply the skip marker. Returns the names of the nodes that have

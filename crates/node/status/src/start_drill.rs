@@ -12,7 +12,7 @@ use ports::ClusterAdmin as _;
 use proto_api::v1::{
     ErrorReason, GetStatusResponse, Health, Refusal, StartDrillRequest, StartDrillResponse,
 };
-use proto_internal::raft::v1::{IsolateNodeRequest, forward_call};
+use proto_internal::raft::v1::{ForwardCall, IsolateNodeRequest};
 use requests::errors::{RefusalExt as _, field_invalid, refusal};
 use types::ids::SiteId;
 
@@ -51,7 +51,7 @@ impl StatusAggregator {
             requested_by: request.requested_by.clone(),
         };
         let requests = nodes.iter().map(|(id, name)| {
-            let request = forward_call::Request::IsolateNode(withdraw.clone());
+            let request = ForwardCall::new(&withdraw);
             async move {
                 match self
                     .node_status

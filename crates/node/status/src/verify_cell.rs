@@ -11,7 +11,7 @@ use futures::future::join_all;
 use proto_api::v1::{
     Refusal, ReplicaVerification, VerifyCellRequest, VerifyCellResponse, replica_verification,
 };
-use proto_internal::raft::v1::{VerifyReplicaRequest, forward_reply};
+use proto_internal::raft::v1::VerifyReplicaRequest;
 use requests::errors;
 use types::ids::CellId;
 
@@ -82,13 +82,9 @@ async fn verify_on_node(
         gatherer.node_status.verify_replica(cell.0, replica_request)
     } else {
         let forwarder = &gatherer.node_status.forwarder;
-        match forwarder
-            .verify_replica(node, cell.0, replica_request, NODE_CALL_TIMEOUT)
+        forwarder
+            .call_node(node, cell.0, replica_request, NODE_CALL_TIMEOUT)
             .await
-        {
-            Some(forward_reply::Response::VerifyReplica(verification)) => Some(verification),
-            _ => None,
-        }
     };
     let unreachable = || ReplicaVerification {
         state: replica_verification::State::Unreachable.into(),

@@ -61,7 +61,7 @@ impl Customer {
         &self,
         mut request: api::OpenRequest,
     ) -> Result<api::OpenResponse, CallError> {
-        let id = crate::unary::EnsureRequestId::ensure_request_id(&mut request, &self.core);
+        let id = crate::unary::ensure_request_id(&mut request, &self.core);
         let budget = self.core.options.call_budget;
         let until = Instant::now() + budget;
         if let Some(first) = self.core.spooled_openings.predecessor(&request) {

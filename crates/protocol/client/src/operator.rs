@@ -12,7 +12,7 @@ use tonic::transport::Channel;
 
 use crate::call::{CallEffect, CallPolicy, ClientCore, ExpectedLatency};
 use crate::error::CallError;
-use crate::unary::{EnsureRequestId as _, calls};
+use crate::unary::{calls, ensure_request_id};
 
 /// Attempt timeout for applying a routing configuration. Every reachable cell adopts it before the
 /// call returns, and the server ends the call after 10 s.
@@ -114,7 +114,7 @@ impl Operator {
         &self,
         mut request: api::RevertRoutingConfigRequest,
     ) -> Result<api::RevertRoutingConfigResponse, CallError> {
-        let id = request.ensure_request_id(&self.core);
+        let id = ensure_request_id(&mut request, &self.core);
         self.core
             .call(
                 self.apply_policy(),
@@ -163,7 +163,7 @@ impl Operator {
         &self,
         mut request: api::ApplyRoutingConfigRequest,
     ) -> Result<api::ApplyRoutingConfigResponse, CallError> {
-        let id = request.ensure_request_id(&self.core);
+        let id = ensure_request_id(&mut request, &self.core);
         self.core
             .call(
                 self.apply_policy(),

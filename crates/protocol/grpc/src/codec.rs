@@ -1,4 +1,4 @@
-//! A protobuf codec with small buffers for the public API.
+//! Codecs with small buffers for the public API.
 //!
 //! An idle stream holds almost no buffer memory, and buffers grow as needed for large messages.
 //! Message size limits are set in `api`.
@@ -6,8 +6,9 @@
 use std::marker::PhantomData;
 
 use prost::Message;
+use prost::bytes::{Buf as _, BufMut as _, Bytes};
 use tonic::Status;
-use tonic::codec::{BufferSettings, Codec, EncodeBuf, Encoder};
+use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic_prost::ProstCodec;
 
 /// Initial buffer size for each direction of a stream.
@@ -60,6 +61,52 @@ impl<T: Message> Encoder for ExactSizeEncoder<T> {
         buffer.reserve(message.encoded_len());
         let written = message.encode(buffer);
         written.map_err(|error| Status::internal(error.to_string()))
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        settings()
+    }
+}
+
+/// A codec that leaves messages encoded, so that one server can handle every unary RPC.
+#[derive(Debug, Clone, Copy)]
+pub struct RawBytes;
+
+impl Codec for RawBytes {
+    type Encode = Bytes;
+    type Decode = Bytes;
+    type Encoder = Self;
+    type Decoder = Self;
+
+    fn encoder(&mut self) -> Self {
+        Self
+    }
+
+    fn decoder(&mut self) -> Self {
+        Self
+    }
+}
+
+impl Encoder for RawBytes {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn encode(&mut self, message: Bytes, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        buffer.put_slice(&message);
+        Ok(())
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        settings()
+    }
+}
+
+impl Decoder for RawBytes {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
+        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
     }
 
     fn buffer_settings(&self) -> BufferSettings {

@@ -10,12 +10,15 @@
 )]
 #![allow(clippy::all, reason = "generated code")]
 
+pub mod rpc;
+
 /// The encoded `FileDescriptorSet` of the public schemas, for reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 
 /// Version 1 of the public API.
 pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/antiphon.api.v1.rs"));
+    include!(concat!(env!("OUT_DIR"), "/rpcs.rs"));
 }
 
 /// Messages for hooks: external services that the deploying company implements.

@@ -9,6 +9,8 @@
 )]
 #![allow(clippy::all, reason = "generated code")]
 
+mod methods;
+
 /// Messages exchanged between nodes.
 pub mod raft {
     /// Version 1 of the peer protocol.

@@ -9,8 +9,6 @@ use std::time::Duration;
 
 use acd::cross_cell::{SharedWork, UnknownWork};
 use futures::future::join_all;
-use proto_internal::raft::v1::forward_call::Request;
-use proto_internal::raft::v1::forward_reply::Response;
 use proto_internal::raft::v1::{ReconcileReservationsRequest, ReservedAgent};
 use tokio::time::sleep;
 use types::ids::{CellId, CellTime};
@@ -140,18 +138,16 @@ impl RouterDeps {
                 session: holder.session.0,
                 requests,
             });
-        let request = Request::ReconcileReservations(ReconcileReservationsRequest {
+        let request = ReconcileReservationsRequest {
             cell: self.cell.0,
             agents: agents.collect(),
             reservations: common.reservations,
-        });
-        match self.call_cell(cell, request).await {
-            Some(Response::ReconcileReservations(unknown)) => Some(UnknownWork {
-                remote_requests: unknown.unknown_requests,
-                reservations: unknown.unknown_reservations,
-            }),
-            _ => None,
-        }
+        };
+        let unknown = self.call_cell(cell, request).await?;
+        Some(UnknownWork {
+            remote_requests: unknown.unknown_requests,
+            reservations: unknown.unknown_reservations,
+        })
     }
 }
 

@@ -20,8 +20,7 @@ use futures::future::{BoxFuture, join_all};
 use futures::stream::{self, FuturesUnordered, StreamExt};
 use platform::{Env, Task, WallClock};
 use ports::LeaderClient;
-use proto_internal::raft::v1::forward_call::Request;
-use proto_internal::raft::v1::forward_reply::Response;
+use proto_api::rpc::{Rpc, decode_response};
 use proto_internal::raft::v1::{
     AgentPresenceQuery, AgentPresenceRequest, CellLoadRequest, ForwardCall, WorkKind,
 };
@@ -226,9 +225,9 @@ impl RouterDeps {
                 .await
                 .unwrap_or(ActionOutcome::Failed),
             RouterAction::ReleaseReservation(payload) => {
-                let request = Request::ReleaseReservation(release_reservation_to_wire(*payload));
+                let request = release_reservation_to_wire(*payload);
                 match self.call_cell(payload.offer.agent_cell, request).await {
-                    Some(Response::ReleaseReservation(_)) => {
+                    Some(_) => {
                         self.propose(Command::RemoteRequestReleased(payload.offer))
                             .await
                     }
@@ -236,9 +235,9 @@ impl RouterDeps {
                 }
             }
             RouterAction::ReportPresence(cell, away) => {
-                let request = Request::RemoteAgentPresence(remote_agent_presence_to_wire(away));
+                let request = remote_agent_presence_to_wire(away);
                 match self.call_cell(*cell, request).await {
-                    Some(Response::RemoteAgentPresence(_)) => ActionOutcome::Done,
+                    Some(_) => ActionOutcome::Done,
                     _ => ActionOutcome::Failed,
                 }
             }
@@ -280,15 +279,11 @@ impl RouterDeps {
             overflow_level: kind.overflow_level.into(),
             residency: residency_to_wire(&kind.residency),
         });
-        let request = Request::CellLoad(CellLoadRequest {
+        let request = CellLoadRequest {
             kinds: requested.collect(),
-        });
-        match self.call_cell(cell, request).await {
-            Some(Response::CellLoad(reported)) => {
-                Some(reported.loads.iter().map(cell_load_from_wire).collect())
-            }
-            _ => None,
-        }
+        };
+        let reported = self.call_cell(cell, request).await?;
+        Some(reported.loads.iter().map(cell_load_from_wire).collect())
     }
 
     /// Queries the presence of remote agents with work on hold, and proposes only the changes that
@@ -302,10 +297,10 @@ impl RouterDeps {
             agent: requested.agent.to_string(),
             session: requested.session.0,
         });
-        let request = Request::AgentPresence(AgentPresenceRequest {
+        let request = AgentPresenceRequest {
             agents: agents.collect(),
-        });
-        let Some(Response::AgentPresence(reported)) = self.call_cell(cell, request).await else {
+        };
+        let Some(reported) = self.call_cell(cell, request).await else {
             return ActionOutcome::Failed;
         };
         let reported = reported.agents.iter().take(PRESENCE_QUERY_MAX);
@@ -328,11 +323,8 @@ impl RouterDeps {
     /// there was no valid response or the commit failed.
     async fn reserve(&self, requested: &Reserve) -> Option<ActionOutcome> {
         let offer = requested.offer;
-        let request = Request::ReserveAgent(reserve_to_wire(requested));
-        let Some(Response::ReserveAgent(payload)) = self.call_cell(offer.agent_cell, request).await
-        else {
-            return None;
-        };
+        let request = reserve_to_wire(requested);
+        let payload = self.call_cell(offer.agent_cell, request).await?;
         let answer = reservation_reply(&payload).ok()?;
         if answer == ReservationReply::Queued {
             return Some(ActionOutcome::ReservationAnswered(answer));
@@ -351,19 +343,18 @@ impl RouterDeps {
     }
 
     /// Sends a request to another cell's leader. Returns `None` on a refusal or timeout.
-    pub(crate) async fn call_cell(&self, cell: CellId, request: Request) -> Option<Response> {
+    pub(crate) async fn call_cell<R: Rpc>(&self, cell: CellId, request: R) -> Option<R::Response> {
         let call = ForwardCall {
             group: cell.0,
             deadline_ms: CALL_TIMEOUT_MS,
-            request: Some(request),
-            ..ForwardCall::default()
+            ..ForwardCall::new(&request)
         };
         let answer = timeout(
             Duration::from_millis(CALL_TIMEOUT_MS),
             self.leader_client.call(call),
         )
         .await;
-        match answer.ok()? {
+        match decode_response(answer.ok()?) {
             Ok(response) => Some(response),
             Err(refusal) => {
                 let reason = refusal.reason().as_str_name();

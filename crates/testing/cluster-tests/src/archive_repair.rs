@@ -4,13 +4,14 @@
 use std::time::Duration;
 
 use actors::archive_key;
-use archive::{CellArchive, handle_request};
+use archive::CellArchive;
 use bytes::Bytes;
 use client::Client;
 use client::api::OpenRequest;
 use platform::memory;
 use ports::{Archive as _, ArchiveError, ArchiveFilter, ArchiveQuery};
-use proto_internal::raft::v1::{ArchiveDigestRequest, forward_call, forward_reply};
+use proto_api::rpc::decode_response;
+use proto_internal::raft::v1::{ArchiveDigestRequest, ArchiveDigestResponse, ForwardCall};
 use server::dev::DevCluster;
 use storage::archive::{ArchiveRecord, ReportFacts};
 use tokio::time::{Instant, sleep, timeout};
@@ -316,16 +317,16 @@ async fn mismatched_archive_holds_request_changes_nothing() {
     let x = evicted(&dev, &sealed_conversation(&client, "x").await).await;
     let (ours, _) = leader_first(&dev).await;
     let before = record(&ours, x).await;
-    let request = forward_call::Request::ArchiveDigest(ArchiveDigestRequest {
+    let request = ArchiveDigestRequest {
         after: 0,
         upto: evicted_upto(&ours),
         count: 7,
         digest: vec![9; 16].into(),
-    });
-    let response = handle_request(&ours, &request).await;
-    let Some(forward_reply::Response::ArchiveDigest(response)) = response else {
-        panic!("expected an ArchiveDigestResponse response");
     };
+    let response = archive::HANDLERS
+        .call(&ours, &ForwardCall::new(&request))
+        .await;
+    let response: ArchiveDigestResponse = decode_response(response).expect("a digest");
     assert!(!response.written);
     sleep(WAIT).await;
     assert_eq!(record(&ours, x).await, before);

@@ -7,12 +7,13 @@ use acd::command::{AgentStatus, Command, Entry};
 use cell_handlers::convert;
 use platform::trace::TraceContext;
 use prost::Message;
-use proto_api::v1::{AgentSessionRequest, Refusal, agent_session_request};
-use proto_internal::raft::v1::forward_call::Request;
+use proto_api::rpc::Rpc as _;
+use proto_api::v1::*;
 use proto_internal::raft::v1::{
-    ForwardCall, ForwardRequest, ForwardResponse, forward_request, forward_stream_request,
+    AgentActionRequest, ForwardCall, ForwardRequest, ForwardResponse, ForwardStreamRequest,
+    JoinRequest, JoinResponse, forward_request, forward_stream_request,
 };
-use proto_internal::raft::v1::{ForwardStreamRequest, JoinRequest, JoinResponse};
+use requests::methods::{Dispatch, MethodTable};
 use requests::validate;
 use types::ids::{CellTime, Session};
 
@@ -25,11 +26,11 @@ const ENTRY_OVERHEAD_BYTES: usize = 1_024;
 /// Fuzzes a unary call or one stream action. The input is a `ForwardCall`, whose envelope selects
 /// the request type.
 pub fn api_request(data: &[u8]) {
-    let Some(request) = ForwardCall::decode(data).ok().and_then(|call| call.request) else {
+    let Ok(call) = ForwardCall::decode(data) else {
         return;
     };
-    let validation = validate_at_edge(&request);
-    let Some(command) = convert_at_leader(request) else {
+
+    let Some(command) = convert_at_leader(&call) else {
         return;
     };
     match command {
@@ -37,7 +38,7 @@ pub fn api_request(data: &[u8]) {
         Err(refusal) => {
             assert!(!refusal.message.is_empty(), "a refusal must have a message");
             assert!(
-                validation.is_err(),
+                matches!(validate_at_edge(&call), Some(Err(_))),
                 "the edge accepted a request that the leader refuses: {refusal:?}"
             );
         }
@@ -71,7 +72,7 @@ fn request_frame(bytes: &[u8]) {
             if let Some(trace) = TraceContext::parse_sampled(&call.traceparent) {
                 assert_eq!(TraceContext::parse_sampled(&trace.to_string()), Some(trace));
             }
-            if let Some(Ok(command)) = call.request.and_then(convert_at_leader) {
+            if let Some(Ok(command)) = convert_at_leader(&call) {
                 assert_entry_round_trip(command, bytes.len());
             }
         }
@@ -109,72 +110,58 @@ fn assert_round_trip<M: Message + Default + PartialEq>(bytes: &[u8]) {
     }
 }
 
-/// Runs the edge's validation.
-fn validate_at_edge(request: &Request) -> Result<(), Refusal> {
-    match request {
-        Request::Open(open) => validate::open(open),
-        Request::Send(send) => {
-            validate::conversation(&send.conversation_id)?;
-            validate::send(send)
+/// Runs the edge's validation. Returns `None` if the request is malformed or is not a command.
+fn validate_at_edge(call: &ForwardCall) -> Option<Result<(), Refusal>> {
+    Some(match call.method.as_str() {
+        OpenRequest::PATH => validate::open(&call.request()?),
+        AgentActionRequest::PATH => {
+            let action = call.request::<AgentActionRequest>()?.action?.request?;
+            let agent = validate::action_fields(&action).agent;
+            validate::action(&action).and_then(|()| validate::name("agent", agent))
         }
-        Request::Close(close) => {
-            validate::conversation(&close.conversation_id)?;
-            validate::close(close)
-        }
-        Request::Rate(rate) => {
-            validate::conversation(&rate.conversation_id)?;
-            validate::rate(rate)
-        }
-        Request::AgentAction(work) => match &work.request {
-            Some(act) => {
-                validate::action(act)?;
-                validate::name("agent", validate::action_fields(act).agent)
+        PauseQueueRequest::PATH => validate::supervisor::pause(&call.request()?),
+        ResumeQueueRequest::PATH => validate::supervisor::resume(&call.request()?),
+        path => {
+            let mut methods = MethodTable::default();
+            methods.add_routed(&cell_handlers::HANDLERS);
+            match &methods.get(path)?.dispatch {
+                Dispatch::Forward(route) => route(call).map(drop),
+                Dispatch::Local(_) => return None,
             }
-            None => Ok(()),
-        },
-        Request::EndConversation(end) => validate::supervisor::end(end).map(drop),
-        Request::TransferConversation(transfer) => {
-            validate::supervisor::transfer(transfer).map(drop)
         }
-        Request::RequeueConversation(requeue) => validate::supervisor::requeue(requeue).map(drop),
-        Request::AssignConversation(assign) => validate::supervisor::assign(assign).map(drop),
-        Request::UnquarantineConversation(release) => {
-            validate::supervisor::unquarantine(release).map(drop)
-        }
-        Request::SetAgentStatus(intent) => validate::supervisor::set_agent_status(intent),
-        Request::ReassignAgent(group) => validate::supervisor::reassign_agent(group),
-        Request::PauseQueue(pause) => validate::supervisor::pause(pause),
-        Request::ResumeQueue(resume) => validate::supervisor::resume(resume),
-        // Other requests contain no names to check here, and are validated by their handlers.
-        _ => Ok(()),
-    }
+    })
 }
 
 /// Runs the leader's conversion to a command. Returns `None` for requests that are not commands.
-fn convert_at_leader(request: Request) -> Option<Result<Command, Refusal>> {
-    Some(match request {
-        Request::Open(open) => convert::open(open, SITE).map(Command::Open),
-        Request::Send(send) => validate::conversation(&send.conversation_id)
-            .and_then(|conversation| convert::send(&send, conversation)),
-        Request::Close(close) => convert::close(close),
-        Request::Rate(rate) => convert::rate(rate),
-        Request::AgentAction(work) => return act(work),
-        Request::EndConversation(end) => convert::end(end),
-        Request::TransferConversation(transfer) => convert::transfer(transfer),
-        Request::RequeueConversation(requeue) => convert::requeue(requeue),
-        Request::AssignConversation(assign) => convert::assign(assign),
-        Request::UnquarantineConversation(release) => convert::unquarantine(release),
-        Request::SetAgentStatus(intent) => convert::set_agent_status(intent),
-        Request::ReassignAgent(group) => convert::reassign_agent(group),
-        Request::PauseQueue(pause) => convert::pause(pause),
-        Request::ResumeQueue(resume) => convert::resume(resume),
-        Request::SearchArchive(search) => {
+fn convert_at_leader(call: &ForwardCall) -> Option<Result<Command, Refusal>> {
+    Some(match call.method.as_str() {
+        OpenRequest::PATH => convert::open(call.request()?, SITE).map(Command::Open),
+        SendRequest::PATH => {
+            let send: SendRequest = call.request()?;
+            validate::conversation(&send.conversation_id)
+                .and_then(|conversation| convert::send(&send, conversation))
+        }
+        CloseRequest::PATH => convert::close(call.request()?),
+        RateRequest::PATH => convert::rate(call.request()?),
+        AgentActionRequest::PATH => return act(call.request::<AgentActionRequest>()?.action?),
+        EndConversationRequest::PATH => convert::end(call.request()?),
+        SupervisorServiceTransferConversationRequest::PATH => convert::transfer(call.request()?),
+        RequeueConversationRequest::PATH => convert::requeue(call.request()?),
+        AssignConversationRequest::PATH => convert::assign(call.request()?),
+        UnquarantineConversationRequest::PATH => convert::unquarantine(call.request()?),
+        SetAgentStatusRequest::PATH => convert::set_agent_status(call.request()?),
+        ReassignAgentRequest::PATH => convert::reassign_agent(call.request()?),
+        PauseQueueRequest::PATH => convert::pause(call.request()?),
+        ResumeQueueRequest::PATH => convert::resume(call.request()?),
+        SearchArchiveRequest::PATH => {
+            let search: SearchArchiveRequest = call.request()?;
             if let Ok(query) = cell_handlers::archive_query(&search) {
                 assert!(query.size <= requests::limits::ARCHIVE_PAGE.max);
             }
             return None;
         }
-        Request::ListConversations(list) => {
+        ListConversationsRequest::PATH => {
+            let list: ListConversationsRequest = call.request()?;
             drop(cell_handlers::PageCursor::parse(&list.page_token));
             return None;
         }

@@ -13,7 +13,6 @@ use codec::cell::cross_cell::{
 use codec::cell::migration::{give_agents_to_wire, take_region_to_wire};
 use platform::Random;
 use proto_internal::raft::v1::ForwardCall;
-use proto_internal::raft::v1::forward_call::Request;
 use server::NodeInspector;
 use tokio::time::sleep;
 use types::ids::CellId;
@@ -44,12 +43,11 @@ pub async fn redeliver(checker: &Checker, inspector: &NodeInspector, random: &Ra
             let Some(request) = pick_old_request(inspector, CellId(cell), random).await else {
                 continue;
             };
-            checker.trace(|| format!("redelivering to cell {cell}: {request:?}"));
+            checker.trace(|| format!("redelivering to cell {cell}: {}", request.method));
             let call = ForwardCall {
                 group: cell,
                 deadline_ms: DEADLINE_MS,
-                request: Some(request),
-                ..ForwardCall::default()
+                ..request
             };
             // The response is discarded because the original sender received one long ago.
             inspector.inject_call(call).await;
@@ -62,28 +60,28 @@ async fn pick_old_request(
     inspector: &NodeInspector,
     cell: CellId,
     random: &Random,
-) -> Option<Request> {
+) -> Option<ForwardCall> {
     let last = inspector.last_log(cell.0);
     let from = last.saturating_sub(random.below(AGE_ENTRIES_MAX));
     let commands = inspector.commands(cell, from, SCAN_BYTES).await;
-    let mut requested: Vec<Request> = commands.into_iter().filter_map(request_of).collect();
+    let mut requested: Vec<ForwardCall> = commands.into_iter().filter_map(request_of).collect();
     let count = requested.len() as u64;
     (count > 0).then(|| requested.swap_remove(random.below(count) as usize))
 }
 
 /// Reconstructs the cross-cell request that produced `command`, or returns `None` for a local
 /// command.
-fn request_of(command: Command) -> Option<Request> {
+fn request_of(command: Command) -> Option<ForwardCall> {
     match command {
-        Command::Reserve(requested) => Some(Request::ReserveAgent(reserve_to_wire(&requested))),
-        Command::ReleaseReservation(release) => Some(Request::ReleaseReservation(
-            release_reservation_to_wire(release),
-        )),
-        Command::RemoteAgentPresence(away) => Some(Request::RemoteAgentPresence(
-            remote_agent_presence_to_wire(&away),
-        )),
-        Command::TakeRegion(taken) => Some(Request::TakeOverRegion(take_region_to_wire(&taken))),
-        Command::GiveAgents(given) => Some(Request::HandOverAgents(give_agents_to_wire(&given))),
+        Command::Reserve(requested) => Some(ForwardCall::new(&reserve_to_wire(&requested))),
+        Command::ReleaseReservation(release) => {
+            Some(ForwardCall::new(&release_reservation_to_wire(release)))
+        }
+        Command::RemoteAgentPresence(away) => {
+            Some(ForwardCall::new(&remote_agent_presence_to_wire(&away)))
+        }
+        Command::TakeRegion(taken) => Some(ForwardCall::new(&take_region_to_wire(&taken))),
+        Command::GiveAgents(given) => Some(ForwardCall::new(&give_agents_to_wire(&given))),
         _ => None,
     }
 }

@@ -1,17 +1,19 @@
-//! Unary calls at the edge: computes the deadline, forwards the call to the leader and unwraps the
-//! response.
+//! Unary calls at the edge: computes the deadline, then runs the handler or forwards the call.
 //!
 //! If a call times out and may have changed state, the result is `OUTCOME_UNKNOWN`. Leader
 //! discovery and retries are handled by `ports::LeaderClient`.
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use platform::trace::{TRACEPARENT, TraceContext};
+use ports::CallResult;
+use proto_api::rpc::{Rpc, decode_response};
 use proto_api::v1::{ErrorReason, Refusal};
-use proto_internal::raft::v1::forward_call::Request as ForwardedRequest;
-use proto_internal::raft::v1::{ForwardCall, forward_reply};
+use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{self, RefusalExt, refusal};
-use requests::limits;
+use requests::methods::{Dispatch, Method, Target};
+use requests::{CONTROL_GROUP, limits};
 use tokio::time::timeout;
 use tonic::metadata::MetadataMap;
 use tracing::{Instrument, Span};
@@ -19,30 +21,70 @@ use tracing::{Instrument, Span};
 use super::Edge;
 
 impl Edge {
-    /// Forwards a request to the leader of `group` and waits up to the timeout in the call options.
+    /// Executes a client's call to `method` and returns the encoded response. `payload` is the
+    /// encoded request, and `metadata` may hold a timeout and a trace context.
     ///
-    /// On timeout, a read fails with `QUORUM_LOST` and a write with `OUTCOME_UNKNOWN`.
-    pub(crate) async fn forward(
+    /// # Errors
+    ///
+    /// Returns the refusal of the method's route or handler, or of the forwarding.
+    pub async fn call(
         &self,
-        group: u32,
-        request: ForwardedRequest,
-        CallOptions { time, trace }: CallOptions,
-    ) -> Result<forward_reply::Response, Refusal> {
-        let is_read_only = requests::is_read(&request);
-        let deadline_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        method: &Method,
+        payload: Bytes,
+        metadata: &MetadataMap,
+    ) -> CallResult {
+        let trace = metadata.get(TRACEPARENT);
+        let trace = trace.and_then(|text| TraceContext::parse_sampled(text.to_str().ok()?));
         let call = ForwardCall {
-            group,
+            method: method.path.to_owned(),
+            read_only: method.read_only,
+            payload,
             site: self.cluster().site(),
-            deadline_ms,
-            request: Some(request),
+            deadline_ms: millis(time(metadata)),
             traceparent: trace.map(|trace| trace.to_string()).unwrap_or_default(),
             ..ForwardCall::default()
         };
-        let logged = trace.map_or_else(Span::none, |trace| trace.log_span());
-        let pending = self.leader_client().call(call).instrument(logged);
-        match timeout(time, pending).await {
-            Ok(answer) => answer,
-            Err(_) if !is_read_only => Err(errors::outcome_unknown()),
+        let target = match &method.dispatch {
+            Dispatch::Local(handlers) => return handlers.call(&call).await,
+            Dispatch::Forward(route) => route(&call)?,
+        };
+        let group = match target {
+            Target::Node(node) => return self.node_admin().execute(&node, call).await,
+            Target::Control => CONTROL_GROUP,
+            Target::Cell(cell) => cell.0,
+            Target::Agent(agent) => self.locator().cell_for_agent(&agent).0,
+        };
+        self.call_leader(ForwardCall { group, ..call }).await
+    }
+
+    /// Sends a request to the leader of `group`, with the timeout, trace and site of the client's
+    /// call `parent`.
+    pub(crate) async fn forward<R: Rpc>(
+        &self,
+        group: u32,
+        request: &R,
+        parent: &ForwardCall,
+    ) -> Result<R::Response, Refusal> {
+        let call = ForwardCall {
+            group,
+            site: parent.site.clone(),
+            deadline_ms: parent.deadline_ms,
+            traceparent: parent.traceparent.clone(),
+            ..ForwardCall::new(request)
+        };
+        decode_response(self.call_leader(call).await)
+    }
+
+    /// Sends a call to its group's leader. On timeout, a read fails with `QUORUM_LOST` and a write
+    /// with `OUTCOME_UNKNOWN`.
+    async fn call_leader(&self, call: ForwardCall) -> CallResult {
+        let (read_only, deadline_ms) = (call.read_only, call.deadline_ms);
+        let trace = TraceContext::parse_sampled(&call.traceparent);
+        let span = trace.map_or_else(Span::none, |trace| trace.log_span());
+        let pending = self.leader_client().call(call).instrument(span);
+        match timeout(Duration::from_millis(deadline_ms), pending).await {
+            Ok(result) => result,
+            Err(_) if !read_only => Err(errors::outcome_unknown()),
             Err(_) => Err(refusal(
                 ErrorReason::QuorumLost,
                 format!("the leader did not respond within {deadline_ms} ms; retry the request"),
@@ -53,32 +95,16 @@ impl Edge {
     }
 }
 
-/// The timeout and trace context for a call forwarded on behalf of a client.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct CallOptions {
-    /// How long to wait for the response.
-    pub(crate) time: Duration,
-    /// The trace that the call belongs to, if it is traced.
-    pub(crate) trace: Option<TraceContext>,
-}
-
-impl CallOptions {
-    /// Returns these options with the timeout capped at `time`.
-    pub(crate) fn at_most(self, time: Duration) -> Self {
-        Self {
-            time: self.time.min(time),
-            ..self
-        }
+/// Returns a copy of `call` with its timeout capped at `limit`.
+pub(super) fn with_timeout_at_most(call: &ForwardCall, limit: Duration) -> ForwardCall {
+    ForwardCall {
+        deadline_ms: call.deadline_ms.min(millis(limit)),
+        ..call.clone()
     }
 }
 
-/// Reads the timeout and trace context from a request's metadata.
-pub(crate) fn call_options(metadata: &MetadataMap) -> CallOptions {
-    let trace = metadata.get(TRACEPARENT);
-    CallOptions {
-        time: time(metadata),
-        trace: trace.and_then(|text| TraceContext::parse_sampled(text.to_str().ok()?)),
-    }
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Returns the client's `grpc-timeout` minus a margin for delivering the response, capped at 10 s.
@@ -111,22 +137,6 @@ fn grpc_timeout(text: &str) -> Option<Duration> {
         _ => None,
     }
 }
-
-/// Forwards a request and unwraps the response of the same kind. Evaluates to a `Result` with a
-/// gRPC `Status` as its error.
-macro_rules! ask {
-    ($edge:expr, $group:expr, $patience:expr, $kind:ident ( $request:expr )) => {{
-        let request = ::proto_internal::raft::v1::forward_call::Request::$kind($request);
-        match $edge.forward($group, request, $patience).await {
-            Ok(::proto_internal::raft::v1::forward_reply::Response::$kind(answer)) => Ok(answer),
-            Ok(_) => Err(::requests::errors::status(::requests::errors::internal(
-                "the leader's response does not match the request type",
-            ))),
-            Err(refusal) => Err(::requests::errors::status(refusal)),
-        }
-    }};
-}
-pub(crate) use ask;
 
 #[cfg(test)]
 mod tests {

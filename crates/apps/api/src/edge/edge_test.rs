@@ -4,18 +4,15 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::StreamExt;
-use grpc::api::v1::agent_service_server::AgentService;
-use grpc::api::v1::cluster_service_server::ClusterService;
-use grpc::api::v1::conversation_service_server::ConversationService;
-use grpc::api::v1::supervisor_service_server::SupervisorService;
+use proto_api::rpc::encode;
 use proto_api::v1::*;
-use proto_internal::raft::v1::{AgentActionResponse, forward_call, forward_reply};
+use proto_internal::raft::v1::{AgentActionRequest, AgentActionResponse};
 use requests::errors;
 use tonic::{Code, Request, Status};
 use tonic_types::StatusExt;
 
 use super::fake::{edge, remote_endpoint};
-use super::{AgentApi, ClusterApi, ConversationApi, SupervisorApi};
+use super::stats_stream;
 
 fn reason_of(status: &Status) -> String {
     status
@@ -44,14 +41,10 @@ async fn open_is_routed_to_customers_cell_and_returns_endpoints() {
     fake.answers
         .lock()
         .expect("lock is not poisoned")
-        .push_back(Ok(forward_reply::Response::Open(answer)));
+        .push_back(Ok(encode(&answer)));
     let mut request = Request::new(an_open());
     request.set_timeout(Duration::from_secs(2));
-    let opened = ConversationApi(edge)
-        .open(request)
-        .await
-        .expect("open")
-        .into_inner();
+    let opened = edge.unary(request).await.expect("open");
     assert_eq!(
         (opened.conversation_id.as_str(), opened.endpoints),
         ("c1-7", vec![remote_endpoint()])
@@ -66,16 +59,12 @@ async fn open_is_routed_to_customers_cell_and_returns_endpoints() {
 #[tokio::test]
 async fn invalid_request_is_not_forwarded() {
     let (edge, fake) = edge();
-    let conversations = ConversationApi(edge);
     let empty = SendRequest {
         conversation_id: "c1-7".into(),
         request_id: "r1".into(),
         ..SendRequest::default()
     };
-    let refused = conversations
-        .send(Request::new(empty))
-        .await
-        .expect_err("empty");
+    let refused = edge.unary(Request::new(empty)).await.expect_err("empty");
     assert_eq!(
         (refused.code(), reason_of(&refused).as_str()),
         (Code::InvalidArgument, "MESSAGE_EMPTY")
@@ -85,8 +74,8 @@ async fn invalid_request_is_not_forwarded() {
         request_id: "r1".into(),
         ..SendRequest::default()
     };
-    let refused = conversations
-        .send(Request::new(nowhere))
+    let refused = edge
+        .unary(Request::new(nowhere))
         .await
         .expect_err("malformed conversation ID");
     assert_eq!(
@@ -110,8 +99,8 @@ async fn leader_refusal_keeps_its_reason_and_retry_hint() {
             errors::not_leader(None),
             Some("sha-n1".into()),
         )));
-    let refused = ConversationApi(edge)
-        .open(Request::new(an_open()))
+    let refused = edge
+        .unary(Request::new(an_open()))
         .await
         .expect_err("not the leader");
     assert_eq!(
@@ -125,9 +114,8 @@ async fn leader_refusal_keeps_its_reason_and_retry_hint() {
 async fn timeout_is_outcome_unknown_for_writes_and_quorum_lost_for_reads() {
     let (edge, fake) = edge();
     fake.unresponsive.store(true, Ordering::Relaxed);
-    let conversations = ConversationApi(edge);
-    let unknown = conversations
-        .open(Request::new(an_open()))
+    let unknown = edge
+        .unary(Request::new(an_open()))
         .await
         .expect_err("no answer");
     assert_eq!(
@@ -138,10 +126,7 @@ async fn timeout_is_outcome_unknown_for_writes_and_quorum_lost_for_reads() {
         conversation_id: "c1-7".into(),
         ..GetTranscriptRequest::default()
     };
-    let lost = conversations
-        .get_transcript(Request::new(read))
-        .await
-        .expect_err("no answer");
+    let lost = edge.unary(Request::new(read)).await.expect_err("no answer");
     assert_eq!(
         (lost.code(), reason_of(&lost).as_str()),
         (Code::Unavailable, "QUORUM_LOST")
@@ -163,8 +148,7 @@ async fn unary_action_is_forwarded_as_stream_action() {
     fake.answers
         .lock()
         .expect("lock is not poisoned")
-        .push_back(Ok(forward_reply::Response::AgentAction(answer)));
-    let agents = AgentApi(edge);
+        .push_back(Ok(encode(&answer)));
     let accept = AcceptOfferRequest {
         agent: "ana".into(),
         session: 3,
@@ -172,28 +156,27 @@ async fn unary_action_is_forwarded_as_stream_action() {
         offer_id: "o1-1-5".into(),
         owner_epoch: 3,
     };
-    let accepted = agents
-        .accept_offer(Request::new(accept.clone()))
+    let accepted = edge
+        .unary(Request::new(accept.clone()))
         .await
-        .expect("taken")
-        .into_inner();
+        .expect("taken");
     assert_eq!(accepted.owner_epoch, 4);
-    let forwarded = fake.calls.lock().expect("lock is not poisoned")[0]
-        .request
-        .clone();
+    let forwarded = fake.calls.lock().expect("lock is not poisoned")[0].request();
     let expected = AgentSessionRequest {
         request: Some(agent_session_request::Request::Accept(accept.clone())),
     };
     assert_eq!(
         forwarded,
-        Some(forward_call::Request::AgentAction(expected))
+        Some(AgentActionRequest {
+            action: Some(expected)
+        })
     );
     let anonymous = AcceptOfferRequest {
         agent: String::new(),
         ..accept
     };
-    let refused = agents
-        .accept_offer(Request::new(anonymous))
+    let refused = edge
+        .unary(Request::new(anonymous))
         .await
         .expect_err("no agent");
     assert_eq!(reason_of(&refused), "FIELD_INVALID");
@@ -202,12 +185,7 @@ async fn unary_action_is_forwarded_as_stream_action() {
 #[tokio::test(start_paused = true)]
 async fn stats_stream_reports_index_and_ends_with_endpoints_on_drain() {
     let (edge, _fake) = edge();
-    let service = SupervisorApi(edge.clone());
-    let mut views = service
-        .watch_realtime_stats(Request::new(WatchRealtimeStatsRequest::default()))
-        .await
-        .expect("on")
-        .into_inner();
+    let mut views = stats_stream::start(&edge, WatchRealtimeStatsRequest::default()).expect("on");
     let first = views
         .next()
         .await
@@ -243,13 +221,11 @@ async fn stats_stream_reports_index_and_ends_with_endpoints_on_drain() {
 async fn idle_stats_stream_sends_update_within_advertised_interval() {
     for interval_ms in [250, 0, 60_000] {
         let (edge, _fake) = edge();
-        let service = SupervisorApi(edge);
-        let request = Request::new(WatchRealtimeStatsRequest {
+        let request = WatchRealtimeStatsRequest {
             interval_ms,
             ..WatchRealtimeStatsRequest::default()
-        });
-        let views = service.watch_realtime_stats(request).await.expect("on");
-        let mut views = views.into_inner();
+        };
+        let mut views = stats_stream::start(&edge, request).expect("on");
         let first = views
             .next()
             .await
@@ -274,17 +250,17 @@ async fn admin_call_is_routed_by_node_name_and_rejects_control_characters() {
             ..LogLevelView::default()
         }),
     };
-    let answered = Ok(forward_reply::Response::GetLogLevel(answer.clone()));
+    let answered = Ok(encode(&answer.clone()));
     fake.answers
         .lock()
         .expect("lock is not poisoned")
         .push_back(answered);
     let ask = |node: &str| {
         let request = Request::new(GetLogLevelRequest { node: node.into() });
-        let clusters = ClusterApi(edge.clone());
-        async move { clusters.get_log_level(request).await }
+        let edge = edge.clone();
+        async move { edge.unary(request).await }
     };
-    let actual = ask("fra-n1").await.expect("an answer").into_inner();
+    let actual = ask("fra-n1").await.expect("an answer");
     assert_eq!(actual, answer);
     assert_eq!(
         fake.admin_calls.lock().expect("lock is not poisoned")[0].0,
@@ -292,4 +268,30 @@ async fn admin_call_is_routed_by_node_name_and_rejects_control_characters() {
     );
     let refused = ask("fra\n").await.expect_err("invalid node name");
     assert_eq!(reason_of(&refused), "FIELD_INVALID");
+}
+
+#[test]
+fn method_table_has_exactly_the_unary_rpcs_of_the_schema() {
+    let schema = crate::server::public_schema().expect("the schema is well formed");
+    let mut expected = Vec::new();
+    for file in &schema.file {
+        for service in &file.service {
+            let methods = service.method.iter();
+            let unary = methods.filter(|rpc| !rpc.client_streaming() && !rpc.server_streaming());
+            let prefix = format!("/{}.{}/", file.package(), service.name());
+            expected.extend(unary.map(|rpc| format!("{prefix}{}", rpc.name())));
+        }
+    }
+    let table = edge().0.full_method_table();
+    for path in &expected {
+        assert!(
+            table.get(path).is_some(),
+            "{path} has no handler; see docs/contributing/add-an-rpc.md"
+        );
+    }
+    assert_eq!(
+        table.iter().count(),
+        expected.len(),
+        "clients must not be able to call internal methods"
+    );
 }

@@ -8,43 +8,36 @@ use std::cmp::Reverse;
 
 use proto_api::v1::idle_cause::Kind;
 use proto_api::v1::{
-    ExplainAgentRequest, ExplainAgentResponse, IdleCause, IneligibleReason, WaitingWork,
+    ExplainAgentRequest, ExplainAgentResponse, IdleCause, IneligibleReason, Refusal, WaitingWork,
 };
-use proto_internal::raft::v1::forward_call::Request;
-use proto_internal::raft::v1::forward_reply::Response;
-use tonic::Status;
+use proto_internal::raft::v1::ForwardCall;
+use requests::validate;
 
-use super::SupervisorApi;
-use super::calls::{CallOptions, ask};
+use super::Edge;
 
 /// Maximum number of routing decisions in the merged response, the same as for a single cell.
 const DECISIONS_MAX: usize = acd::explain::MENTIONS_MAX;
 
-impl SupervisorApi {
+impl Edge {
     /// Queries the agent's home cell, then all other cells for their waiting work, and merges the
     /// responses.
-    pub(super) async fn explain(
+    pub(super) async fn explain_agent(
         &self,
-        request: ExplainAgentRequest,
-        options: CallOptions,
-    ) -> Result<ExplainAgentResponse, Status> {
-        let locator = self.0.locator();
+        request: &ExplainAgentRequest,
+        call: &ForwardCall,
+    ) -> Result<ExplainAgentResponse, Refusal> {
+        validate::name("agent", &request.agent)?;
+        let locator = self.locator();
         let home = locator.cell_for_agent(&request.agent);
-        let mut own = ask!(self.0, home.0, options, ExplainAgent(request.clone()))?;
+        let mut own = self.forward(home.0, request, call).await?;
         for work in &mut own.work {
             work.cell = locator.cell_name(home);
         }
         let others = self.cells().await.into_iter().filter(|cell| *cell != home);
         let others: Vec<_> = others.collect();
-        let requests = others
-            .iter()
-            .map(|cell| (*cell, Request::ExplainAgent(request.clone())));
-        let take = |response| match response {
-            Response::ExplainAgent(answer) => Some(answer),
-            _ => None,
-        };
+        let requests = others.iter().map(|cell| (*cell, request.clone()));
         let mut given = Vec::new();
-        match self.fan_out(requests.collect(), options, take).await {
+        match self.fan_out(requests.collect(), call).await {
             Ok(answers) => {
                 own.missing_cells = answers.missing;
                 let named = answers.responses.into_iter();

@@ -14,15 +14,17 @@ use ports::{
     CallResult, ClusterAdmin, ClusterInfo, LeaderClient, NodeAdmin, OpenedStream, StreamRequest,
     StreamResponse,
 };
+use proto_api::rpc::{Rpc, decode_response, encode};
 use proto_api::v1::{
     EndDrillRequest, EndDrillResponse, Endpoint, GetStatusResponse, RealtimeStats, Refusal,
     SkipEntryRequest, SkipEntryResponse, StartDrillRequest, StartDrillResponse, VerifyCellRequest,
     VerifyCellResponse,
 };
-use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest, forward_call};
+use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest};
 use requests::StatsDetail;
+use requests::methods::MethodTable;
 use tokio::sync::watch;
-use tonic::Status;
+use tonic::{Request, Status};
 use types::ids::CellId;
 
 use super::{Edge, EdgeDeps, StreamRegistry};
@@ -39,7 +41,7 @@ pub(crate) struct LeaderEnds {
 pub(crate) struct FakeDeps {
     pub calls: Mutex<Vec<ForwardCall>>,
     /// The admin requests received, each with its target node.
-    pub admin_calls: Mutex<Vec<(String, forward_call::Request)>>,
+    pub admin_calls: Mutex<Vec<(String, ForwardCall)>>,
     pub answers: Mutex<VecDeque<CallResult>>,
     pub refuse_open: Mutex<Option<Refusal>>,
     pub opened: Mutex<VecDeque<LeaderEnds>>,
@@ -162,8 +164,12 @@ impl ClusterAdmin for FakeDeps {
 
 #[async_trait::async_trait]
 impl NodeAdmin for FakeDeps {
-    async fn execute(&self, node: &str, request: forward_call::Request) -> CallResult {
-        let asked = (node.to_owned(), request);
+    fn handles(&self, _method: &str) -> bool {
+        true
+    }
+
+    async fn execute(&self, node: &str, call: ForwardCall) -> CallResult {
+        let asked = (node.to_owned(), call);
         self.admin_calls
             .lock()
             .expect("lock is not poisoned")
@@ -193,6 +199,24 @@ impl StatsSource for FakeDeps {
 
     fn applied(&self) -> Option<watch::Receiver<u64>> {
         Some(self.applied.subscribe())
+    }
+}
+
+impl Edge {
+    /// Returns the method table as the `server` crate assembles it.
+    pub(crate) fn full_method_table(&self) -> MethodTable {
+        let mut methods = self.method_table();
+        methods.add_routed(&control_plane::handler::HANDLERS);
+        methods.add_routed(&node_admin::HANDLERS);
+        methods
+    }
+
+    /// Calls a unary RPC through the method table, as the gRPC server does.
+    pub(crate) async fn unary<R: Rpc>(&self, request: Request<R>) -> Result<R::Response, Status> {
+        let table = self.full_method_table();
+        let method = table.get(R::PATH).expect("the method is declared");
+        let result = self.call(method, encode(request.get_ref()), request.metadata());
+        decode_response(result.await).map_err(requests::errors::status)
     }
 }
 

@@ -1,32 +1,75 @@
-//! The edge implementation of `SupervisorService`.
+//! The parts of `SupervisorService` that run on the edge, most of which involve every cell.
 //!
 //! List calls query every cell and merge the results. They are linearizable and report the cells
-//! that did not respond. Per-cell listings are in `leader` and the statistics stream is in
-//! `stats_stream`.
+//! that did not respond. Per-cell listings are in `cell-handlers`.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use cell_handlers::convert;
 use futures::future::join_all;
-use grpc::api::v1::supervisor_service_server::SupervisorService;
+use proto_api::rpc::Rpc;
 use proto_api::v1::*;
-use proto_internal::raft::v1::forward_call::Request as ForwardedRequest;
-use proto_internal::raft::v1::forward_reply;
-use requests::errors::{internal, no_routing_config, partially_applied, status};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{no_routing_config, partially_applied};
+use requests::methods::{Handler, Handlers};
 use requests::{limits, validate};
-use tonic::{Request, Response, Status};
 use types::ids::CellId;
 
-use super::calls::{CallOptions, ask, call_options};
+use super::Edge;
+use super::calls::with_timeout_at_most;
 use super::merge_pages::{self, CellPage};
-use super::stream::Responses;
-use super::{Edge, stats_stream};
 use crate::shifts;
 
-/// Implements `SupervisorService` on one node.
-#[derive(Clone)]
-pub struct SupervisorApi(pub Edge);
+pub(super) fn declare(handlers: &mut Handlers<Edge>) {
+    all_cells::<ListQueuesRequest>(handlers, |edge, request, call| {
+        Box::pin(edge.list_queues(request, call))
+    });
+    all_cells::<GetQueueRequest>(handlers, |edge, request, call| {
+        Box::pin(edge.get_queue(request, call))
+    });
+    all_cells::<ListAgentsRequest>(handlers, |edge, request, call| {
+        Box::pin(edge.list_agents(request, call))
+    });
+    handlers.add::<ListShiftsRequest>(|edge, request, _| {
+        Box::pin(async move { edge.list_shifts(request) })
+    });
+    all_cells::<GetAgentRequest>(handlers, |edge, request, call| {
+        Box::pin(edge.get_agent(request, call))
+    });
+    all_cells::<ListConversationsRequest>(handlers, |edge, request, call| {
+        Box::pin(edge.list_conversations(request, call))
+    });
+    all_cells::<SearchArchiveRequest>(handlers, |edge, request, call| {
+        Box::pin(edge.search_archive(request, call))
+    });
+    all_cells::<GetReportRequest>(handlers, |edge, request, call| {
+        Box::pin(edge.get_report(request, call))
+    });
+    all_cells::<PauseQueueRequest>(handlers, |edge, request, call| {
+        Box::pin(edge.pause_queue(request, call))
+    });
+    all_cells::<ResumeQueueRequest>(handlers, |edge, request, call| {
+        Box::pin(edge.resume_queue(request, call))
+    });
+    all_cells::<ExplainAgentRequest>(handlers, |edge, request, call| {
+        Box::pin(edge.explain_agent(request, call))
+    });
+}
+
+/// Declares a method whose handler sends the request to several cells and merges the responses.
+///
+/// # Panics
+///
+/// Panics if the cells have no handler for the method, which fails every test that builds the table.
+fn all_cells<R: Rpc>(handlers: &mut Handlers<Edge>, handler: Handler<Edge, R>) {
+    assert!(
+        cell_handlers::HANDLERS.contains(R::PATH),
+        "cells do not handle {}",
+        R::PATH
+    );
+    handlers.add::<R>(handler);
+}
 
 /// The results of a request sent to several cells.
 pub(super) struct CellResponses<T> {
@@ -36,17 +79,17 @@ pub(super) struct CellResponses<T> {
     pub(super) missing: Vec<String>,
 }
 
-impl SupervisorApi {
+impl Edge {
     /// Returns all running cells, waiting until this node knows them. While the cluster is forming,
     /// returns the first cell, which then reports that condition.
     pub(super) async fn cells(&self) -> Vec<CellId> {
-        self.0.locator().wait_until_synced().await;
-        self.at_least_one(self.0.locator().cells())
+        self.locator().wait_until_synced().await;
+        self.at_least_one(self.locator().cells())
     }
 
     fn at_least_one(&self, cells: Vec<CellId>) -> Vec<CellId> {
         match cells.is_empty() {
-            true => vec![self.0.locator().default_cell()],
+            true => vec![self.locator().default_cell()],
             false => cells,
         }
     }
@@ -57,20 +100,19 @@ impl SupervisorApi {
     /// # Errors
     ///
     /// Returns the first cell's refusal if no cell responds successfully.
-    pub(super) async fn fan_out<T>(
+    pub(super) async fn fan_out<R: Rpc>(
         &self,
-        requests: Vec<(CellId, ForwardedRequest)>,
-        options: CallOptions,
-        take: impl Fn(forward_reply::Response) -> Option<T>,
-    ) -> Result<CellResponses<T>, Status> {
-        let options = match requests.len() {
-            0 | 1 => options,
-            _ => options.at_most(limits::CELLS_WAIT),
+        requests: Vec<(CellId, R)>,
+        call: &ForwardCall,
+    ) -> Result<CellResponses<R::Response>, Refusal> {
+        let call = &match requests.len() {
+            0 | 1 => call.clone(),
+            _ => with_timeout_at_most(call, limits::CELLS_WAIT),
         };
         // If the list of cells may be incomplete, report its source as missing too.
-        let unsynced = self.0.locator().unsynced_source();
+        let unsynced = self.locator().unsynced_source();
         let pending = requests.into_iter().map(|(cell, request)| async move {
-            let answer = self.0.forward(cell.0, request, options).await;
+            let answer = self.forward(cell.0, &request, call).await;
             (cell, answer)
         });
         let mut answers = CellResponses {
@@ -79,25 +121,20 @@ impl SupervisorApi {
         };
         let mut refused = None;
         for (cell, answer) in join_all(pending).await {
-            match answer.map(&take) {
-                Ok(Some(answer)) => answers.responses.push((cell, answer)),
-                Ok(None) => {
-                    return Err(status(internal(
-                        "the leader's response does not match the request type",
-                    )));
-                }
+            match answer {
+                Ok(answer) => answers.responses.push((cell, answer)),
                 Err(refusal) => {
                     // A refusal without a retry hint means that the cell has no matching data, not
                     // that it is missing.
                     if refusal.retry_after_ms > 0 {
-                        answers.missing.push(self.0.locator().cell_name(cell));
+                        answers.missing.push(self.locator().cell_name(cell));
                     }
                     refused.get_or_insert(refusal);
                 }
             }
         }
         match refused {
-            Some(refusal) if answers.responses.is_empty() => Err(status(refusal)),
+            Some(refusal) if answers.responses.is_empty() => Err(refusal),
             _ => Ok(answers),
         }
     }
@@ -108,19 +145,16 @@ impl SupervisorApi {
     /// `already_applied` is the refusal reason of a cell that is already in the requested state.
     async fn broadcast(
         &self,
-        request: ForwardedRequest,
+        request: &impl Rpc,
         already_applied: ErrorReason,
-        options: CallOptions,
-    ) -> Result<(), Status> {
-        let cells = self.at_least_one(self.0.locator().all_cells());
-        let pending = cells.into_iter().map(|cell| {
-            let request = request.clone();
-            async move {
-                let done = self.0.forward(cell.0, request, options).await.map(drop);
-                (self.0.locator().cell_name(cell), done)
-            }
+        call: &ForwardCall,
+    ) -> Result<(), Refusal> {
+        let cells = self.at_least_one(self.locator().all_cells());
+        let pending = cells.into_iter().map(|cell| async move {
+            let done = self.forward(cell.0, request, call).await.map(drop);
+            (self.locator().cell_name(cell), done)
         });
-        combine_results(join_all(pending).await, already_applied).map_err(status)
+        combine_results(join_all(pending).await, already_applied)
     }
 }
 
@@ -149,59 +183,35 @@ fn combine_results(
     }
 }
 
-/// Sends one request to each cell and unwraps the responses of the same kind.
-macro_rules! fan_out {
-    ($floors:expr, $patience:expr, $kind:ident, $asked:expr) => {{
-        let asked = $asked.map(|(cell, request)| (cell, ForwardedRequest::$kind(request)));
-        let take = |response| match response {
-            forward_reply::Response::$kind(answer) => Some(answer),
-            _ => None,
-        };
-        $floors.fan_out(asked.collect(), $patience, take)
-    }};
-}
-
-/// The result of a unary RPC.
-type RpcResult<T> = Result<Response<T>, Status>;
-
-#[tonic::async_trait]
-impl SupervisorService for SupervisorApi {
-    type WatchRealtimeStatsStream = Responses<WatchRealtimeStatsResponse>;
-
-    async fn watch_realtime_stats(
-        &self,
-        request: Request<WatchRealtimeStatsRequest>,
-    ) -> RpcResult<Self::WatchRealtimeStatsStream> {
-        stats_stream::start(&self.0, request.into_inner()).map(Response::new)
-    }
-
+impl Edge {
     async fn list_queues(
         &self,
-        request: Request<ListQueuesRequest>,
-    ) -> RpcResult<ListQueuesResponse> {
-        let options = call_options(request.metadata());
-        let request = request.into_inner();
-        let requests = self.cells().await.into_iter().map(|cell| (cell, request));
-        let answers = fan_out!(self, options, ListQueues, requests).await?;
+        request: &ListQueuesRequest,
+        call: &ForwardCall,
+    ) -> Result<ListQueuesResponse, Refusal> {
+        let requests = self.cells().await.into_iter().map(|cell| (cell, *request));
+        let answers = self.fan_out(requests.collect(), call).await?;
         let (indexes, queues): (Vec<u64>, Vec<_>) = answers
             .responses
             .into_iter()
             .map(|(_, listed)| (listed.applied_index, listed.queues))
             .unzip();
-        Ok(Response::new(ListQueuesResponse {
+        Ok(ListQueuesResponse {
             queues: convert::merge_queues(queues),
             applied_index: indexes.into_iter().sum(),
             missing_cells: answers.missing,
-        }))
+        })
     }
 
-    async fn get_queue(&self, request: Request<GetQueueRequest>) -> RpcResult<GetQueueResponse> {
-        let options = call_options(request.metadata());
-        let request = request.into_inner();
-        validate::name("queue", &request.queue).map_err(status)?;
+    async fn get_queue(
+        &self,
+        request: &GetQueueRequest,
+        call: &ForwardCall,
+    ) -> Result<GetQueueResponse, Refusal> {
+        validate::name("queue", &request.queue)?;
         let requests = self.cells().await.into_iter();
         let requests = requests.map(|cell| (cell, request.clone()));
-        let answers = fan_out!(self, options, GetQueue, requests).await?;
+        let answers = self.fan_out(requests.collect(), call).await?;
         let mut result = GetQueueResponse {
             missing_cells: answers.missing,
             ..GetQueueResponse::default()
@@ -217,21 +227,20 @@ impl SupervisorService for SupervisorApi {
             .waiting
             .sort_by_key(|waiting| Reverse(waiting.waited_ms));
         result.waiting.truncate(limits::QUEUE_HEAD_MAX);
-        Ok(Response::new(result))
+        Ok(result)
     }
 
     async fn list_agents(
         &self,
-        request: Request<ListAgentsRequest>,
-    ) -> RpcResult<ListAgentsResponse> {
-        let options = call_options(request.metadata());
-        let request = request.into_inner();
-        validate::name_or_empty("site", &request.site).map_err(status)?;
-        validate::name_or_empty("page_token", &request.page_token).map_err(status)?;
+        request: &ListAgentsRequest,
+        call: &ForwardCall,
+    ) -> Result<ListAgentsResponse, Refusal> {
+        validate::name_or_empty("site", &request.site)?;
+        validate::name_or_empty("page_token", &request.page_token)?;
         let size = limits::AGENTS_PAGE.size(request.page_size);
         let cells = self.cells().await;
         let requests = cells.iter().map(|cell| (*cell, request.clone()));
-        let answers = fan_out!(self, options, ListAgents, requests).await?;
+        let answers = self.fan_out(requests.collect(), call).await?;
         let mut result = ListAgentsResponse {
             missing_cells: answers.missing,
             ..ListAgentsResponse::default()
@@ -247,7 +256,7 @@ impl SupervisorService for SupervisorApi {
             let next = Some(answer.next_page_token).filter(|next| !next.is_empty());
             ends = ends.into_iter().chain(next).min();
             for agent in answer.agents {
-                match self.0.locator().cell_for_agent(&agent.agent) {
+                match self.locator().cell_for_agent(&agent.agent) {
                     home if home == cell => result.agents.push(agent),
                     home if !cells.contains(&home) => drop(forming.insert(home)),
                     _ => {}
@@ -256,7 +265,7 @@ impl SupervisorService for SupervisorApi {
         }
         let forming = forming
             .into_iter()
-            .map(|cell| self.0.locator().cell_name(cell));
+            .map(|cell| self.locator().cell_name(cell));
         result.missing_cells.extend(forming);
         result
             .agents
@@ -269,55 +278,51 @@ impl SupervisorService for SupervisorApi {
             ends = result.agents.last().map(|agent| agent.agent.clone());
         }
         result.next_page_token = ends.unwrap_or_default();
-        Ok(Response::new(result))
+        Ok(result)
     }
 
-    async fn list_shifts(
-        &self,
-        request: Request<ListShiftsRequest>,
-    ) -> RpcResult<ListShiftsResponse> {
-        let mut request = request.into_inner();
-        validate::name_or_empty("site", &request.site).map_err(status)?;
-        validate::name_or_empty("page_token", &request.page_token).map_err(status)?;
+    fn list_shifts(&self, request: &ListShiftsRequest) -> Result<ListShiftsResponse, Refusal> {
+        let mut request = request.clone();
+        validate::name_or_empty("site", &request.site)?;
+        validate::name_or_empty("page_token", &request.page_token)?;
         if request.at_wall_ms == 0 {
-            request.at_wall_ms = self.0.clock().now_ms();
+            request.at_wall_ms = self.clock().now_ms();
         }
         let plan = self
-            .0
             .stats_source()
             .routing_config()
-            .ok_or_else(|| status(no_routing_config()))?;
-        Ok(Response::new(shifts::shifts(&plan, &request)))
+            .ok_or_else(no_routing_config)?;
+        Ok(shifts::shifts(&plan, &request))
     }
 
-    async fn get_agent(&self, request: Request<GetAgentRequest>) -> RpcResult<GetAgentResponse> {
-        let options = call_options(request.metadata());
-        let request = request.into_inner();
-        validate::name("agent", &request.agent).map_err(status)?;
-        let home = self.0.locator().cell_for_agent(&request.agent);
-        let mut result = ask!(self.0, home.0, options, GetAgent(request.clone()))?;
+    async fn get_agent(
+        &self,
+        request: &GetAgentRequest,
+        call: &ForwardCall,
+    ) -> Result<GetAgentResponse, Refusal> {
+        validate::name("agent", &request.agent)?;
+        let home = self.locator().cell_for_agent(&request.agent);
+        let mut result = self.forward(home.0, request, call).await?;
         let others = self.cells().await.into_iter().filter(|cell| *cell != home);
         let requests = others.map(|cell| (cell, request.clone()));
         // Add the agent's conversations in other cells. The call still succeeds if those cells do
         // not respond.
-        if let Ok(answers) = fan_out!(self, options, GetAgent, requests).await {
+        if let Ok(answers) = self.fan_out(requests.collect(), call).await {
             let more = answers.responses.into_iter();
             let more = more.flat_map(|(_, answer)| answer.conversations);
             result.conversations.extend(more);
         }
-        Ok(Response::new(result))
+        Ok(result)
     }
 
     async fn list_conversations(
         &self,
-        request: Request<ListConversationsRequest>,
-    ) -> RpcResult<ListConversationsResponse> {
-        let options = call_options(request.metadata());
-        let request = request.into_inner();
-        validate::name_or_empty("queue", &request.queue).map_err(status)?;
-        validate::name_or_empty("agent", &request.agent).map_err(status)?;
-        let cursors =
-            merge_pages::cell_cursors(&self.cells().await, &request.page_token).map_err(status)?;
+        request: &ListConversationsRequest,
+        call: &ForwardCall,
+    ) -> Result<ListConversationsResponse, Refusal> {
+        validate::name_or_empty("queue", &request.queue)?;
+        validate::name_or_empty("agent", &request.agent)?;
+        let cursors = merge_pages::cell_cursors(&self.cells().await, &request.page_token)?;
         let requests = cursors.iter().map(|(cell, cursor)| {
             let page_token = cursor.clone();
             let request = ListConversationsRequest {
@@ -326,7 +331,7 @@ impl SupervisorService for SupervisorApi {
             };
             (*cell, request)
         });
-        let answers = fan_out!(self, options, ListConversations, requests).await?;
+        let answers = self.fan_out(requests.collect(), call).await?;
         let applied = answers
             .responses
             .iter()
@@ -347,45 +352,27 @@ impl SupervisorService for SupervisorApi {
             size,
             merge_pages::longest_waiting_first,
         );
-        Ok(Response::new(ListConversationsResponse {
+        Ok(ListConversationsResponse {
             conversations,
             next_page_token,
             applied_index,
             missing_cells: answers.missing,
-        }))
-    }
-
-    async fn get_conversation(
-        &self,
-        request: Request<GetConversationRequest>,
-    ) -> RpcResult<GetConversationResponse> {
-        let options = call_options(request.metadata());
-        let request = request.into_inner();
-        let conversation = validate::conversation(&request.conversation_id).map_err(status)?;
-        ask!(
-            self.0,
-            conversation.cell.0,
-            options,
-            GetConversation(request)
-        )
-        .map(Response::new)
+        })
     }
 
     async fn search_archive(
         &self,
-        request: Request<SearchArchiveRequest>,
-    ) -> RpcResult<SearchArchiveResponse> {
-        let options = call_options(request.metadata());
-        let request = request.into_inner();
+        request: &SearchArchiveRequest,
+        call: &ForwardCall,
+    ) -> Result<SearchArchiveResponse, Refusal> {
         for (field, name) in [
             ("customer", &request.customer),
             ("account", &request.account),
             ("agent", &request.agent),
         ] {
-            validate::name_or_empty(field, name).map_err(status)?;
+            validate::name_or_empty(field, name)?;
         }
-        let cursors =
-            merge_pages::cell_cursors(&self.cells().await, &request.page_token).map_err(status)?;
+        let cursors = merge_pages::cell_cursors(&self.cells().await, &request.page_token)?;
         let requests = cursors.iter().map(|(cell, cursor)| {
             let page_token = cursor.clone();
             let request = SearchArchiveRequest {
@@ -394,7 +381,7 @@ impl SupervisorService for SupervisorApi {
             };
             (*cell, request)
         });
-        let answers = fan_out!(self, options, SearchArchive, requests).await?;
+        let answers = self.fan_out(requests.collect(), call).await?;
         let mut found = SearchArchiveResponse {
             missing_cells: answers.missing,
             ..SearchArchiveResponse::default()
@@ -412,16 +399,18 @@ impl SupervisorService for SupervisorApi {
         let size = limits::ARCHIVE_PAGE.size(request.page_size);
         (found.conversations, found.next_page_token) =
             merge_pages::merge(&cursors, parts, size, merge_pages::newest_end_first);
-        Ok(Response::new(found))
+        Ok(found)
     }
 
-    async fn get_report(&self, request: Request<GetReportRequest>) -> RpcResult<GetReportResponse> {
-        let options = call_options(request.metadata());
-        let request = request.into_inner();
-        validate::report(&request).map_err(status)?;
+    async fn get_report(
+        &self,
+        request: &GetReportRequest,
+        call: &ForwardCall,
+    ) -> Result<GetReportResponse, Refusal> {
+        validate::report(request)?;
         let requests = self.cells().await.into_iter();
         let requests = requests.map(|cell| (cell, request.clone()));
-        let answers = fan_out!(self, options, GetReport, requests).await?;
+        let answers = self.fan_out(requests.collect(), call).await?;
         let oldest_day_ms = answers
             .responses
             .iter()
@@ -433,167 +422,35 @@ impl SupervisorService for SupervisorApi {
             request.group_by(),
             ReportDimension::Unspecified | ReportDimension::Queue
         ) {
-            convert::set_service_levels(&mut rows, self.0.stats_source().routing_config().as_ref());
+            convert::set_service_levels(&mut rows, self.stats_source().routing_config().as_ref());
         }
-        Ok(Response::new(GetReportResponse {
+        Ok(GetReportResponse {
             oldest_day_ms,
             rows,
             missing_cells: answers.missing,
-        }))
-    }
-
-    async fn end_conversation(
-        &self,
-        request: Request<EndConversationRequest>,
-    ) -> RpcResult<EndConversationResponse> {
-        let options = call_options(request.metadata());
-        let request = request.into_inner();
-        let conversation = validate::supervisor::end(&request).map_err(status)?;
-        ask!(
-            self.0,
-            conversation.cell.0,
-            options,
-            EndConversation(request)
-        )
-        .map(Response::new)
-    }
-
-    async fn transfer_conversation(
-        &self,
-        request: Request<SupervisorServiceTransferConversationRequest>,
-    ) -> RpcResult<SupervisorServiceTransferConversationResponse> {
-        let options = call_options(request.metadata());
-        let request = request.into_inner();
-        let conversation = validate::supervisor::transfer(&request).map_err(status)?;
-        ask!(
-            self.0,
-            conversation.cell.0,
-            options,
-            TransferConversation(request)
-        )
-        .map(Response::new)
-    }
-
-    async fn requeue_conversation(
-        &self,
-        request: Request<RequeueConversationRequest>,
-    ) -> RpcResult<RequeueConversationResponse> {
-        let options = call_options(request.metadata());
-        let request = request.into_inner();
-        let conversation = validate::supervisor::requeue(&request).map_err(status)?;
-        ask!(
-            self.0,
-            conversation.cell.0,
-            options,
-            RequeueConversation(request)
-        )
-        .map(Response::new)
-    }
-
-    async fn assign_conversation(
-        &self,
-        request: Request<AssignConversationRequest>,
-    ) -> RpcResult<AssignConversationResponse> {
-        let options = call_options(request.metadata());
-        let request = request.into_inner();
-        let conversation = validate::supervisor::assign(&request).map_err(status)?;
-        ask!(
-            self.0,
-            conversation.cell.0,
-            options,
-            AssignConversation(request)
-        )
-        .map(Response::new)
-    }
-
-    async fn unquarantine_conversation(
-        &self,
-        request: Request<UnquarantineConversationRequest>,
-    ) -> RpcResult<UnquarantineConversationResponse> {
-        let options = call_options(request.metadata());
-        let request = request.into_inner();
-        let conversation = validate::supervisor::unquarantine(&request).map_err(status)?;
-        ask!(
-            self.0,
-            conversation.cell.0,
-            options,
-            UnquarantineConversation(request)
-        )
-        .map(Response::new)
-    }
-
-    async fn set_agent_status(
-        &self,
-        request: Request<SetAgentStatusRequest>,
-    ) -> RpcResult<SetAgentStatusResponse> {
-        let options = call_options(request.metadata());
-        let request = request.into_inner();
-        validate::supervisor::set_agent_status(&request).map_err(status)?;
-        let cell = self.0.locator().cell_for_agent(&request.agent);
-        ask!(self.0, cell.0, options, SetAgentStatus(request)).map(Response::new)
-    }
-
-    async fn reassign_agent(
-        &self,
-        request: Request<ReassignAgentRequest>,
-    ) -> RpcResult<ReassignAgentResponse> {
-        let options = call_options(request.metadata());
-        let request = request.into_inner();
-        validate::supervisor::reassign_agent(&request).map_err(status)?;
-        let cell = self.0.locator().cell_for_agent(&request.agent);
-        ask!(self.0, cell.0, options, ReassignAgent(request)).map(Response::new)
+        })
     }
 
     async fn pause_queue(
         &self,
-        request: Request<PauseQueueRequest>,
-    ) -> RpcResult<PauseQueueResponse> {
-        let options = call_options(request.metadata());
-        let request = request.into_inner();
-        validate::supervisor::pause(&request).map_err(status)?;
-        let requests = ForwardedRequest::PauseQueue(request);
-        self.broadcast(requests, ErrorReason::QueuePaused, options)
+        request: &PauseQueueRequest,
+        call: &ForwardCall,
+    ) -> Result<PauseQueueResponse, Refusal> {
+        validate::supervisor::pause(request)?;
+        self.broadcast(request, ErrorReason::QueuePaused, call)
             .await?;
-        Ok(Response::new(PauseQueueResponse {}))
+        Ok(PauseQueueResponse {})
     }
 
     async fn resume_queue(
         &self,
-        request: Request<ResumeQueueRequest>,
-    ) -> RpcResult<ResumeQueueResponse> {
-        let options = call_options(request.metadata());
-        let request = request.into_inner();
-        validate::supervisor::resume(&request).map_err(status)?;
-        let requests = ForwardedRequest::ResumeQueue(request);
-        self.broadcast(requests, ErrorReason::QueueNotPaused, options)
+        request: &ResumeQueueRequest,
+        call: &ForwardCall,
+    ) -> Result<ResumeQueueResponse, Refusal> {
+        validate::supervisor::resume(request)?;
+        self.broadcast(request, ErrorReason::QueueNotPaused, call)
             .await?;
-        Ok(Response::new(ResumeQueueResponse {}))
-    }
-
-    async fn explain_conversation(
-        &self,
-        request: Request<ExplainConversationRequest>,
-    ) -> RpcResult<ExplainConversationResponse> {
-        let options = call_options(request.metadata());
-        let request = request.into_inner();
-        let conversation = validate::conversation(&request.conversation_id).map_err(status)?;
-        ask!(
-            self.0,
-            conversation.cell.0,
-            options,
-            ExplainConversation(request)
-        )
-        .map(Response::new)
-    }
-
-    async fn explain_agent(
-        &self,
-        request: Request<ExplainAgentRequest>,
-    ) -> RpcResult<ExplainAgentResponse> {
-        let options = call_options(request.metadata());
-        let request = request.into_inner();
-        validate::name("agent", &request.agent).map_err(status)?;
-        self.explain(request, options).await.map(Response::new)
+        Ok(ResumeQueueResponse {})
     }
 }
 

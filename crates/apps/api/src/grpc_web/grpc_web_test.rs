@@ -34,7 +34,7 @@ async fn next_frame(body: &mut Body) -> Option<Bytes> {
 #[tokio::test(start_paused = true)]
 async fn grpc_web_stream_stays_open_after_request_body_ends() {
     let (edge, fake) = fake::edge();
-    let node = routes(&edge, &Health::new().await, &[]);
+    let node = routes(&edge, &edge.full_method_table(), &Health::new().await, &[]);
     let mut node = node.expect("the schema is well formed");
     let begin = StreamConversationRequest {
         request: Some(CustomerRequest::Start(ConversationStreamStart {

@@ -7,7 +7,6 @@ use std::task::{Context, Poll};
 
 use futures::TryFutureExt;
 use futures::future::MapOk;
-use grpc::api::v1::cluster_service_server::SERVICE_NAME as CLUSTER_SERVICE;
 use requests::errors::{message_malformed, message_too_large, status};
 use requests::limits;
 use tonic::codegen::http::{HeaderMap, Request, Response};
@@ -49,8 +48,8 @@ where
     }
 
     fn call(&mut self, request: Request<A>) -> Self::Future {
-        let path = request.uri().path().trim_start_matches('/');
-        let answer = if path.starts_with(CLUSTER_SERVICE) {
+        let limit = super::rpcs::receive_limit(request.uri().path());
+        let answer = if limit == limits::RECEIVE_CLUSTER_BYTES_MAX {
             map_cluster_response
         } else {
             map_default_response

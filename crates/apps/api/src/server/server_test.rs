@@ -3,6 +3,7 @@
 use grpc::api::v1::cluster_service_client::ClusterServiceClient;
 use grpc::api::v1::conversation_service_client::ConversationServiceClient;
 use proto_api::v1::{CheckRoutingConfigRequest, OpenRequest, SendRequest};
+use requests::limits;
 use tonic::body::Body;
 use tonic::codegen::http::{HeaderMap, Request, StatusCode, Version, request};
 use tonic::{Code, Status};
@@ -46,7 +47,12 @@ const ALLOWED_ORIGIN: &str = "https://desk.example";
 /// Returns a node's routes, which can be called without a network.
 async fn node() -> Routes {
     let (edge, _fake) = fake::edge();
-    let made = routes(&edge, &Health::new().await, &[ALLOWED_ORIGIN.to_owned()]);
+    let made = routes(
+        &edge,
+        &edge.full_method_table(),
+        &Health::new().await,
+        &[ALLOWED_ORIGIN.to_owned()],
+    );
     made.expect("the schema is well formed")
 }
 

@@ -3,15 +3,13 @@
 use std::sync::Arc;
 
 use cell_handlers::CellLocator;
-use grpc::api::v1::supervisor_service_server::SupervisorService;
+use proto_api::rpc::encode;
 use proto_api::v1::*;
-use proto_internal::raft::v1::forward_reply::Response as Answer;
 use requests::errors;
 use tonic::Request;
 use types::ids::CellId;
 
 use super::Kind;
-use crate::edge::SupervisorApi;
 use crate::edge::fake::edge_with_locator;
 
 /// Three cells. The first is the home cell of every agent.
@@ -93,8 +91,8 @@ async fn explained(answers: Vec<ports::CallResult>) -> ExplainAgentResponse {
     let request = Request::new(ExplainAgentRequest {
         agent: "ana".into(),
     });
-    let explained = SupervisorApi(edge).explain_agent(request).await;
-    explained.expect("an answer").into_inner()
+    let explained = edge.unary(request).await;
+    explained.expect("an answer")
 }
 
 #[tokio::test]
@@ -110,7 +108,7 @@ async fn remote_work_is_explained_with_home_cell_availability() {
         ..ExplainAgentResponse::default()
     };
     let silent = errors::outcome_unknown();
-    let answers = [home_response(), there].map(|answer| Ok(Answer::ExplainAgent(answer)));
+    let answers = [home_response(), there].map(|answer| Ok(encode(&answer)));
     let merged = explained(answers.into_iter().chain([Err(silent)]).collect()).await;
     assert_eq!(merged.causes, [], "work is waiting in another cell");
     let why = merged.work.iter();
@@ -135,8 +133,8 @@ async fn remote_work_is_explained_with_home_cell_availability() {
 
 #[tokio::test]
 async fn reports_nothing_waiting_when_all_cells_are_empty() {
-    let nothing = || Ok(Answer::ExplainAgent(ExplainAgentResponse::default()));
-    let home = Ok(Answer::ExplainAgent(home_response()));
+    let nothing = || Ok(encode(&ExplainAgentResponse::default()));
+    let home = Ok(encode(&home_response()));
     let merged = explained(vec![home, nothing(), nothing()]).await;
     let kinds: Vec<Kind> = merged.causes.iter().map(IdleCause::kind).collect();
     assert_eq!(kinds, [Kind::NoWaitingWork]);

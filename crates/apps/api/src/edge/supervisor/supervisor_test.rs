@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use cell_handlers::CellLocator;
-use proto_internal::raft::v1::forward_reply::Response as ForwardedResponse;
+use proto_api::rpc::encode;
 use requests::errors::{acd_refusal, not_leader, outcome_unknown};
+use tonic::{Request, Status};
 use tonic_types::StatusExt;
 
 use super::*;
@@ -68,27 +69,24 @@ impl CellLocator for JustStarted {
 #[tokio::test]
 async fn list_reports_control_group_missing_until_cells_are_known() {
     let (edge, fake) = edge_with_locator(Arc::new(JustStarted));
-    let answer = Ok(ForwardedResponse::ListQueues(ListQueuesResponse::default()));
+    let answer = Ok(encode(&ListQueuesResponse::default()));
     fake.answers
         .lock()
         .expect("lock is not poisoned")
         .push_back(answer);
-    let service = SupervisorApi(edge);
-    let listed = service.list_queues(Request::new(ListQueuesRequest {}));
+    let listed = edge.unary(Request::new(ListQueuesRequest {}));
     let listed = listed.await.expect("the known cell responds");
-    assert_eq!(listed.into_inner().missing_cells, ["control"]);
+    assert_eq!(listed.missing_cells, ["control"]);
 }
 
 /// Returns a supervisor service whose cells give these responses, in order.
-fn service(
-    answers: impl IntoIterator<Item = Result<ForwardedResponse, Refusal>>,
-) -> (SupervisorApi, Arc<FakeDeps>) {
+fn service(answers: impl IntoIterator<Item = ports::CallResult>) -> (Edge, Arc<FakeDeps>) {
     let (edge, fake) = edge_with_locator(Arc::new(ThreeCells));
     fake.answers
         .lock()
         .expect("lock is not poisoned")
         .extend(answers);
-    (SupervisorApi(edge), fake)
+    (edge, fake)
 }
 
 fn paused_already() -> Refusal {
@@ -100,17 +98,15 @@ fn paused_already() -> Refusal {
 }
 
 async fn pause(cells: [Result<(), Refusal>; 3]) -> Result<(), Status> {
-    let paused = |outcome: Result<(), _>| {
-        outcome.map(|()| ForwardedResponse::PauseQueue(PauseQueueResponse {}))
-    };
-    let (floors, _fake) = service(cells.map(paused));
+    let paused = |outcome: Result<(), _>| outcome.map(|()| encode(&PauseQueueResponse {}));
+    let (edge, _fake) = service(cells.map(paused));
     let request = PauseQueueRequest {
         queue: "sales".into(),
         supervisor: "mia".into(),
         reason: "maintenance".into(),
         request_id: "r1".into(),
     };
-    floors.pause_queue(Request::new(request)).await.map(drop)
+    edge.unary(Request::new(request)).await.map(drop)
 }
 
 /// Returns the reason of a refusal and its `cells` metadata.
@@ -147,7 +143,7 @@ async fn empty_agent_page_from_unresponsive_cell_still_has_next_token() {
         ..AgentSummary::default()
     };
     let page = |names: [&str; 2], next: &str| {
-        Ok(ForwardedResponse::ListAgents(ListAgentsResponse {
+        Ok(encode(&ListAgentsResponse {
             agents: names.map(named).into(),
             next_page_token: next.to_owned(),
             ..ListAgentsResponse::default()
@@ -159,13 +155,13 @@ async fn empty_agent_page_from_unresponsive_cell_still_has_next_token() {
         page(["al-3", "cy-2"], "cy-2"),
         Err(not_leader(None)),
     ];
-    let (floors, _fake) = service(pages);
+    let (edge, _fake) = service(pages);
     let request = ListAgentsRequest {
         page_size: 2,
         ..ListAgentsRequest::default()
     };
-    let listed = floors.list_agents(Request::new(request)).await;
-    let listed = listed.expect("a page").into_inner();
+    let listed = edge.unary(Request::new(request)).await;
+    let listed = listed.expect("a page");
     assert_eq!(
         (listed.agents, listed.next_page_token.as_str()),
         (vec![], "bo-3")
@@ -180,25 +176,23 @@ async fn agent_list_reports_home_cell_that_is_not_running_yet() {
         ..AgentSummary::default()
     };
     let page = || {
-        Ok(ForwardedResponse::ListAgents(ListAgentsResponse {
+        Ok(encode(&ListAgentsResponse {
             agents: ["al-1", "bo-4"].map(named).into(),
             ..ListAgentsResponse::default()
         }))
     };
-    let (floors, _fake) = service([page(), page(), page()]);
-    let listed = floors.list_agents(Request::new(ListAgentsRequest::default()));
-    let listed = listed.await.expect("a page").into_inner();
+    let (edge, _fake) = service([page(), page(), page()]);
+    let listed = edge.unary(Request::new(ListAgentsRequest::default()));
+    let listed = listed.await.expect("a page");
     assert_eq!(listed.agents, [named("al-1")]);
     assert_eq!(listed.missing_cells, ["s4-c1"]);
 }
 
 #[tokio::test]
 async fn get_queue_reports_missing_cells() {
-    let shown = || Ok(ForwardedResponse::GetQueue(GetQueueResponse::default()));
-    let (floors, _fake) = service([shown(), Err(not_leader(None)), shown()]);
+    let shown = || Ok(encode(&GetQueueResponse::default()));
+    let (edge, _fake) = service([shown(), Err(not_leader(None)), shown()]);
     let queue = "sales".to_owned();
-    let shown = floors
-        .get_queue(Request::new(GetQueueRequest { queue }))
-        .await;
-    assert_eq!(shown.expect("shown").into_inner().missing_cells, ["s2-c1"]);
+    let shown = edge.unary(Request::new(GetQueueRequest { queue })).await;
+    assert_eq!(shown.expect("shown").missing_cells, ["s2-c1"]);
 }

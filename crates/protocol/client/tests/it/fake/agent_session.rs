@@ -7,6 +7,7 @@ use client::api::{self, agent_session_request, agent_session_response::Response 
 use grpc::api::v1::agent_service_server::AgentService;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::Service;
@@ -31,15 +32,13 @@ macro_rules! twins {
     ($($name:ident($request:ident) -> $answer:ident;)*) => {
         #[tonic::async_trait]
         impl AgentService for Service {
-            type AgentSessionStream = ReceiverStream<Result<api::AgentSessionResponse, Status>>;
-
             async fn agent_session(
                 &self,
                 request: Request<Streaming<api::AgentSessionRequest>>,
-            ) -> Result<Response<Self::AgentSessionStream>, Status> {
+            ) -> Result<Response<BoxStream<api::AgentSessionResponse>>, Status> {
                 let (to, stream) = mpsc::channel(1_024);
                 tokio::spawn(serve(self.clone(), request.into_inner(), ResponseSender { to, number: 0 }));
-                Ok(Response::new(ReceiverStream::new(stream)))
+                Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
             }
 
             $(async fn $name(

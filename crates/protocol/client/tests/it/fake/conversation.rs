@@ -9,6 +9,7 @@ use client::api::{self, stream_conversation_request, stream_conversation_respons
 use grpc::api::v1::conversation_service_server::ConversationService;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{Service, status};
@@ -17,8 +18,6 @@ type ResponseSender = mpsc::Sender<Result<api::StreamConversationResponse, Statu
 
 #[tonic::async_trait]
 impl ConversationService for Service {
-    type StreamConversationStream = ReceiverStream<Result<api::StreamConversationResponse, Status>>;
-
     async fn open(
         &self,
         request: Request<api::OpenRequest>,
@@ -59,7 +58,7 @@ impl ConversationService for Service {
     async fn stream_conversation(
         &self,
         request: Request<Streaming<api::StreamConversationRequest>>,
-    ) -> Result<Response<Self::StreamConversationStream>, Status> {
+    ) -> Result<Response<BoxStream<api::StreamConversationResponse>>, Status> {
         if self.fake.shared.lock().unwrap().isolation_error.is_some() {
             return Err(status("NOT_LEADER", Some(Duration::from_millis(150)), &[]));
         }
@@ -77,7 +76,7 @@ impl ConversationService for Service {
         }
         let (responses, stream) = mpsc::channel(1_024);
         tokio::spawn(serve(self.clone(), request.into_inner(), responses));
-        Ok(Response::new(ReceiverStream::new(stream)))
+        Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
     }
 
     async fn send_indicator(

@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use client::api::{self, watch_realtime_stats_response};
 use futures::StreamExt as _;
-use futures::stream::{self, BoxStream};
+use futures::stream;
 use grpc::api::v1::supervisor_service_server::SupervisorService;
 use tokio::time::interval;
+use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
 use super::Service;
@@ -21,12 +22,10 @@ macro_rules! methods {
     ($($name:ident($request:ident) -> $answer:ident;)*) => {
         #[tonic::async_trait]
         impl SupervisorService for Service {
-            type WatchRealtimeStatsStream = BoxStream<'static, Result<api::WatchRealtimeStatsResponse, Status>>;
-
             async fn watch_realtime_stats(
                 &self,
                 _request: Request<api::WatchRealtimeStatsRequest>,
-            ) -> Result<Response<Self::WatchRealtimeStatsStream>, Status> {
+            ) -> Result<Response<BoxStream<api::WatchRealtimeStatsResponse>>, Status> {
                 self.record_call("")?;
                 let views = stream::unfold(interval(NEXT_WITHIN), |mut next| async move {
                     next.tick().await;

@@ -1,0 +1,129 @@
+//! Serves the API's RPCs over gRPC.
+//!
+//! One untyped service handles every unary RPC in the method table. The streams are the hot path,
+//! so they stay typed and decode each message only once.
+
+use std::convert::Infallible;
+use std::future::{Ready, ready};
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use grpc::api::v1::cluster_service_server::SERVICE_NAME as CLUSTER_SERVICE;
+use grpc::codec::{RawBytes, SmallBuffers};
+use proto_api::v1::WatchRealtimeStatsRequest;
+use requests::errors::status;
+use requests::limits;
+use requests::methods::{Method, MethodTable};
+use tonic::body::Body;
+use tonic::codec::Codec;
+use tonic::codegen::http;
+use tonic::server::{Grpc, ServerStreamingService, StreamingService, UnaryService};
+use tonic::service::{AxumBody, AxumRouter};
+use tonic::{Request, Response, Status, Streaming};
+
+use crate::edge::{Edge, Responses, stats_stream};
+
+/// Adds a route for each method in the table and for each stream.
+pub(super) fn add_routes(mut router: AxumRouter, edge: &Edge, methods: &MethodTable) -> AxumRouter {
+    for method in methods.iter() {
+        let service = Unary(edge.clone(), method.clone());
+        router = route(router, method.path, service, |service, request| {
+            let mut server = server(RawBytes, &request);
+            Box::pin(async move { server.unary(service, request).await })
+        });
+    }
+    let path = "/antiphon.api.v1.ConversationService/StreamConversation";
+    router = route(router, path, edge.clone(), |edge, request| {
+        let service = StartStream(edge, Edge::stream_conversation);
+        let mut server = server(SmallBuffers::default(), &request);
+        Box::pin(async move { server.streaming(service, request).await })
+    });
+    let path = "/antiphon.api.v1.AgentService/AgentSession";
+    router = route(router, path, edge.clone(), |edge, request| {
+        let service = StartStream(edge, Edge::agent_session);
+        let mut server = server(SmallBuffers::default(), &request);
+        Box::pin(async move { server.streaming(service, request).await })
+    });
+    let path = "/antiphon.api.v1.SupervisorService/WatchRealtimeStats";
+    route(router, path, edge.clone(), |edge, request| {
+        let service = StartStream(edge, |edge, request: Request<WatchRealtimeStatsRequest>| {
+            stats_stream::start(edge, request.into_inner())
+        });
+        let mut server = server(SmallBuffers::default(), &request);
+        Box::pin(async move { server.server_streaming(service, request).await })
+    })
+}
+
+/// Returns the maximum size in bytes of a request to the RPC at `path`.
+pub(super) fn receive_limit(path: &str) -> usize {
+    match path.trim_start_matches('/').starts_with(CLUSTER_SERVICE) {
+        true => limits::RECEIVE_CLUSTER_BYTES_MAX,
+        false => limits::RECEIVE_BYTES_MAX,
+    }
+}
+
+type HttpRequest = http::Request<AxumBody>;
+
+/// Routes `path` to `serve`, which receives a clone of `state` with each request.
+fn route<S: Clone + Send + Sync + 'static>(
+    router: AxumRouter,
+    path: &str,
+    state: S,
+    serve: fn(S, HttpRequest) -> BoxFuture<'static, http::Response<Body>>,
+) -> AxumRouter {
+    let service = tower::service_fn(move |request: HttpRequest| {
+        futures::FutureExt::map(serve(state.clone(), request), Ok::<_, Infallible>)
+    });
+    router.route_service(path, service)
+}
+
+/// Returns the gRPC framing for one request, with the size limits of its RPC.
+fn server<C: Codec>(codec: C, request: &HttpRequest) -> Grpc<C> {
+    Grpc::new(codec)
+        .max_decoding_message_size(receive_limit(request.uri().path()))
+        .max_encoding_message_size(limits::SEND_BYTES_MAX)
+}
+
+/// Executes one method of the table.
+#[derive(Clone)]
+struct Unary(Edge, Method);
+
+impl UnaryService<Bytes> for Unary {
+    type Response = Bytes;
+    type Future = BoxFuture<'static, Result<Response<Bytes>, Status>>;
+
+    fn call(&mut self, request: Request<Bytes>) -> Self::Future {
+        let Self(edge, method) = self.clone();
+        let (metadata, _, payload) = request.into_parts();
+        Box::pin(async move {
+            let result = edge.call(&method, payload, &metadata).await;
+            result.map(Response::new).map_err(status)
+        })
+    }
+}
+
+/// Starts a stream of `Out` messages for a request with the body `In`.
+struct StartStream<In, Out>(
+    Edge,
+    fn(&Edge, Request<In>) -> Result<Responses<Out>, Status>,
+);
+
+impl<In, Out> StreamingService<In> for StartStream<Streaming<In>, Out> {
+    type Response = Out;
+    type ResponseStream = Responses<Out>;
+    type Future = Ready<Result<Response<Responses<Out>>, Status>>;
+
+    fn call(&mut self, request: Request<Streaming<In>>) -> Self::Future {
+        ready(self.1(&self.0, request).map(Response::new))
+    }
+}
+
+impl<In, Out> ServerStreamingService<In> for StartStream<In, Out> {
+    type Response = Out;
+    type ResponseStream = Responses<Out>;
+    type Future = Ready<Result<Response<Responses<Out>>, Status>>;
+
+    fn call(&mut self, request: Request<In>) -> Self::Future {
+        ready(self.1(&self.0, request).map(Response::new))
+    }
+}

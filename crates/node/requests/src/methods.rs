@@ -1,0 +1,223 @@
+//! The method table: the target and the handler of each unary RPC.
+//!
+//! The `.proto` file gives an RPC its path and its kind, read or write (see [`Rpc`]). The crate that
+//! implements the RPC declares it in its [`Handlers`], with a handler and, if the handler runs on
+//! another node, a route. The edge merges these declarations into one [`MethodTable`], in which it
+//! looks up calls by path. Messages are typed inside a route or a handler, and bytes everywhere else.
+//!
+//! `docs/contributing/add-an-rpc.md` has a complete example.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use ports::CallResult;
+use proto_api::rpc::{Rpc, encode};
+use proto_api::v1::Refusal;
+use proto_internal::raft::v1::ForwardCall;
+use types::ids::{CellId, ConversationId};
+
+use crate::errors::{internal, message_malformed};
+use crate::validate;
+
+/// The place to which the edge forwards a call.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Target {
+    /// The leader of the control group.
+    Control,
+    /// The leader of a cell.
+    Cell(CellId),
+    /// The leader of the named agent's home cell.
+    Agent(String),
+    /// The named node, or the edge's own node if the name is empty.
+    Node(String),
+}
+
+impl Target {
+    /// Validates a conversation ID and targets the conversation's cell.
+    pub fn conversation(id: &str) -> Result<Self, Refusal> {
+        validate::conversation(id).map(Self::from)
+    }
+
+    /// Validates a node name and targets that node.
+    pub fn node(name: &str) -> Result<Self, Refusal> {
+        validate::name_or_empty("node", name)?;
+        Ok(Self::Node(name.to_owned()))
+    }
+}
+
+impl From<ConversationId> for Target {
+    fn from(conversation: ConversationId) -> Self {
+        Self::Cell(conversation.cell)
+    }
+}
+
+/// Validates a request at the edge and returns its target.
+pub type Route<R> = fn(&R) -> Result<Target, Refusal>;
+
+/// Executes a request with the context `C`. The call holds the deadline, the trace and the origin.
+pub type Handler<C, R> = for<'a> fn(
+    &'a C,
+    &'a R,
+    &'a ForwardCall,
+) -> BoxFuture<'a, Result<<R as Rpc>::Response, Refusal>>;
+
+/// A [`Route`] that decodes the request itself.
+pub type ErasedRoute = Arc<dyn Fn(&ForwardCall) -> Result<Target, Refusal> + Send + Sync>;
+
+type ErasedHandler<C> =
+    Box<dyn for<'a> Fn(&'a C, &'a ForwardCall) -> BoxFuture<'a, CallResult> + Send + Sync>;
+
+struct Entry<C> {
+    read_only: bool,
+    route: Option<ErasedRoute>,
+    handler: ErasedHandler<C>,
+}
+
+/// The methods that run with the context `C`, such as a cell's leader.
+pub struct Handlers<C>(BTreeMap<&'static str, Entry<C>>);
+
+impl<C: Send + Sync + 'static> Handlers<C> {
+    /// Collects the methods that the given functions declare.
+    ///
+    /// # Panics
+    ///
+    /// Panics if a method is declared twice.
+    pub fn new(declarations: &[fn(&mut Self)]) -> Self {
+        let mut handlers = Self(BTreeMap::new());
+        for declare in declarations {
+            declare(&mut handlers);
+        }
+        handlers
+    }
+
+    /// Declares a method that the edge forwards to the target that `route` returns.
+    pub fn routed<R: Rpc>(&mut self, route: Route<R>, handler: Handler<C, R>) {
+        let route: ErasedRoute = Arc::new(move |call| route(&decode(call)?));
+        self.insert(Some(route), handler);
+    }
+
+    /// Declares a method without a route. It either runs on the edge, or is called by other
+    /// handlers and nodes, which choose the target themselves.
+    pub fn add<R: Rpc>(&mut self, handler: Handler<C, R>) {
+        self.insert(None, handler);
+    }
+
+    fn insert<R: Rpc>(&mut self, route: Option<ErasedRoute>, handler: Handler<C, R>) {
+        let handler: ErasedHandler<C> = Box::new(move |context, call| {
+            Box::pin(async move {
+                let request = decode::<R>(call)?;
+                Ok(encode(&handler(context, &request, call).await?))
+            })
+        });
+        let entry = Entry {
+            read_only: R::READ_ONLY,
+            route,
+            handler,
+        };
+        let previous = self.0.insert(R::PATH, entry);
+        assert!(previous.is_none(), "{} is declared twice", R::PATH);
+    }
+
+    /// Returns true if the method with this path is declared.
+    pub fn contains(&self, path: &str) -> bool {
+        self.0.contains_key(path)
+    }
+
+    /// Runs the handler of a call.
+    ///
+    /// # Errors
+    ///
+    /// Returns the handler's refusal, `MESSAGE_MALFORMED` if the request cannot be decoded, or
+    /// `INTERNAL` if the method is not declared here.
+    pub fn call<'a>(&self, context: &'a C, call: &'a ForwardCall) -> BoxFuture<'a, CallResult> {
+        match self.0.get(call.method.as_str()) {
+            Some(entry) => (entry.handler)(context, call),
+            None => {
+                let message = format!("the call's target does not handle {}", call.method);
+                Box::pin(std::future::ready(Err(internal(message))))
+            }
+        }
+    }
+}
+
+fn decode<R: Rpc>(call: &ForwardCall) -> Result<R, Refusal> {
+    call.request().ok_or_else(message_malformed)
+}
+
+/// [`Handlers`] together with their context.
+pub trait BoundHandlers: Send + Sync {
+    /// Runs the handler of a call.
+    fn call<'a>(&'a self, call: &'a ForwardCall) -> BoxFuture<'a, CallResult>;
+}
+
+impl<C: Send + Sync + 'static> BoundHandlers for (Handlers<C>, C) {
+    fn call<'a>(&'a self, call: &'a ForwardCall) -> BoxFuture<'a, CallResult> {
+        self.0.call(&self.1, call)
+    }
+}
+
+/// How the edge executes a method.
+#[derive(Clone)]
+pub enum Dispatch {
+    /// The handler runs on the edge. It may call other nodes, for example to merge all cells' data.
+    Local(Arc<dyn BoundHandlers>),
+    /// The edge forwards the encoded request to the route's target.
+    Forward(ErasedRoute),
+}
+
+/// A unary RPC that clients can call.
+#[derive(Clone)]
+pub struct Method {
+    /// The gRPC path, such as `/antiphon.api.v1.ConversationService/Send`.
+    pub path: &'static str,
+    /// True if the method has no side effects.
+    pub read_only: bool,
+    /// Where the handler runs.
+    pub dispatch: Dispatch,
+}
+
+/// Every unary RPC that clients can call, by gRPC path. Adding a path twice panics.
+#[derive(Clone, Default)]
+pub struct MethodTable(BTreeMap<&'static str, Method>);
+
+impl MethodTable {
+    /// Adds all methods of `handlers`, to run on the edge with `context`.
+    pub fn add_local<C: Send + Sync + 'static>(&mut self, handlers: Handlers<C>, context: C) {
+        let bound = Arc::new((handlers, context));
+        for (path, entry) in &bound.0.0 {
+            self.insert(path, entry.read_only, Dispatch::Local(bound.clone()));
+        }
+    }
+
+    /// Adds the methods of `handlers` that have a route. The others stay unreachable for clients.
+    pub fn add_routed<C>(&mut self, handlers: &Handlers<C>) {
+        for (path, entry) in &handlers.0 {
+            if let Some(route) = &entry.route {
+                self.insert(path, entry.read_only, Dispatch::Forward(route.clone()));
+            }
+        }
+    }
+
+    fn insert(&mut self, path: &'static str, read_only: bool, dispatch: Dispatch) {
+        let previous = self.0.insert(
+            path,
+            Method {
+                path,
+                read_only,
+                dispatch,
+            },
+        );
+        assert!(previous.is_none(), "{path} is declared twice");
+    }
+
+    /// Returns the method with this gRPC path.
+    pub fn get(&self, path: &str) -> Option<&Method> {
+        self.0.get(path)
+    }
+
+    /// Returns all methods, ordered by path.
+    pub fn iter(&self) -> impl Iterator<Item = &Method> {
+        self.0.values()
+    }
+}

@@ -1,0 +1,119 @@
+//! The unary methods that only nodes call, and the envelope that carries any unary call.
+//!
+//! These methods have no gRPC service of their own: they travel in a [`ForwardCall`]. "The cell"
+//! means the cell in the call's `group`, and "the receiver" means the node that serves the call.
+
+use proto_api::rpc::{Rpc, encode};
+use proto_api::v1 as api;
+
+use crate::raft::v1::*;
+use crate::store::v1 as store;
+
+impl ForwardCall {
+    /// Creates a call to the method that takes `request`. All other fields have their defaults.
+    pub fn new<R: Rpc>(request: &R) -> Self {
+        Self {
+            method: R::PATH.to_owned(),
+            read_only: R::READ_ONLY,
+            payload: encode(request),
+            ..Self::default()
+        }
+    }
+
+    /// Returns true if this is a call to the method that takes `R`.
+    pub fn is<R: Rpc>(&self) -> bool {
+        self.method == R::PATH
+    }
+
+    /// Decodes the request. Returns `None` if the call is to another method or is malformed.
+    pub fn request<R: Rpc>(&self) -> Option<R> {
+        self.is::<R>()
+            .then(|| R::decode(self.payload.clone()).ok())?
+    }
+
+    /// Returns true if the call is for the receiver's archive of the cell.
+    pub fn is_for_archive(&self) -> bool {
+        self.method.starts_with("/antiphon.raft.v1.Archive/")
+    }
+}
+
+/// Implements [`Rpc`] for each `Method(Request) -> Response;` entry.
+macro_rules! methods {
+    ($service:literal; $(
+        $(#[$doc:meta])* $name:ident($request:ty) -> $response:ty $(, read_only: $read:literal)?;
+    )*) => {$(
+        $(#[$doc])*
+        impl Rpc for $request {
+            type Response = $response;
+            const PATH: &'static str =
+                concat!("/antiphon.raft.v1.", $service, "/", stringify!($name));
+            $(const READ_ONLY: bool = $read;)?
+        }
+    )*};
+}
+
+methods! { "Cell";
+    /// Performs an agent action. `hello` logs the agent in.
+    AgentAction(AgentActionRequest) -> AgentActionResponse;
+    /// Reserves one of the cell's agents for a conversation in another cell.
+    ReserveAgent(store::ReserveAgent) -> store::ReserveReply;
+    /// Releases another cell's reservation of one of the cell's agents.
+    ReleaseReservation(store::ReleaseReservation) -> ReleaseReservationResponse;
+    /// Reports the presence of a remote agent who handles conversations in the cell.
+    RemoteAgentPresence(store::RemoteAgentPresence) -> RemoteAgentPresenceResponse;
+    /// Reads the cell's idle capacity and queue lengths.
+    CellLoad(CellLoadRequest) -> CellLoadResponse;
+    /// Checks whether one of the cell's agents can receive a direct transfer.
+    CheckTransferTarget(CheckTransferTargetRequest) -> CheckTransferTargetResponse;
+    /// Makes the cell hand a region's customers over to another cell.
+    HandOverRegion(HandOverRegionRequest) -> HandOverRegionResponse;
+    /// Makes the cell take over a region's customers.
+    TakeOverRegion(store::TakeOverRegion) -> TakeOverRegionResponse;
+    /// Hands the cell's agents over to another cell as soon as they are logged out and have no work.
+    HandOverAgents(store::HandOverAgents) -> HandOverAgentsResponse;
+    /// Reads the presence of the cell's agents who have conversations on hold in another cell.
+    AgentPresence(AgentPresenceRequest) -> AgentPresenceResponse;
+    /// Compares the cell's remote agent requests and reservations with those of another cell.
+    ReconcileReservations(ReconcileReservationsRequest) -> ReconcileReservationsResponse;
+}
+
+methods! { "Control";
+    /// Adds a node to the cluster.
+    Join(JoinRequest) -> JoinResponse;
+    /// Updates a node's addresses and version.
+    Announce(AnnounceRequest) -> AnnounceResponse;
+}
+
+methods! { "Node";
+    /// Reads the receiver's own status.
+    NodeStatus(NodeStatusRequest) -> NodeStatusResponse, read_only: true;
+    /// Reads the cell's real-time statistics from the receiver's replica.
+    RealtimeStats(RealtimeStatsRequest) -> api::RealtimeStats;
+    /// Reads the hash chain values of the receiver's replica of the cell at a log index.
+    ReplicaHashes(ReplicaHashesRequest) -> ReplicaHashesResponse;
+    /// Temporarily isolates the receiver for a drill.
+    IsolateNode(IsolateNodeRequest) -> IsolateNodeResponse;
+    /// Appends a skip marker to the cell's log. Served by the cell's Raft leader.
+    SkipMarker(SkipMarkerRequest) -> SkipMarkerResponse;
+    /// Verifies the receiver's replica of the cell.
+    VerifyReplica(VerifyReplicaRequest) -> api::ReplicaVerification;
+    /// Stores a second copy of a customer message in the receiver's spool.
+    Spool(SpoolRecord) -> SpoolResponse;
+}
+
+methods! { "Archive";
+    /// Reads the digest of a range of the cell's records in the receiver's archive.
+    ArchiveDigest(ArchiveDigestRequest) -> ArchiveDigestResponse;
+    /// Reads one of the cell's conversations from the receiver's archive.
+    ArchiveGet(ArchiveGetRequest) -> ArchiveGetResponse;
+    /// Copies the cell's records from the receiver's archive, in sealing order.
+    ArchiveCopy(ArchiveCopyRequest) -> ArchiveCopyResponse;
+    /// Reads the hashes of the cell's records from the receiver's archive, in sealing order.
+    ArchiveHashes(ArchiveHashesRequest) -> ArchiveHashesResponse;
+    /// Reads a page of the cell's conversations from the receiver's archive, newest first.
+    ArchiveFind(ArchiveFindRequest) -> ArchiveFindResponse;
+    /// Aggregates the cell's ended conversations from the receiver's archive.
+    ArchiveReport(ArchiveReportRequest) -> ArchiveReportResponse;
+    /// Reads the range of the cell's records that the receiver's archive has stored and verified.
+    ArchiveCoverage(ArchiveCoverageRequest) -> ArchiveCoverageResponse;
+}
