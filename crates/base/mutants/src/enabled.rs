@@ -16,23 +16,25 @@ static ENABLED: OnceLock<Mutant> = OnceLock::new();
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AlreadyEnabled;
 
-impl fmt::Display for Refused {
+impl fmt::Display for AlreadyEnabled {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a mutant is already enabled in this process")
     }
 }
 
-impl std::error::Error for Refused {}
+impl std::error::Error for AlreadyEnabled {}
 
 /// Enables `mutant` for the rest of the process's lifetime.
 ///
 /// # Errors
 /// Fails if a mutant is already enabled.
-pub fn enable(mutant: Mutant) -> Result<(), Refused> {
-    ENABLED.set(mutant).map_err(|_| Refused)
+pub fn enable(mutant: Mutant) -> Result<(), AlreadyEnabled> {
+    ENABLED.set(mutant).map_err(|_| AlreadyEnabled)
 }
 
-pub(crate) fn is_enabled(mutant: Mutant) -> bool {
+/// Returns true if `mutant` is enabled in this process.
+#[must_use]
+pub fn is_enabled(mutant: Mutant) -> bool {
     ENABLED.get() == Some(&mutant)
 }
 
@@ -46,13 +48,13 @@ pub fn first_by_hash(count: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::planted;
+    use crate::mutant;
 
     #[test]
     fn only_one_mutant_can_be_enabled_per_process() {
-        assert!(!planted(Mutant::TwoOffers));
-        assert_eq!(plant(Mutant::TwoOffers), Ok(()));
-        assert_eq!(plant(Mutant::OpenTwice), Err(Refused));
-        assert!(planted(Mutant::TwoOffers) && !planted(Mutant::OpenTwice));
+        assert!(!mutant!(TwoOffers));
+        assert_eq!(enable(Mutant::TwoOffers), Ok(()));
+        assert_eq!(enable(Mutant::OpenTwice), Err(AlreadyEnabled));
+        assert!(mutant!(TwoOffers) && !mutant!(OpenTwice));
     }
 }

@@ -1,13 +1,13 @@
 //! Mutants: deliberate bugs used to verify that the simulation detects real failures.
 //!
-//! Production code guards each bug with a call to `mutant_enabled`. Without the `planted` feature
-//! that call is a constant `false`, so the bug is compiled out. With the feature, each process can
+//! Production code guards each bug with [`mutant!`]. Without the `enabled` feature, the macro
+//! is a constant `false`, so the bug is compiled out. With the feature, each process can
 //! enable at most one mutant.
 //!
 //! `ALL` lists every `Mutant` with the invariant that it violates. The bugs themselves are in the
 //! crates that they affect, and the `sim` crate is responsible for detecting them.
 
-#[cfg(feature = "planted")]
+#[cfg(feature = "enabled")]
 mod enabled;
 mod list;
 mod mutant_state;
@@ -15,31 +15,39 @@ mod mutant_state;
 use std::fmt;
 use std::str::FromStr;
 
-#[cfg(feature = "planted")]
-pub use enabled::{Refused, first_by_hash, plant};
+#[cfg(feature = "enabled")]
+pub use enabled::{AlreadyEnabled, enable, first_by_hash};
 pub use list::{ALL, Mutant, MutantInfo};
 pub use mutant_state::MutantState;
 
 /// Whether this build supports enabling a mutant.
-pub const MUTANTS_AVAILABLE: bool = cfg!(feature = "planted");
+pub const MUTANTS_AVAILABLE: bool = cfg!(feature = "enabled");
 
-/// Returns true if `mutant` is enabled in this process.
-#[cfg(feature = "planted")]
-#[must_use]
-pub fn mutant_enabled(mutant: Mutant) -> bool {
-    enabled::is(mutant)
+/// Guards a deliberate bug that exists only to test the simulation.
+///
+/// `mutant!(Name)` is true if `Mutant::Name` is enabled in this process. Without the `enabled`
+/// feature it is the constant `false`, so the guarded code never runs in production.
+#[macro_export]
+macro_rules! mutant {
+    ($name:ident) => {
+        $crate::is_enabled($crate::Mutant::$name)
+    };
 }
 
-/// Always returns false, because mutants are disabled in this build.
-#[cfg(not(feature = "planted"))]
+#[cfg(feature = "enabled")]
+#[doc(hidden)]
+pub use enabled::is_enabled;
+
+#[doc(hidden)]
+#[cfg(not(feature = "enabled"))]
 #[inline(always)]
 #[must_use]
-pub const fn mutant_enabled(_mutant: Mutant) -> bool {
+pub const fn is_enabled(_mutant: Mutant) -> bool {
     false
 }
 
 /// Always returns 0. With mutants compiled in, this returns an index that depends on hash order.
-#[cfg(not(feature = "planted"))]
+#[cfg(not(feature = "enabled"))]
 #[must_use]
 pub const fn first_by_hash(_count: usize) -> usize {
     0
@@ -106,14 +114,14 @@ mod tests {
         );
     }
 
-    #[cfg(not(feature = "planted"))]
+    #[cfg(not(feature = "enabled"))]
     #[test]
     fn no_mutant_is_enabled_without_the_feature() {
-        const NEVER: bool = mutant_enabled(Mutant::AckBeforeSync);
+        const NEVER: bool = mutant!(AckBeforeSync);
         const { assert!(!NEVER) };
-        assert!(ALL.iter().all(|bug| !mutant_enabled(bug.mutant)));
-        let mut aside = MutantState::default();
-        aside.put(|| 7);
-        assert_eq!((aside.get(), size_of_val(&aside)), (None, 0));
+        assert!(ALL.iter().all(|bug| !is_enabled(bug.mutant)));
+        let mut state = MutantState::default();
+        state.put(|| 7);
+        assert_eq!((state.get(), size_of_val(&state)), (None, 0));
     }
 }

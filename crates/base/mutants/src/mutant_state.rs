@@ -1,21 +1,21 @@
 //! Storage for state that only a mutant needs.
 //!
-//! Without the `planted` feature, `MutantState` is zero-sized and stores nothing, so it adds no
+//! Without the `enabled` feature, `MutantState` is zero-sized and stores nothing, so it adds no
 //! cost to production builds.
 
-#[cfg(not(feature = "planted"))]
+#[cfg(not(feature = "enabled"))]
 use std::marker::PhantomData;
 
 /// An optional value that is stored only for use by a mutant.
-#[cfg(feature = "planted")]
+#[cfg(feature = "enabled")]
 pub struct MutantState<T>(Option<T>);
 
 /// A zero-sized placeholder for a value that only a mutant would use.
-#[cfg(not(feature = "planted"))]
+#[cfg(not(feature = "enabled"))]
 pub struct MutantState<T>(PhantomData<fn() -> T>);
 
-#[cfg(feature = "planted")]
-impl<T> Aside<T> {
+#[cfg(feature = "enabled")]
+impl<T> MutantState<T> {
     /// Calls `make` and stores the result, replacing any previous value.
     pub fn put(&mut self, make: impl FnOnce() -> T) {
         self.0 = Some(make());
@@ -28,7 +28,7 @@ impl<T> Aside<T> {
     }
 }
 
-#[cfg(not(feature = "planted"))]
+#[cfg(not(feature = "enabled"))]
 impl<T> MutantState<T> {
     /// Does nothing, because mutants are disabled in this build.
     #[inline(always)]

@@ -20,7 +20,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 use openraft::errors::{
     ChangeMembershipError, ClientWriteError, Fatal, InitializeError, LinearizableReadError,
     RaftError,
@@ -480,7 +480,7 @@ impl Group<AnyReply> for RunningGroup {
         };
         let started_at = Instant::now();
         let write = self.raft.write(Command::Machine(payload));
-        let write = match mutant_enabled(Mutant::ProposeWithoutLeader) {
+        let write = match mutant!(ProposeWithoutLeader) {
             true => write.responder(responder),
             false => write.responder(responder).with_leader(leader),
         };
@@ -503,7 +503,7 @@ impl Group<AnyReply> for RunningGroup {
             Ok(Err(ClientWriteError::ForwardToLeader(forward))) => Err(ProposeError::NotLeader {
                 leader: forward.leader_id,
             }),
-            Ok(Err(_)) | Err(_) if mutant_enabled(Mutant::RefuseAppended) => {
+            Ok(Err(_)) | Err(_) if mutant!(RefuseAppended) => {
                 let (bytes, limit) = (0, 0);
                 Err(ProposeError::TooLarge { bytes, limit })
             }
@@ -512,7 +512,7 @@ impl Group<AnyReply> for RunningGroup {
     }
 
     async fn linearize(&self) -> Result<u64, ReadError> {
-        if mutant_enabled(Mutant::ReadWithoutQuorum) {
+        if mutant!(ReadWithoutQuorum) {
             return Ok(*self.shared.applied.borrow());
         }
         let raft = &self.raft;

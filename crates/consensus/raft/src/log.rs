@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::Stream;
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::{LogState, OptionalSend};
@@ -255,7 +255,7 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        if mutant_enabled(Mutant::VoteNotKept) {
+        if mutant!(VoteNotKept) {
             return Ok(());
         }
         let bytes = Bytes::from(wire::vote_to_proto(vote).encode_to_vec());
@@ -298,7 +298,7 @@ impl RaftLogStorage<Types> for Log {
         let id = EntryId {
             term: leader.term,
             leader_node: leader.node_id,
-            index: upto.index + u64::from(mutant_enabled(Mutant::PurgeOneTooMany)),
+            index: upto.index + u64::from(mutant!(PurgeOneTooMany)),
         };
         let installed = *self.shared.installed.lock();
         let chain = installed

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 use openraft::{Config, SnapshotPolicy};
 
 /// A set of Raft timeouts, chosen when the cluster is created.
@@ -160,7 +160,7 @@ impl Profile {
             election_timeout_max: timing.election_max,
             enable_pre_vote: Some(true),
             quorum_loss_probe_interval: Some(2 * timing.election_max),
-            enable_leader_restore: Some(mutant_enabled(Mutant::LeadsOnAfterRestart)),
+            enable_leader_restore: Some(mutant!(LeadsOnAfterRestart)),
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: trailing_entries,
             max_payload_entries: APPEND_ENTRIES_MAX,

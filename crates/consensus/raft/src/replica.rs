@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 use openraft::async_runtime::WatchReceiver;
 use openraft::async_runtime::watch::Watch;
 use openraft::storage::{
@@ -308,8 +308,7 @@ impl Replica {
             Ordering::Relaxed,
         );
         let command = entry.payload.command()?;
-        let again =
-            mutant_enabled(Mutant::ApplyTwice) && self.shared.installed.lock().take().is_some();
+        let again = mutant!(ApplyTwice) && self.shared.installed.lock().take().is_some();
         let at = LogPosition {
             index: entry.log_id.index,
             term: entry.log_id.leader_id.term,
@@ -328,7 +327,7 @@ impl Replica {
 
     /// Captures a view of the state for a snapshot. Returns `None` if the replica is halted.
     pub(crate) fn freeze(&mut self) -> Option<CapturedState> {
-        let claimed = match mutant_enabled(Mutant::SnapshotMissesLastEntry) {
+        let claimed = match mutant!(SnapshotMissesLastEntry) {
             true => self.context.log.last().map(crate::log::to_log_id),
             false => self.applied,
         };
@@ -573,7 +572,7 @@ impl RaftStateMachine<Types> for Replica {
             SnapshotBody::Stored(file) => self.context.make_current(file).await?,
             SnapshotBody::Received(writer) => writer.finish().await.map_err(io::Error::other)?,
         };
-        if !mutant_enabled(Mutant::SnapshotWithoutState) {
+        if !mutant!(SnapshotWithoutState) {
             self.restore(&file).await?;
         }
         self.current = Some(file.clone());

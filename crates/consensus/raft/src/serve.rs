@@ -11,7 +11,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 use openraft::raft::{StreamAppendError, StreamAppendResult, VoteRequest};
 use openraft::storage::Snapshot;
 use openraft::{Raft, RaftState};
@@ -103,9 +103,7 @@ impl GroupRpcHandler {
         let mut request =
             wire::vote_request_from_proto(call).map_err(|error| protocol_failure(&error))?;
         let log = &self.context.log;
-        if mutant_enabled(Mutant::VoteByCommitted)
-            && request.last_log_id >= committed(log).ok().flatten()
-        {
+        if mutant!(VoteByCommitted) && request.last_log_id >= committed(log).ok().flatten() {
             request.last_log_id = request.last_log_id.max(log.last().map(to_log_id));
         }
         Ok(request)

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 use parking_lot::Mutex;
 use platform::{CreateMode, Disk, DiskFile, DiskQueue, Env, OpenFileOptions};
 
@@ -418,7 +418,7 @@ impl SnapshotWriter {
         footer.put_u32_le(crc32c::crc32c(&footer));
         footer.put_u32_le(0);
         self.file.write_at(self.offset, footer.freeze()).await?;
-        if !mutant_enabled(Mutant::SnapshotNotSynced) {
+        if !mutant!(SnapshotNotSynced) {
             self.file.sync().await?;
         }
         let _finish_guard = inner.finish_lock.lock().await;

@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use serde::Serialize;
+
 use super::command::{AgentAssignment, AgentStatus, LeaseState};
 use super::hourly_usage::HandledMinute;
 use super::idempotency::IdempotencyRecord;
@@ -20,7 +22,7 @@ use types::routing_config::AgentProfile;
 pub const DEVICES_MAX: usize = 8;
 
 /// The stored state of one agent.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Agent {
     /// The ID of the agent.
     pub name: AgentId,
@@ -92,7 +94,7 @@ pub struct Agent {
 }
 
 /// The state of an agent's shift.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum Shift {
     /// The agent has time for another conversation from at least one queue, or has no shift
     /// schedule.
@@ -122,7 +124,7 @@ pub enum Availability {
 }
 
 /// A supervisor's temporary override of an agent's configured team, pool or skills.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct AssignmentOverride {
     /// The routing configuration version that was active when the override was made.
     pub config_version: RoutingConfigVersion,
@@ -135,7 +137,7 @@ pub struct AssignmentOverride {
 }
 
 /// A supervisor's override of an agent's status.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct StatusOverride {
     /// The supervisor who set the status.
     pub supervisor: StaffId,
@@ -150,7 +152,7 @@ pub struct StatusOverride {
 }
 
 /// An agent's missed-offer backoff state on one channel.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ChannelBackoff {
     /// The channel on which offers were missed.
     pub channel: ChannelId,

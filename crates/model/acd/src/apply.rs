@@ -7,7 +7,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 
 use super::archive::SEALS_MAX;
 use super::checkpoint::Digest;
@@ -96,10 +96,9 @@ impl Cell {
         let configs_left = run.repin();
         let parking_left = run.update_parked();
         let agent_arrived = matches!(entry.command, Command::LogIn(_) | Command::SetStatus(_));
-        let matches_left =
-            !(agent_arrived && mutant_enabled(Mutant::IdleBesideWork)) && run.run_matching();
+        let matches_left = !(agent_arrived && mutant!(IdleBesideWork)) && run.run_matching();
         run.seal_early();
-        let never = mutant_enabled(Mutant::MatchingNeverEnds);
+        let never = mutant!(MatchingNeverEnds);
         run.state.meta.more_due =
             classes_left || configs_left || parking_left || matches_left || never;
         Applied {
@@ -293,7 +292,7 @@ impl ApplyContext<'_> {
     /// Returns true if more remain.
     fn update_parked(&mut self) -> bool {
         if let Some((queue, from)) = self.state.next_suspension_batch(RECLASS_MAX)
-            && !mutant_enabled(Mutant::PauseForgotten)
+            && !mutant!(PauseForgotten)
         {
             self.evolve(vec![Event::ParkingChanged { queue, from }]);
         }
@@ -312,7 +311,7 @@ impl ApplyContext<'_> {
                 if let Some((index, found)) = search.hit
                     && let Some(conversation) = state.conversations.get(&index)
                 {
-                    if mutant_enabled(Mutant::TwoOffers) {
+                    if mutant!(TwoOffers) {
                         batch.offer(conversation, conversation.owner_epoch, found.clone());
                     }
                     batch.offer(conversation, conversation.owner_epoch, found);

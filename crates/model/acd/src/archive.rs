@@ -13,6 +13,8 @@
 //! The `storage` crate implements the archives, and `actors` decides when a range is safely
 //! archived.
 
+use serde::Serialize;
+
 use super::checkpoint::Digest;
 use super::conversation::{Conversation, Ending, Phase};
 use super::event::Event;
@@ -67,7 +69,7 @@ pub struct ArchivedRange {
 
 /// The command that a leader proposes once enough archives have stored everything sealed up to a
 /// log index.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct ArchivedUpto {
     /// The log index at which the last conversation of the range was sealed, or any later index.
     pub upto: LogIndex,

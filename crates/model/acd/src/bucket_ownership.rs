@@ -6,7 +6,7 @@
 //! over. The control group assigns buckets to cells, and the `forward` crate routes requests to the
 //! right cell.
 
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 
 use super::queue_stats::CustomerRecord;
 use super::state::State;
@@ -81,7 +81,7 @@ impl State {
         let records = self.customers.shard_values(shard);
         let matching = records.filter_map(|record| {
             let site = &plan?.channel_accounts.get(&record.account)?.site;
-            let selected = predicate(record) && !mutant_enabled(Mutant::RegionWithoutItsBusy);
+            let selected = predicate(record) && !mutant!(RegionWithoutItsBusy);
             (selected && site == region).then(|| (record.account.clone(), record.customer.clone()))
         });
         matching.collect()

@@ -6,7 +6,7 @@
 
 use std::cmp::Ordering;
 
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 
 use super::agent::{Agent, Shift};
 use super::conversation::Conversation;
@@ -304,8 +304,8 @@ fn check_own_capacity(
     let plan = state.channel(channel);
     let count = load.count_for_channel(channel);
     let count_max = count_max(plan, &agent.profile, channel);
-    let fits = load.used.saturating_add(plan.cost) <= agent.profile.capacity
-        || mutant_enabled(Mutant::CapacityIgnored);
+    let fits =
+        load.used.saturating_add(plan.cost) <= agent.profile.capacity || mutant!(CapacityIgnored);
     let alone = !plan.exclusive || load.count == 0;
     let excluded = state
         .routing_config()
@@ -351,7 +351,7 @@ pub(crate) fn own_spare_capacity(
     let by_count = count_max(plan, &agent.profile, channel).map_or(SPARE_CAPACITY_MAX, |limit| {
         limit.saturating_sub(load.count_for_channel(channel))
     });
-    match mutant_enabled(Mutant::CapacityIgnored) {
+    match mutant!(CapacityIgnored) {
         true => by_count.min(SPARE_CAPACITY_MAX),
         false => by_units.min(by_count).min(SPARE_CAPACITY_MAX),
     }
@@ -383,7 +383,7 @@ fn check_accepts_work(agent: &Agent, channel: &ChannelId) -> Result<(), Exclusio
     if agent.retired {
         return Err(Exclusion::Retired);
     }
-    if !agent.is_reachable() && !mutant_enabled(Mutant::OfferToLost) {
+    if !agent.is_reachable() && !mutant!(OfferToLost) {
         return Err(Exclusion::Unreachable);
     }
     if !agent.wants_work() {

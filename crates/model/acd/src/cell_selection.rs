@@ -4,6 +4,8 @@
 //! a bounded size. The `router` crate gathers the samples. See `cross_cell` for the request
 //! protocol.
 
+use serde::Serialize;
+
 use super::cross_cell::QUEUED_REQUESTS_MAX;
 use types::ids::CellId;
 use types::routing_config::Priority;
@@ -17,7 +19,7 @@ pub const CELLS_MAX: usize = 8;
 pub const REMOTE_QUEUE_MARGIN_MS: u64 = 5_000;
 
 /// What the router knew about another cell's load when it made a selection.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct CellLoadSample {
     /// The cell that the sample describes.
     pub cell: CellId,
@@ -38,7 +40,7 @@ pub struct CellLoadSample {
 }
 
 /// The conversations waiting in another cell's queue.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct RemoteQueueState {
     /// The number of this cell's conversations already queued there with the same or a higher
     /// priority.
@@ -71,7 +73,7 @@ pub enum SkipReason {
 }
 
 /// Describes the waiting conversation for which a cell is being selected.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct AgentQuery {
     /// The cell that owns the waiting conversation.
     pub own_cell: CellId,
@@ -88,7 +90,7 @@ pub struct AgentQuery {
 }
 
 /// The inputs of a cell selection, stored with the remote agent request.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct CellSelection {
     /// The query that the selection answered.
     pub query: AgentQuery,

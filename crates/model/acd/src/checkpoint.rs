@@ -6,11 +6,12 @@
 
 use std::fmt;
 
+use serde::Serialize;
 use types::ids::{CellTime, LogIndex};
 
 /// A 16-byte hash of a sequence: either a prefix of one of the two hash chains, or the
 /// conversations archived on one day.
-#[derive(Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Default, Serialize)]
 pub struct Digest(pub [u8; 16]);
 
 impl fmt::Display for Digest {
@@ -26,7 +27,7 @@ impl fmt::Debug for Digest {
 }
 
 /// The values of both hash chains at one log index.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct ChainHashes {
     /// The log index, at which a command was applied.
     pub index: LogIndex,

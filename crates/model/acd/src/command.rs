@@ -14,6 +14,8 @@ mod transfer;
 use std::fmt;
 use std::sync::Arc;
 
+use serde::Serialize;
+
 use super::archive::ArchivedUpto;
 use super::checkpoint::ChainHashes;
 use types::buckets::OwnedBuckets;
@@ -280,7 +282,7 @@ pub enum Actor {
 
 /// The client device that sent a message, with its message counter. Message order is guaranteed per
 /// device.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ClientInstance {
     /// The ID of the device.
     pub device: DeviceId,
@@ -381,7 +383,7 @@ pub struct HandOff {
 }
 
 /// An agent's status: whether they accept new work.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub enum AgentStatus {
     /// The agent accepts new work.
     Ready,
@@ -457,7 +459,7 @@ pub struct Lease {
 }
 
 /// The liveness of an agent's client.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum LeaseState {
     /// The client's heartbeats arrive on time.
     Alive,

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 
 use super::agent::Agent;
 use super::available_agents::AvailableAgent;
@@ -18,7 +18,6 @@ use super::indexes::AgentIndex;
 use super::refusal::Refusal;
 use super::routing_classes::{ClassId, RoutingClass};
 use super::state::State;
-use super::version::CONTRACTS_SINCE;
 use types::ids::{AgentId, QueueId, SiteId};
 use types::routing_config::Pool;
 
@@ -27,7 +26,7 @@ impl State {
     /// is no limit.
     fn contract_headroom(&self, site: &SiteId) -> Option<u32> {
         let found = self.routing_config()?.sites.get(site);
-        let found = found.filter(|_| !mutant_enabled(Mutant::ContractIgnored))?;
+        let found = found.filter(|_| !mutant!(ContractIgnored))?;
         let count = |counts: &BTreeMap<SiteId, u32>| counts.get(site).copied().unwrap_or(0);
         let taken = count(&self.indexes.outsourced);
         let within_hour = taken.saturating_add(count(&self.indexes.outsourced_last_hour));
@@ -80,17 +79,14 @@ impl State {
     /// Returns the sites with a contract that is in use: an outsourced agent is signed in, has work
     /// or has handled a conversation in the last hour.
     pub(crate) fn contracts_in_use(&self) -> BTreeSet<&SiteId> {
-        if !self.is_version_at_least(CONTRACTS_SINCE) {
-            return BTreeSet::new();
-        }
         let agents = self.agents.values();
         let outsourcers = agents.filter(|agent| agent.profile.pool == Pool::Outsourcer);
-        let active_calls = outsourcers.filter(|agent| {
+        let in_use = outsourcers.filter(|agent| {
             agent.session.is_some()
                 || !agent.hourly_usage.is_empty()
                 || self.load_of(&agent.name).count > 0
         });
-        let mut sites: BTreeSet<&SiteId> = active_calls.map(|agent| &agent.profile.site).collect();
+        let mut sites: BTreeSet<&SiteId> = in_use.map(|agent| &agent.profile.site).collect();
         sites.retain(|site| self.contract_headroom(site).is_some());
         sites
     }

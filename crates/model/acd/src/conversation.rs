@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use serde::Serialize;
+
 use super::idempotency::IdempotencyRecord;
 use super::items::{self, Items};
 use super::refusal::Refusal;
@@ -36,7 +38,7 @@ pub const MESSAGE_BYTES_MAX: u64 = 1 << 20;
 pub const SKIPPED_AGENTS_MAX: usize = 16;
 
 /// The stored state of one conversation.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Conversation {
     /// The ID of the conversation: its cell and the log index at which it was opened.
     pub id: ConversationId,
@@ -140,7 +142,7 @@ pub struct Conversation {
 }
 
 /// The lifecycle phase of a conversation.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub enum Phase {
     /// A bot is handling the conversation.
     Bot,
@@ -159,7 +161,7 @@ pub enum Phase {
 }
 
 /// The agent preference of a queued conversation.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Waiting {
     /// The preferred agent, who gets the offer first.
     pub prefer: Option<AgentId>,
@@ -183,7 +185,7 @@ impl Waiting {
 }
 
 /// Whether a queued conversation waits exclusively for its preferred agent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum Exclusivity {
     /// Any eligible agent may be offered the conversation.
     No,
@@ -199,7 +201,7 @@ pub enum Exclusivity {
 }
 
 /// The open offers of a conversation. The first agent to accept gets the conversation.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Offered {
     /// When the offers were made. All are made in the same step.
     pub made_at: CellTime,
@@ -212,7 +214,7 @@ pub struct Offered {
 }
 
 /// An open offer to one agent.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Offer {
     /// The ID of the offer.
     pub id: OfferId,
@@ -242,7 +244,7 @@ impl Offered {
 }
 
 /// The state of a conversation that an agent is handling.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Active {
     /// The agent who owns the conversation.
     pub agent: AgentId,
@@ -266,7 +268,7 @@ pub struct Active {
 }
 
 /// The state of a conversation that is on hold.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct OnHold {
     /// The agent who owns the conversation.
     pub agent: AgentId,
@@ -284,7 +286,7 @@ pub struct OnHold {
 }
 
 /// The state of a conversation in wrap-up (after-contact work).
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct WrapUp {
     /// The agent who is doing the wrap-up.
     pub agent: AgentId,
@@ -299,7 +301,7 @@ pub struct WrapUp {
 }
 
 /// The state of a conversation that has ended.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Closed {
     /// When the conversation ended.
     pub at: CellTime,
@@ -314,7 +316,7 @@ pub struct Closed {
 }
 
 /// How a conversation ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum Ending {
     /// A participant or supervisor closed the conversation.
     Closed,
@@ -330,7 +332,7 @@ pub enum Ending {
 }
 
 /// Records that a customer's client is disconnected.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct CustomerDisconnect {
     /// When the client disconnected.
     pub at: CellTime,
@@ -340,7 +342,7 @@ pub struct CustomerDisconnect {
 }
 
 /// An agent who declined a conversation and is temporarily skipped for it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct SkippedAgent {
     /// The ID of the agent.
     pub agent: AgentId,
@@ -349,7 +351,7 @@ pub struct SkippedAgent {
 }
 
 /// A customer's satisfaction (CSAT) rating.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Rating {
     /// The score, from 1 to 5.
     pub score: u32,

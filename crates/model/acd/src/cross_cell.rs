@@ -20,7 +20,8 @@ mod remote_presence;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
+use serde::Serialize;
 
 use super::cell_selection::CellSelection;
 use super::command::{ReleaseReservation, RemoteAgentPresence, Reserve};
@@ -107,7 +108,7 @@ pub enum RemoteRequestStage {
 }
 
 /// How a reservation ended. The agent's cell uses this to update the agent's record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum ReservationOutcome {
     /// The reservation was not used, through no fault of the agent.
     Released,
@@ -148,7 +149,7 @@ pub struct InboundReservations {
 }
 
 /// A conversation of another cell that waits in a queue of this cell for an agent.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct QueuedRemoteRequest {
     /// The ID of the waiting conversation.
     pub conversation: ConversationId,
@@ -175,7 +176,7 @@ pub struct QueuedRemoteRequest {
 }
 
 /// Capacity of a local agent that is reserved for a conversation of another cell.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Reservation {
     /// The agent whose capacity is reserved.
     pub agent: AgentId,
@@ -275,7 +276,7 @@ pub enum AgentSelector {
 }
 
 /// The reply of the agent's cell to a remote agent request.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub enum ReservationReply {
     /// Capacity was reserved for the request.
     Reserved {
@@ -507,7 +508,7 @@ impl State {
         let has_pending_request = self.has_pending_request(conversation.id.index)
             && !self.is_queued_remotely(conversation);
         self.needs_agent(conversation, conversation.exclusive_agent())
-            && (!has_pending_request || mutant_enabled(Mutant::ClaimedTwice))
+            && (!has_pending_request || mutant!(ClaimedTwice))
     }
 
     /// Returns true if a conversation waits, or is about to wait, in another cell's queue.

@@ -3,7 +3,7 @@
 //! The next due timer is a pure function of the state. An indexed time may be earlier than the real
 //! deadline, but never later. See `decide::due` for what happens when a deadline fires.
 
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 
 use super::agent::Agent;
 use super::command::LeaseState;
@@ -152,8 +152,7 @@ impl State {
             (Some(have), Some(due)) => Some(have.min(due)),
             (have, due) => have.or(due),
         };
-        let forgets = mutant_enabled(Mutant::DeadlineNever)
-            && matches!(conversation.phase, Phase::Offered(_));
+        let forgets = mutant!(DeadlineNever) && matches!(conversation.phase, Phase::Offered(_));
         if want != have && !forgets {
             self.set_deadline(index, want);
         }

@@ -32,7 +32,7 @@ pub(crate) use timeouts::fire_deadline;
 
 use std::sync::Arc;
 
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 
 use super::archive::{ArchivedUpto, JUST_ARCHIVED_RETRY_MS};
 use super::command::{Actor, Command};
@@ -269,7 +269,7 @@ pub(crate) fn check_ownership(
             owner_epoch,
         } => {
             check_session(state, agent, *session)?;
-            if *owner_epoch != conversation.owner_epoch && !mutant_enabled(Mutant::SkipOwnerEpoch) {
+            if *owner_epoch != conversation.owner_epoch && !mutant!(SkipOwnerEpoch) {
                 return Err(stale(*owner_epoch));
             }
             if conversation.phase.owner() == Some(agent) {

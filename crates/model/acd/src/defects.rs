@@ -14,7 +14,7 @@ use types::ids::RoutingConfigVersion;
 #[cfg(any(test, feature = "defects"))]
 use {
     super::{Cell, state::CONVERSATIONS_MAX},
-    types::buckets::OwnedBuckets,
+    types::{buckets::OwnedBuckets, version::NO_VERSION},
 };
 
 /// A message with this text, or a customer with this name, makes `decide` panic.
@@ -87,6 +87,8 @@ pub enum InjectedState {
     NoBuckets,
     /// The cell has no active routing configuration.
     NoRoutingConfig,
+    /// The active machine version precedes this release.
+    OlderVersion,
 }
 
 #[cfg(any(test, feature = "defects"))]
@@ -98,6 +100,7 @@ impl Cell {
             InjectedState::Full => meta.conversations = CONVERSATIONS_MAX,
             InjectedState::NoBuckets => meta.buckets = Some(Box::new(OwnedBuckets::default())),
             InjectedState::NoRoutingConfig => meta.config_version = RoutingConfigVersion(0),
+            InjectedState::OlderVersion => meta.version = NO_VERSION,
         }
     }
 }

@@ -3,8 +3,14 @@
 //! Applying an event never fails, and the events of one entry are in the order in which they take
 //! effect. Each event identifies its object, so delivering it twice is harmless. The `actors` crate
 //! delivers them.
+//!
+//! The `Serialize` output of events and replies feeds the state machine's hash chain, so the order
+//! of fields and variants matters, here and in every type that they contain. The `hash_chain`
+//! module in `codec` explains how to change them.
 
 use std::sync::Arc;
+
+use serde::{Serialize, Serializer};
 
 use super::agent::Agent;
 use super::archive::ArchivedUpto;
@@ -26,7 +32,7 @@ use types::ids::{
 use types::routing_config::{Priority, VersionedRoutingConfig};
 
 /// A change to a cell's state. Each variant lists the streams that it is published to.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub enum Event {
     /// A conversation was opened. Published to supervisor streams.
     Opened {
@@ -38,6 +44,7 @@ pub enum Event {
     DetailsUpdated {
         /// The updated record. Only the customer's details and routing inputs are copied into the
         /// state.
+        #[serde(serialize_with = "serialize_details")]
         conversation: Arc<Conversation>,
     },
     /// An item was added to a transcript. Published to the customer, the owner and supervisor
@@ -264,6 +271,7 @@ pub enum Event {
     /// A routing configuration was activated. Published to supervisor streams.
     RoutingConfigActivated {
         /// The routing configuration and its version.
+        #[serde(skip)] // `codec` hashes its stored form.
         config: VersionedRoutingConfig,
     },
     /// Waiting conversations moved to the routing classes of the active routing configuration. Not
@@ -424,7 +432,7 @@ pub enum Event {
 }
 
 /// The details of a new offer.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct OfferMade {
     /// The ID of the offer.
     pub offer: OfferId,
@@ -449,7 +457,7 @@ pub struct OfferMade {
 }
 
 /// The kind of warning about a conversation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum Warning {
     /// The agent's first reply after accepting is due soon.
     FirstReply,
@@ -460,7 +468,7 @@ pub enum Warning {
 }
 
 /// A change to a queue's counters.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum CounterDelta {
     /// A conversation entered the queue.
     Entered,
@@ -506,7 +514,7 @@ pub enum CounterDelta {
 }
 
 /// The object that stores a request's idempotency record.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub enum IdempotencyScope {
     /// A conversation.
     Conversation(ConversationId),
@@ -519,7 +527,7 @@ pub enum IdempotencyScope {
 }
 
 /// The agent or conversation that a deadline belongs to.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum DeadlineSubject {
     /// An agent's deadline, such as the end of a backoff.
     Agent(AgentId),
@@ -528,7 +536,7 @@ pub enum DeadlineSubject {
 }
 
 /// A condition that needs human attention.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub enum Alarm {
     /// The cell's leader changes too often.
     LeaderUnstable {
@@ -555,4 +563,17 @@ pub enum Alarm {
         /// The log index at which the defect occurred.
         index: LogIndex,
     },
+}
+
+/// Serializes only the fields that `DetailsUpdated` changes, because the transcript can be long.
+fn serialize_details<S: Serializer>(new: &Conversation, serializer: S) -> Result<S::Ok, S::Error> {
+    let customer = (
+        &new.display_name,
+        &new.language,
+        &new.topics,
+        &new.attributes,
+    );
+    let priority = (new.requested_priority, new.priority);
+    let boost = (new.requested_boost_ms, new.boost_ms);
+    (new.id, customer, new.unclassified, priority, boost).serialize(serializer)
 }

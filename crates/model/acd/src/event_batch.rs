@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 
 use super::agent::Agent;
 use super::capacity::Load;
@@ -127,7 +127,7 @@ impl<'a> EventBatch<'a> {
         };
         let sequence = Sequence(conversation.last_sequence().0 + added);
         let item = Item {
-            sequence: match mutant_enabled(Mutant::SequenceSkipped) {
+            sequence: match mutant!(SequenceSkipped) {
                 true => Sequence(sequence.0 + 1),
                 false => sequence,
             },
@@ -288,7 +288,7 @@ impl<'a> EventBatch<'a> {
                 Phase::Offered(_) => ReservationOutcome::Released,
                 _ => ReservationOutcome::Answered { handled },
             };
-            if !mutant_enabled(Mutant::ClaimOutlivesWork) {
+            if !mutant!(ClaimOutlivesWork) {
                 self.push(Event::RemoteRequestEnded {
                     offer,
                     outcome: end,

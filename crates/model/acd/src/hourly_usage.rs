@@ -4,6 +4,8 @@
 //! The history is bounded, and the agent's deadline removes entries after an hour. See `contracts`
 //! for the limits.
 
+use serde::Serialize;
+
 use super::agent::Agent;
 use types::ids::CellTime;
 
@@ -12,7 +14,7 @@ const MINUTE_MS: u64 = 60_000;
 pub const MINUTES_MAX: usize = 61;
 
 /// The number of conversations that an agent handled in one minute of cell time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct HandledMinute {
     /// The zero-based minute of cell time.
     pub minute: u64,

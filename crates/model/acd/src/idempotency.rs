@@ -4,7 +4,8 @@
 //! time. Messages are deduplicated separately, by their IDs in the transcript, for the lifetime of
 //! the conversation.
 
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
+use serde::Serialize;
 
 use super::refusal::Refusal;
 use super::reply::CommandResult;
@@ -32,7 +33,7 @@ pub enum CallerRole {
 }
 
 /// The caller that made a request. Part of the idempotency key.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub enum Principal {
     /// The customer that the conversation or customer record belongs to.
     Customer,
@@ -56,7 +57,7 @@ impl Principal {
 }
 
 /// The stored reply to one request.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct IdempotencyRecord {
     /// The caller that made the request.
     pub principal: Principal,
@@ -79,11 +80,7 @@ pub(crate) fn find_reply(
     payload_hash: u64,
 ) -> Result<Option<CommandResult>, Refusal> {
     let same = |row: &&IdempotencyRecord| row.id == *id && row.principal == *principal;
-    match rows
-        .iter()
-        .find(same)
-        .filter(|_| !mutant_enabled(Mutant::ForgetRequests))
-    {
+    match rows.iter().find(same).filter(|_| !mutant!(ForgetRequests)) {
         None => Ok(None),
         Some(row) if row.payload_hash == payload_hash => Ok(Some(row.result.clone())),
         Some(row) => Err(Refusal::RequestIdReused {

@@ -7,6 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use serde::Serialize;
+
 use super::agent::Agent;
 use super::archive::{ArchiveBacklog, BacklogEntry};
 use super::available_agents::{AgentCosts, AvailableAgent};
@@ -22,7 +24,7 @@ use types::routing_config::{Pool, Priority};
 
 /// A conversation's sort key in a queue: priority, then boosted age, then opening order. It is
 /// constant while the conversation waits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct QueueSortKey {
     /// The strict priority class.
     pub priority: Priority,

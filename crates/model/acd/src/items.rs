@@ -11,6 +11,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use serde::{Serialize, Serializer};
+
 use super::dedup_index::MessageDedupIndex;
 use super::transcript::Item;
 use types::ids::RequestId;
@@ -131,6 +133,12 @@ impl FromIterator<Item> for Items {
 }
 
 /// Formats the unpacked items, whose `Debug` output omits all user-written text.
+impl Serialize for Items {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self)
+    }
+}
+
 impl fmt::Debug for Items {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.iter()).finish()

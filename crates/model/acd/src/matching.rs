@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, btree_set};
 use std::sync::Arc;
 
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 
 use super::capacity::{AgentRank, can_take};
 use super::cell_selection::CellSelection;
@@ -214,7 +214,7 @@ impl State {
             defects::InjectionPoint::Matching,
             conversation.display_name.as_bytes(),
         );
-        if self.is_paused(&conversation.queue) && !mutant_enabled(Mutant::PauseForgotten) {
+        if self.is_paused(&conversation.queue) && !mutant!(PauseForgotten) {
             return None;
         }
         let Phase::Queued(waiting) = &conversation.phase else {
@@ -234,7 +234,7 @@ impl State {
             .classes
             .available_for(class, &conversation.queue);
         let mut target = free.filter(|agent| may_offer(agent));
-        let first = match mutant_enabled(Mutant::OrderByHash) {
+        let first = match mutant!(OrderByHash) {
             true => mutants::first_by_hash(target.clone().count()),
             false => 0,
         };
@@ -307,7 +307,7 @@ impl State {
             method.is_by_name() || can_take(self, agent, &load, &conversation.channel).is_ok(),
             "agent {chosen} is indexed as available but cannot take the conversation"
         );
-        let units = plan.cost * u32::from(!mutant_enabled(Mutant::OfferWithoutUnits));
+        let units = plan.cost * u32::from(!mutant!(OfferWithoutUnits));
         let session = agent.session?;
         Some(Match {
             simultaneous: self.simultaneous_targets(conversation, (&chosen, method), units),
@@ -485,7 +485,7 @@ impl WaitListCursor<'_> {
         heads: &mut BinaryHeap<Reverse<(QueueSortKey, usize)>>,
         search: &mut MatchSearch,
     ) {
-        let next = match mutant_enabled(Mutant::YoungestFirst) {
+        let next = match mutant!(YoungestFirst) {
             true => self.keys.next_back(),
             false => self.keys.next(),
         };

@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 
 use super::archive::ArchiveRecord;
 use super::checkpoint::{Checkpoint, Digest};
-use super::version::FIRST_VERSION;
 use types::buckets::OwnedBuckets;
 use types::ids::{AccountId, CellId, CellTime, LogIndex, MachineVersion, RoutingConfigVersion};
 use types::routing_config::Residency;
+use types::version::FIRST_VERSION;
 
 /// Leader changes less than this many milliseconds apart form a series.
 pub const SERIES_GAP_MS: u64 = 60_000;
@@ -62,8 +62,8 @@ pub struct Meta {
     pub leader: LeaderRecord,
     /// The record of which conversations have been archived.
     pub archive: ArchiveRecord,
-    /// The state machine's hash chain `h`, all zeros until `version::CHAIN_SINCE` is active. The
-    /// replica or verifier that applies entries advances it; the state machine never reads it.
+    /// The state machine's hash chain `h`. The replica or verifier that applies entries advances
+    /// it; the state machine never reads it.
     pub chain: Digest,
     /// The latest checkpoint, if any.
     pub checkpoint: Option<Checkpoint>,

@@ -4,6 +4,8 @@
 //! state cannot change between entries, so an hour without entries counts as an hour at the last
 //! occupancy. The history is bounded. See `staffing` for current occupancy.
 
+use serde::Serialize;
+
 use super::staffing::Occupancy;
 use super::state::State;
 use types::ids::{AgentId, CellTime};
@@ -14,7 +16,7 @@ const MINUTE_MS: u64 = 60_000;
 const DAY_MS: u64 = 86_400_000;
 
 /// An agent's occupancy on one day, summed over the minutes in which they were signed in.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct OccupancyDay {
     /// The UTC day, in days since 1970-01-01.
     pub day: u32,

@@ -6,6 +6,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use serde::Serialize;
+
 use super::idempotency::IdempotencyRecord;
 use super::indexes::QueueSortKey;
 use types::ids::{
@@ -59,7 +61,7 @@ pub struct QueueRecord {
 }
 
 /// A supervisor's action to pause or resume a queue.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct QueueOverride {
     /// True if the action paused the queue, false if it resumed it.
     pub paused: bool,
@@ -241,7 +243,7 @@ pub struct CustomerRecord {
 }
 
 /// How an offer ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum OfferOutcome {
     /// The agent accepted the offer.
     Accepted,

@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use serde::Serialize;
+
 use super::cross_cell::ReservationReply;
 use super::refusal::Refusal;
 use types::ids::{CellTime, ConversationId, OwnerEpoch, QueueId, Sequence, Session};
@@ -13,7 +15,7 @@ use types::ids::{CellTime, ConversationId, OwnerEpoch, QueueId, Sequence, Sessio
 pub type Reply = Result<CommandResult, Refusal>;
 
 /// The result of a successful command.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub enum CommandResult {
     /// The command succeeded and has no result.
     Nothing,
@@ -32,7 +34,7 @@ pub enum CommandResult {
 }
 
 /// The result of opening a conversation.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Opened {
     /// The ID of the conversation.
     pub conversation: ConversationId,
@@ -47,7 +49,7 @@ pub struct Opened {
 }
 
 /// The result of storing a message.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct Sent {
     /// The conversation that stores the message. It differs from the requested one if that was
     /// continued.
@@ -61,7 +63,7 @@ pub struct Sent {
 }
 
 /// The result of signing in.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct LoggedIn {
     /// The agent's session.
     pub session: Session,
@@ -70,7 +72,7 @@ pub struct LoggedIn {
 }
 
 /// The result of an agent taking ownership of a conversation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct Owned {
     /// The ID of the conversation.
     pub conversation: ConversationId,
@@ -79,7 +81,7 @@ pub struct Owned {
 }
 
 /// The result of a tick.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct Ticked {
     /// The number of deadlines fired, including those that were only rescheduled.
     pub fired: u32,

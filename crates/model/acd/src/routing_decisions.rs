@@ -6,6 +6,8 @@
 
 use std::sync::Arc;
 
+use serde::Serialize;
+
 use super::cell_selection::CellSelection;
 use super::queue_stats::OfferOutcome;
 use super::transcript::Author;
@@ -23,7 +25,7 @@ pub const EXCLUSIONS_MAX: usize = 8;
 pub const CONSIDERED_MAX: usize = 4;
 
 /// The reason that an eligible agent was not considered.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum Exclusion {
     /// The agent is not ready, or will not be after their current work.
     NotReady,
@@ -51,7 +53,7 @@ pub enum Exclusion {
 }
 
 /// An available agent who was a candidate, with the values that the strategy compared.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct RankedCandidate {
     /// The ID of the agent.
     pub agent: AgentId,
@@ -64,7 +66,7 @@ pub struct RankedCandidate {
 }
 
 /// The primary value by which a strategy ranks agents.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum RankMetric {
     /// Agents are ranked by their number of conversations, then by idle time.
     Idle,
@@ -87,7 +89,7 @@ pub enum RankMetric {
 }
 
 /// The agents who were considered or excluded when an agent was chosen.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
 pub struct RoutingAlternatives {
     /// The number of available, eligible agents, including the chosen one.
     pub candidates: u32,
@@ -119,7 +121,7 @@ impl RoutingAlternatives {
 
 /// How a routing decision was made: the rule that selected the agent, or the action that moved the
 /// conversation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum RoutingMethod {
     /// The queue's strategy selected one of the available agents.
     ByStrategy(Strategy),
@@ -171,7 +173,7 @@ pub(crate) fn record_offer_outcome(
 
 /// The details of a routing decision that a person or rule made directly, rather than through a
 /// queue's strategy.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct RoutingDirective {
     /// The party that made the decision, or `Author::System` if it was automatic.
     pub by: Author,
@@ -183,7 +185,7 @@ pub struct RoutingDirective {
 }
 
 /// The record of one routing decision.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct RoutingDecision {
     /// The log index at which the decision was made.
     pub index: LogIndex,

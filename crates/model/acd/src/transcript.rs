@@ -5,12 +5,14 @@
 
 use std::sync::Arc;
 
+use serde::Serialize;
+
 use super::command::ClientInstance;
 use types::ids::{AgentId, Body, CellTime, ConversationId, QueueId, RequestId, Sequence, StaffId};
 
 /// The party that wrote a message or performed an action. Unlike `Actor`, it carries no fencing
 /// tokens.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub enum Author {
     /// The conversation's customer.
     Customer,
@@ -25,7 +27,7 @@ pub enum Author {
 }
 
 /// A message in a transcript.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Message {
     /// The ID of the message, which is the ID of the request that sent it.
     pub id: RequestId,
@@ -40,7 +42,7 @@ pub struct Message {
 }
 
 /// The reason that a conversation returned to its queue.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum RequeueReason {
     /// The agent was unreachable for too long.
     AgentLost,
@@ -57,7 +59,7 @@ pub enum RequeueReason {
 }
 
 /// The reason that a conversation is on hold.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum HoldReason {
     /// The agent put the conversation on hold.
     ByAgent,
@@ -68,7 +70,7 @@ pub enum HoldReason {
 }
 
 /// Identifies the text from the routing configuration that a notice shows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum NoticeKind {
     /// The queue's greeting.
     Greeting,
@@ -77,7 +79,7 @@ pub enum NoticeKind {
 }
 
 /// The content of a transcript item. The customer may see everything except the reason for closing.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub enum ItemKind {
     /// A participant sent a message.
     Message(Message),
@@ -132,7 +134,7 @@ pub enum ItemKind {
 }
 
 /// One item of a transcript.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Item {
     /// The item's sequence number, starting at 1 with no gaps.
     pub sequence: Sequence,
@@ -155,7 +157,7 @@ impl Item {
 }
 
 /// An internal note, which is stored separately from the transcript and never shown to customers.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct RemarkItem {
     /// The note's number within the conversation, starting at 1 with no gaps.
     pub number: u64,

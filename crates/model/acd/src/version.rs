@@ -17,10 +17,8 @@
 
 use super::Cell;
 use super::command::Command;
-use super::state::State;
 use types::ids::MachineVersion;
-
-pub use types::version::*;
+use types::version::{FIRST_VERSION, NO_VERSION};
 
 /// The error for a command that is newer than the active machine version. Such a command must not
 /// be proposed, and halts every replica if it is.
@@ -37,16 +35,8 @@ impl Command {
     /// Returns the machine version that must be active before this command is proposed.
     pub fn required_version(&self) -> MachineVersion {
         match self {
-            Self::AssignBuckets(_) => BUCKETS_SINCE,
-            Self::Checkpoint(_) => CHAIN_SINCE,
-            Self::RequestRemoteAgent(_)
-            | Self::RemoteRequestAnswered(_)
-            | Self::CancelRemoteRequest(_)
-            | Self::RemoteRequestReleased(_)
-            | Self::Reserve(_)
-            | Self::ReleaseReservation(_)
-            | Self::RemoteAgentPresence(_) => CROSS_CELL_SINCE,
-            Self::GiveRegion(_) | Self::TakeRegion(_) | Self::GiveAgents(_) => MIGRATION_SINCE,
+            // A leader must be able to start its term and raise the version under any version.
+            Self::LeaderStarted(_) | Self::RaiseVersion(_) => NO_VERSION,
             _ => FIRST_VERSION,
         }
     }
@@ -56,16 +46,9 @@ impl Command {
     /// version.
     pub fn readable_since(&self) -> MachineVersion {
         match self {
-            Self::RaiseVersion(version) => self.required_version().max(*version),
+            Self::RaiseVersion(version) => *version,
             _ => self.required_version(),
         }
-    }
-}
-
-impl State {
-    /// Returns true if the active machine version is at least `version`.
-    pub(super) fn is_version_at_least(&self, version: MachineVersion) -> bool {
-        self.meta.version >= version
     }
 }
 

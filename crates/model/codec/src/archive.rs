@@ -5,7 +5,7 @@
 //! `storage` crate, and the `acd` crate decides when a conversation is sealed.
 
 use acd::conversation::Conversation;
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 use prost::Message;
 use proto_internal::store::v1 as pb;
 
@@ -19,7 +19,7 @@ pub const ARCHIVE_FORMAT: u32 = 1;
 /// Encodes a sealed conversation for the archive.
 pub fn encode(conversation: &Conversation) -> Vec<u8> {
     let mut encoded = conversation_to_wire::conversation(conversation);
-    if mutant_enabled(Mutant::ArchiveLosesLastItem) {
+    if mutant!(ArchiveLosesLastItem) {
         encoded.items.pop();
     }
     let stored = pb::ArchivedConversation {

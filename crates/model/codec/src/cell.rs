@@ -5,7 +5,6 @@
 
 pub(crate) mod assignment;
 pub mod cross_cell;
-mod event;
 pub(crate) mod from_wire;
 mod hash_chain;
 pub mod migration;

@@ -3,9 +3,9 @@
 //! Each error names the offending field where there is one, so that it can be located in the
 //! record. Errors in `routing.toml` are reported by `routing_toml`.
 
-use acd::version::{FIRST_VERSION, NEWEST_VERSION};
 use types::expression::ExpressionError;
 use types::ids::{IdError, MachineVersion};
+use types::version::{FIRST_VERSION, NEWEST_VERSION};
 
 /// The reason that stored bytes could not be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -115,17 +115,12 @@ pub(crate) fn check_format(found: u32, supported: u32) -> Result<(), CodecError>
     }
 }
 
-/// Decodes a state machine version. An absent field, which reads as 0, means version 1.
-pub(crate) fn machine_version(stored: u32) -> MachineVersion {
-    MachineVersion(stored.max(1))
-}
-
 /// Decodes a state machine version and checks that this release supports it.
 ///
 /// # Errors
 /// Fails if the version is too new.
 pub(crate) fn check_machine_version(stored: u32) -> Result<MachineVersion, CodecError> {
-    let found = machine_version(stored);
+    let found = MachineVersion(stored);
     if found <= NEWEST_VERSION {
         Ok(found)
     } else {
@@ -136,8 +131,9 @@ pub(crate) fn check_machine_version(stored: u32) -> Result<MachineVersion, Codec
     }
 }
 
-/// Encodes a state machine version. Version 1 is encoded as 0, so that protobuf omits the field.
-pub(crate) fn machine_version_to_wire(version: MachineVersion) -> u32 {
+/// Encodes the version that is needed to read an entry. Every release reads the first version, so
+/// it is encoded as 0 and protobuf omits the field.
+pub(crate) fn required_version_to_wire(version: MachineVersion) -> u32 {
     if version <= FIRST_VERSION {
         0
     } else {

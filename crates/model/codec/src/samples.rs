@@ -23,7 +23,6 @@ use acd::command::{
     TransferTarget, Unquarantine,
 };
 use acd::cross_cell::{ReservationOutcome, ReservationReply};
-use acd::version::NEWEST_VERSION;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use types::buckets::{BucketSet, OwnedBuckets, SET_BYTES};
@@ -32,6 +31,7 @@ use types::ids::{
     RoutingConfigVersion, Session,
 };
 use types::routing_config::{Level, VersionedRoutingConfig};
+use types::version::NEWEST_VERSION;
 
 use cross_cell::{agent_requirements, cell_choices};
 use opens::opening_commands;

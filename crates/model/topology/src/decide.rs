@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 
 use super::command::{
     AnnounceNode, ApplyRoutingConfig, BootstrapCluster, ControlCommand, CreateCell, FIRST_NODE,
@@ -172,7 +172,7 @@ fn decide_join(topology: &ControlState, cluster: &ClusterRecord, join: &Join) ->
     check_profile(cluster, join.profile)?;
     check_node(&join.site, &join.addresses, &join.software_version)?;
     if let Some((node, _)) = member_by_name(topology, &join.node) {
-        if mutant_enabled(Mutant::ReuseIdWithEmptyDisk) {
+        if mutant!(ReuseIdWithEmptyDisk) {
             return Ok((ControlOutcome::Joined { node }, Vec::new()));
         }
         return Err(ControlRefusal::NodeNameInUse {

@@ -19,7 +19,6 @@ use types::ids::{
     SiteId, StaffId,
 };
 use types::routing_config::{Residency, RoutingConfig, VersionedRoutingConfig};
-use types::version::MIGRATION_SINCE;
 
 /// The region's initial owner. It does not satisfy the residency of all of the region's accounts.
 const ONE: CellId = CellId(1);
@@ -151,7 +150,6 @@ impl World {
             };
             for command in [
                 Command::ActivateRoutingConfig(adopted),
-                Command::RaiseVersion(MIGRATION_SINCE),
                 Command::AssignBuckets(Arc::new(held)),
             ] {
                 world.log(id, command).expect("the command succeeds");

@@ -11,7 +11,7 @@
 use super::command::ControlCommand;
 use super::state::ControlState;
 use types::ids::{MachineVersion, NodeId, NodeName};
-use types::version::{FIRST_VERSION, LAST_AGENT_SINCE, MIGRATION_SINCE};
+use types::version::{FIRST_VERSION, NO_VERSION};
 
 /// A node does not support a command. The command must not be proposed until the node is upgraded,
 /// because the node's replica would halt at that entry.
@@ -26,15 +26,16 @@ impl ControlCommand {
     /// Returns the minimum state machine version that can decode this command.
     pub fn min_version(&self) -> MachineVersion {
         match self {
+            // A node reports its upgrade with this command.
+            Self::NodeAddress(_) => NO_VERSION,
             Self::Found(_)
             | Self::Join(_)
-            | Self::NodeAddress(_)
             | Self::RemoveNode(_)
             | Self::CreateCell(_)
             | Self::PlaceCell(_)
             | Self::CellRunning { .. }
-            | Self::ApplyPlan(_) => FIRST_VERSION,
-            Self::RetireNode(_)
+            | Self::ApplyPlan(_)
+            | Self::RetireNode(_)
             | Self::Drain(_)
             | Self::Resume(_)
             | Self::Refound(_)
@@ -42,11 +43,11 @@ impl ControlCommand {
             | Self::ApplyLayout(_)
             | Self::MoveRegion { .. }
             | Self::MoveAgents(_)
-            | Self::SetSiteState { .. } => MIGRATION_SINCE,
-            Self::ReplaceSite(_)
+            | Self::SetSiteState { .. }
+            | Self::ReplaceSite(_)
             | Self::GiveUpCell(_)
             | Self::SetNodeAbsent { .. }
-            | Self::RecordSiteRtts { .. } => LAST_AGENT_SINCE,
+            | Self::RecordSiteRtts { .. } => FIRST_VERSION,
         }
     }
 

@@ -1,17 +1,15 @@
 //! Tests for commands that some nodes do not support yet.
 
 use super::ControlCommand;
-use super::command::{FIRST_CELL, ReplaceSite};
+use super::command::{AnnounceNode, ReplaceSite, TimingProfile};
 use super::state::{ControlState, DecommissionRecord};
 use super::state_test::{ControlFixture, request, site, staff};
 use super::version::UpgradeRequired;
 use types::ids::{MachineVersion, NodeId, NodeName};
-use types::version::{FIRST_VERSION, LAST_AGENT_SINCE, NEWEST_VERSION};
+use types::version::{NEWEST_VERSION, NO_VERSION};
 
 const FRA: NodeId = NodeId(1);
 const IAD: NodeId = NodeId(3);
-/// The last version without `ReplaceSite`.
-const OLDER: MachineVersion = MachineVersion(LAST_AGENT_SINCE.0 - 1);
 
 /// Returns a state with three nodes, of which node `id` runs an older version.
 fn with_older(id: NodeId, known: MachineVersion) -> ControlState {
@@ -40,22 +38,29 @@ fn outdated(name: &str) -> Result<(), UpgradeRequired> {
 
 #[test]
 fn command_is_blocked_until_all_nodes_support_it() {
-    let topology = with_older(IAD, OLDER);
+    let topology = with_older(IAD, NO_VERSION);
     assert_eq!(topology.check_version(&replace()), outdated("iad-n1"));
-    let upgraded = with_older(IAD, LAST_AGENT_SINCE);
+    let upgraded = with_older(IAD, NEWEST_VERSION);
     assert_eq!(upgraded.check_version(&replace()), Ok(()));
 }
 
 #[test]
-fn first_version_commands_are_never_blocked() {
-    let running = ControlCommand::CellRunning { cell: FIRST_CELL };
-    let topology = with_older(IAD, FIRST_VERSION);
-    assert_eq!(topology.check_version(&running), Ok(()));
+fn node_can_always_report_its_upgrade() {
+    let topology = with_older(IAD, NO_VERSION);
+    let node = &topology.nodes[&IAD];
+    let upgraded = ControlCommand::NodeAddress(AnnounceNode {
+        node: IAD,
+        addresses: node.addresses.clone(),
+        profile: TimingProfile::Lan,
+        software_version: node.software_version.clone(),
+        machine_version: NEWEST_VERSION,
+    });
+    assert_eq!(topology.check_version(&upgraded), Ok(()));
 }
 
 #[test]
 fn outdated_node_can_be_decommissioned_and_then_blocks_nothing() {
-    let mut topology = with_older(FRA, OLDER);
+    let mut topology = with_older(FRA, NO_VERSION);
     assert_eq!(topology.check_version(&replace()), Ok(()));
     let other = ControlCommand::SetNodeAbsent {
         node: IAD,

@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use serde::{Serialize, Serializer};
+
 use crate::fingerprint::Fingerprint;
 use crate::ids::{AccountId, CustomerKey, SiteId, TenantId};
 
@@ -47,6 +49,12 @@ pub const SET_BYTES: usize = BUCKETS as usize / 8;
 /// A bitmap of the buckets of one region, lowest bucket first.
 #[derive(Clone, PartialEq, Eq)]
 pub struct BucketSet([u8; SET_BYTES]);
+
+impl Serialize for BucketSet {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&self.0)
+    }
+}
 
 impl BucketSet {
     /// The set of all buckets.
@@ -100,7 +108,7 @@ impl fmt::Debug for BucketSet {
 }
 
 /// The customer buckets that a cell owns.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
 pub struct OwnedBuckets {
     /// The owned buckets of each region.
     pub regions: BTreeMap<SiteId, BucketSet>,

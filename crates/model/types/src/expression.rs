@@ -20,6 +20,8 @@ mod expression_test;
 use std::fmt;
 use std::ops::Range;
 
+use serde::{Serialize, Serializer};
+
 /// Maximum length of a condition, in bytes.
 pub const SOURCE_BYTES_MAX: usize = 1_024;
 /// Maximum nesting depth of parentheses and `not`.
@@ -188,6 +190,12 @@ impl Relation {
 impl<A> fmt::Debug for Expression<A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}", self.source)
+    }
+}
+
+impl<A> Serialize for Expression<A> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&self.source)
     }
 }
 

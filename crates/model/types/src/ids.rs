@@ -7,6 +7,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use serde::{Serialize, Serializer};
+
 /// Maximum length of a name in bytes, such as a queue name, an agent name or a customer key.
 pub const NAME_BYTES_MAX: usize = 128;
 /// Maximum length of a request ID, in bytes. AIP-155 recommends a UUID, which has 36 characters.
@@ -38,7 +40,7 @@ pub enum IdError {
 macro_rules! name_id {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
-        #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
         pub struct $name(Arc<str>);
 
         impl $name {
@@ -210,7 +212,7 @@ name_id!(
 macro_rules! number_id {
     ($(#[$doc:meta])* $name:ident($inner:ty)) => {
         $(#[$doc])*
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize)]
         pub struct $name(pub $inner);
 
         impl fmt::Display for $name {
@@ -274,7 +276,7 @@ impl CellTime {
 }
 
 /// The ID of a conversation: its cell and the log index at which it was opened.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct ConversationId {
     /// The cell that owns the conversation for its whole lifetime.
     pub cell: CellId,
@@ -301,7 +303,7 @@ impl FromStr for ConversationId {
 }
 
 /// The ID of an offer: the conversation's cell, the agent's cell and a sequence number.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct OfferId {
     /// The cell that owns the conversation.
     pub cell: CellId,
@@ -354,10 +356,10 @@ fn parse_numbers<const N: usize>(text: &str, form: &'static str) -> Result<[u64;
 
 /// A client-generated idempotency key of at most 36 printable ASCII characters. A UUID is
 /// recommended.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct RequestId(RequestIdForm);
 
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 enum RequestIdForm {
     /// A lowercase UUID, stored as 16 bytes to save memory, because a message's ID is kept as long
     /// as the message.
@@ -474,12 +476,18 @@ impl fmt::Debug for RequestId {
 }
 
 /// The content of a message and the ID of the key that encrypts it.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Serialize)]
 pub struct Body {
     /// The ID of the encryption key, or 0 for plaintext.
     pub key_id: u32,
     /// The content. Plaintext is UTF-8.
+    #[serde(serialize_with = "serialize_bytes")]
     pub bytes: Arc<[u8]>,
+}
+
+/// Serializes `bytes` with one copy, instead of one element at a time.
+fn serialize_bytes<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_bytes(bytes)
 }
 
 impl Body {

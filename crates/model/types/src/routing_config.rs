@@ -13,6 +13,8 @@ mod site;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use serde::Serialize;
+
 use crate::ids::{
     AccountId, AgentId, AttributeId, ChannelId, HoursId, IntentId, LanguageId, QueueId,
     RoutingConfigVersion, SiteId, SkillId, TenantId,
@@ -33,11 +35,11 @@ pub use residency::Residency;
 pub use site::SiteRoutingConfig;
 
 /// A skill or language proficiency, from 1 (basic) to 5 (expert or native).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct Level(pub u8);
 
 /// A strict priority class. Conversations in a lower class wait for those in a higher one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub enum Priority {
     /// Served before all other conversations.
     Emergency,
@@ -48,7 +50,7 @@ pub enum Priority {
 }
 
 /// How a queue selects among the available eligible agents.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub enum Strategy {
     /// Selects the agent with the fewest current conversations. Ties go to the agent whose last
     /// conversation ended longest ago.
@@ -99,7 +101,7 @@ pub enum WhenIsolated {
 }
 
 /// How wrap-up (after-contact work) ends.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum WrapUpMode {
     /// The agent can finish immediately. Wrap-up ends automatically at the time limit.
     Optional,
@@ -358,7 +360,7 @@ pub struct IntakeRule {
 }
 
 /// An agent's profile.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct AgentProfile {
     /// The name that customers see.
     pub display_name: String,

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 use storage::archive::{Hash16, chain_step};
 
 /// Number of polling rounds for which a safely archived range waits for reachable voters that have
@@ -58,7 +58,7 @@ pub(super) struct VoterReport {
 pub(super) fn is_safe(expected: RangeDigest, reports: &[VoterReport]) -> bool {
     let majority = reports.len() / 2 + 1;
     let all_sites: BTreeSet<&str> = reports.iter().map(|report| report.site.as_str()).collect();
-    let behind = mutant_enabled(Mutant::CountArchiveBehind);
+    let behind = mutant!(CountArchiveBehind);
     let same = reports
         .iter()
         .filter(|report| report.range_digest == Some(expected) || behind);

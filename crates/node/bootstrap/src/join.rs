@@ -8,7 +8,6 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use acd::version::NEWEST_VERSION;
 use config::Config;
 use control_plane::BootstrapSpec;
 use control_plane::watcher::AdvertisedAddresses;
@@ -21,6 +20,7 @@ use storage::{NodeIdentity, files};
 use tokio::time::{Instant, timeout};
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
+use types::version::NEWEST_VERSION;
 
 use crate::NodeError;
 

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use acd::command::Command;
-use acd::version::LAST_AGENT_SINCE;
 use proto_api::v1::agent_session_response::Response as AgentResponse;
 use proto_api::v1::{EndConversationRequest, Offer};
 use types::ids::QueueId;
@@ -85,12 +83,6 @@ fn sticky_refunds_queue(plan: &mut RoutingConfig) {
 #[tokio::test(start_paused = true)]
 async fn reclassified_conversation_is_routed_to_last_agent() {
     let node = TestCell::start_with(sticky_refunds_queue).await;
-    let raise = Command::RaiseVersion(LAST_AGENT_SINCE);
-    node.leader
-        .handle
-        .execute(raise)
-        .await
-        .expect("the version is raised");
     let (mut ana, mut bo) = served_by_ana(&node).await;
     let again = open_conversation(&node, "o2", "li", "").await;
     let offer = until!(bo.next(), AgentResponse::Offer(offer) => offer);

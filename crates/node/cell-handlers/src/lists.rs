@@ -9,7 +9,7 @@ use std::sync::Arc;
 use acd::State;
 use acd::conversation::{Conversation, Phase};
 use acd::refusal::Refusal as Domain;
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 use proto_api::v1::*;
 use requests::errors::{acd_refusal as refused_by_domain, action_error, field_invalid};
 use requests::methods::{Handlers, Target};
@@ -174,7 +174,7 @@ impl LeaderHandler {
             criteria.scan(&state, &mut scan);
             Ok(())
         };
-        match mutant_enabled(Mutant::ListAtFollower) {
+        match mutant!(ListAtFollower) {
             true => self.read_local(begin)?,
             false => self.read_linearizable(begin).await??,
         }

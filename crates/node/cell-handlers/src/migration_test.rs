@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use acd::command::{Command, TakeRegion};
-use acd::version::NEWEST_VERSION;
 use ports::{CallResult, LeaderClient, OpenedStream};
 use proto_api::v1::{ErrorReason, OpenRequest, Refusal};
 use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest};
@@ -49,16 +48,9 @@ async fn open_fails_within_one_attempt_if_previous_cell_has_no_leader() {
         )],
         is_last_batch: true,
     };
-    for command in [
-        Command::RaiseVersion(NEWEST_VERSION),
-        Command::TakeRegion(Arc::new(taken)),
-    ] {
-        node.leader
-            .handle
-            .execute(command)
-            .await
-            .expect("the command succeeds");
-    }
+    let take = Command::TakeRegion(Arc::new(taken));
+    let done = node.leader.handle.execute(take).await;
+    done.expect("the command succeeds");
     node.leader = node
         .leader
         .with_peers(Arc::new(SingleCell(CELL)), Arc::new(Leaderless));

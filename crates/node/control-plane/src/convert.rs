@@ -3,7 +3,6 @@
 //! Every error has a mapping, and the message text comes from the state machine. The commands are
 //! validated in the `topology` crate.
 
-use acd::version::FIRST_VERSION;
 use ports::ProposeError;
 use proto_api::v1::{DrainedView, ErrorReason as R, NodeView, Refusal};
 use proto_internal::raft::v1::{AnnounceRequest, JoinRequest};
@@ -49,13 +48,8 @@ pub(super) fn join(request: &JoinRequest, cluster: &ClusterRecord) -> Result<Joi
         },
         profile,
         software_version: request.version.clone(),
-        machine_version: machine_version(request.machine_version),
+        machine_version: MachineVersion(request.machine_version),
     })
-}
-
-/// Converts a node's reported state machine version. An unset value (0) means the first version.
-fn machine_version(reported: u32) -> MachineVersion {
-    MachineVersion(reported.max(FIRST_VERSION.0))
 }
 
 /// Builds the default profile for the site that bootstraps the cluster.
@@ -75,7 +69,7 @@ pub(super) fn announce(request: AnnounceRequest, profile: TimingProfile) -> Anno
         },
         profile,
         software_version: request.version,
-        machine_version: machine_version(request.machine_version),
+        machine_version: MachineVersion(request.machine_version),
     }
 }
 

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acd::command::{GiveAgents, TakeRegion};
-use acd::version::NEWEST_VERSION;
 use cells::CellManager;
 use cells::members::member;
 use codec::cell::migration::{give_agents_to_wire, take_region_to_wire};
@@ -31,6 +30,7 @@ use topology::{ControlCommand, ControlState};
 use types::ids::{
     AgentId, CellId, LogIndex, NodeId, NodeName, RequestId, RoutingConfigVersion, SiteId, StaffId,
 };
+use types::version::NEWEST_VERSION;
 
 use super::step::{self, ControlObservation, NewCell, ReconcileAction};
 use super::{Proposer, convert, encoding};

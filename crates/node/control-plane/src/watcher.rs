@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use acd::version::NEWEST_VERSION;
 use control_state::{CONTROL_GROUP, ControlStateWatch};
 use forward::{Forwarder, millis};
 use platform::Env;
@@ -15,6 +14,7 @@ use proto_internal::raft::v1::{AnnounceRequest, ForwardCall};
 use raft::{Directory, Members};
 use tokio_util::sync::CancellationToken;
 use types::ids::NodeId;
+use types::version::NEWEST_VERSION;
 
 /// Timeout for one announcement.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -117,8 +117,8 @@ impl<I: Iterator<Item = Vec<u8>> + Send> SnapshotView for Chunks<I> {
 mod tests {
     use std::panic::{AssertUnwindSafe, catch_unwind};
 
-    use acd::version::NEWEST_VERSION;
     use ports::{HaltRemedy, HaltRequest};
+    use types::version::NEWEST_VERSION;
 
     use super::*;
 

@@ -39,7 +39,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use control_state::ControlStateWatch;
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 use parking_lot::{Mutex, RwLock};
 use platform::Env;
 use ports::{CallResult, LeaderClient, Leadership, OpenedStream};
@@ -472,8 +472,7 @@ pub fn call_timeout(call: &ForwardCall) -> Duration {
 /// the leader.
 fn mutant_answers_locally(call: &ForwardCall) -> bool {
     let is_list = call.is::<proto_api::v1::ListConversationsRequest>();
-    (mutant_enabled(Mutant::ListAtFollower) && is_list)
-        || (mutant_enabled(Mutant::ReadAtFollower) && call.read_only)
+    (mutant!(ListAtFollower) && is_list) || (mutant!(ReadAtFollower) && call.read_only)
 }
 
 /// Returns true if the call was definitely not executed, so that it can be retried on another node.

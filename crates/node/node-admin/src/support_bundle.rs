@@ -85,7 +85,7 @@ fn node(deps: &NodeAdminDeps) -> Value {
         "api": deps.addresses.api.to_string(),
         "peer": deps.addresses.peer.to_string(),
         "version": control_state::VERSION,
-        "machine": acd::version::NEWEST_VERSION.0,
+        "machine": types::version::NEWEST_VERSION.0,
         "build": if cfg!(debug_assertions) { "debug" } else { "release" },
         "os": std::env::consts::OS,
         "arch": std::env::consts::ARCH,

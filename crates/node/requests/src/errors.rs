@@ -9,7 +9,7 @@ mod codes;
 
 use std::time::Duration;
 
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 use proto_api::v1::{ErrorReason, Refusal};
 use tonic::Status;
 use tonic_types::{ErrorDetails, StatusExt};
@@ -158,7 +158,7 @@ pub fn no_routing_config() -> Refusal {
 
 /// Returns `OUTCOME_UNKNOWN`, with a retry hint. The request may or may not have been applied.
 pub fn outcome_unknown() -> Refusal {
-    if mutant_enabled(Mutant::UnknownToldAsRefused) {
+    if mutant!(UnknownToldAsRefused) {
         return refusal(ErrorReason::NotAllowed, "the request was not applied");
     }
     refusal(

@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use acd::version::CHAIN_SINCE;
 use cells::LocalCell;
 use forward::serve::NodeStatusSource;
 use ports::{Group, HaltRemedy, ProposeError};
@@ -173,7 +172,6 @@ pub async fn skip(
     request: SkipEntryRequest,
 ) -> Result<SkipEntryResponse, Refusal> {
     let (id, cell) = find_cell(aggregator, &request.cell)?;
-    check_versions(aggregator, &cell)?;
     let all = aggregator.node_statuses().await;
     let reported = replica_reports(&request.cell, &all);
     let decision =
@@ -205,22 +203,6 @@ fn find_cell(aggregator: &StatusAggregator, name: &str) -> Result<(CellId, CellR
     found
         .map(|(id, cell)| (*id, cell.clone()))
         .ok_or_else(|| errors::field_invalid("cell", format!("{name} does not exist")))
-}
-
-/// Checks that every voter runs a release that supports skip markers. An older release cannot
-/// decode one and would halt permanently.
-fn check_versions(aggregator: &StatusAggregator, cell: &CellRecord) -> Result<(), Refusal> {
-    let control = aggregator.node_status.control.latest();
-    let old = cell.voters().find_map(|member| {
-        let node = control.nodes.get(&member)?;
-        (node.machine_version < CHAIN_SINCE).then(|| node.name.to_string())
-    });
-    match old {
-        None => Ok(()),
-        Some(node) => Err(refused(format!(
-            "node {node} runs a release that cannot skip entries; upgrade it first"
-        ))),
-    }
 }
 
 /// Finds the cell's Raft leader, which exists even when all replicas are halted, and has it write

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use acd::Cell;
 use acd::checkpoint::{ChainHashes, Digest};
 use acd::command::{Command, Entry, LeaderStarted};
-use acd::version::CHAIN_SINCE;
 use bytes::Bytes;
 use codec::cell::HashChainApplier;
 use prost::Message as _;
@@ -43,8 +42,8 @@ fn record(index: u64, command: Command) -> LogRecord {
 /// Returns a snapshot at index 1 and its state machine chain hash.
 fn snapshot() -> (Cell, Digest) {
     let mut cell = Cell::new(CellId(1));
-    let raise = entry(1, Command::RaiseVersion(CHAIN_SINCE));
-    HashChainApplier::default().apply(&mut cell, LogIndex(1), &raise);
+    let first = entry(1, Command::MatchMore);
+    HashChainApplier::default().apply(&mut cell, LogIndex(1), &first);
     let machine = cell.state().meta().chain;
     (cell, machine)
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use acd::cross_cell::{CrossCellMessage, SharedWork, UnknownWork};
 use acd::{Cell, State};
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 use types::ids::CellId;
 
 use crate::error::CellActionError;
@@ -27,7 +27,7 @@ impl CellHandle {
             cell.state()
                 .pending_cross_cell_messages(view.now_with_state(cell))
         });
-        if mutant_enabled(Mutant::EffectLostOnLeaderChange) {
+        if mutant!(EffectLostOnLeaderChange) {
             view.with(|cell, _| {
                 due.retain(|message| !predates_current_leader(cell.state(), message))
             });

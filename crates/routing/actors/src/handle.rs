@@ -11,7 +11,7 @@ use acd::refusal::Refusal;
 use acd::reply::{CommandResult, Reply};
 use bytes::Bytes;
 use futures::FutureExt;
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 use parking_lot::Mutex;
 use platform::trace::TraceContext;
 use platform::{Env, Task, Tracer, mailbox};
@@ -103,7 +103,7 @@ impl CellCore {
             "a command newer than the active machine version must not be proposed"
         );
         let shared = &self.view.shared;
-        let at = match mutant_enabled(Mutant::WallClockStamps) {
+        let at = match mutant!(WallClockStamps) {
             true => types::ids::CellTime(
                 self.env
                     .clock
@@ -235,14 +235,14 @@ impl CellHandle {
         match self.core.view.shared.dispatcher.serving() {
             ServingState::Active { term, .. } => Ok(term),
             ServingState::Inactive { .. } | ServingState::QuorumLost { .. }
-                if mutant_enabled(Mutant::ForwardUnfenced) =>
+                if mutant!(ForwardUnfenced) =>
             {
                 Ok(self.core.group.status().term)
             }
             ServingState::Inactive { leader } => Err(CellActionError::NotLeader { leader }),
             // The quorum is checked both here and in the Raft group, so the mutant must bypass
             // both.
-            ServingState::QuorumLost { .. } if mutant_enabled(Mutant::ReadWithoutQuorum) => {
+            ServingState::QuorumLost { .. } if mutant!(ReadWithoutQuorum) => {
                 Ok(self.core.group.status().term)
             }
             ServingState::QuorumLost { .. } => Err(CellActionError::QuorumLost),
@@ -458,7 +458,7 @@ impl CellHandle {
         &self,
         read: impl FnOnce(&Cell) -> T + Send,
     ) -> Result<T, CellActionError> {
-        if !mutant_enabled(Mutant::ReadAtFollower) {
+        if !mutant!(ReadAtFollower) {
             self.serving_term()?;
             self.core.group.linearize().await?;
         }

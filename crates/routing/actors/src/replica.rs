@@ -14,7 +14,7 @@ use acd::event::Event;
 use acd::reply::Reply;
 use bytes::Bytes;
 use codec::cell::HashChainApplier;
-use mutants::{Mutant, MutantState, mutant_enabled};
+use mutants::{MutantState, mutant};
 use parking_lot::{Mutex, RwLock};
 use platform::Tracer;
 use platform::trace::TraceContext;
@@ -303,15 +303,15 @@ impl StateMachine for CellReplica {
             .clock
             .lock()
             .observe(at.term, entry.at, self.shared.mono_ms());
-        if mutant_enabled(Mutant::LocalClockInApply) {
+        if mutant!(LocalClockInApply) {
             entry.at = self.shared.clock.lock().stamp(self.shared.mono_ms());
         }
-        if mutant_enabled(Mutant::ReadNodeInApply)
+        if mutant!(ReadNodeInApply)
             && let Command::CustomerPresence(presence) = &mut entry.command
         {
             presence.attached = self.shared.dispatcher.has_customer(presence.conversation);
         }
-        if mutant_enabled(Mutant::ReadControlInApply)
+        if mutant!(ReadControlInApply)
             && let Command::ActivateRoutingConfig(plan) = &mut entry.command
             && let Some(newest) = self
                 .control

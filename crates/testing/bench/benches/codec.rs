@@ -9,7 +9,6 @@ use std::hint::black_box;
 
 use acd::Cell;
 use acd::command::{Actor, ClientInstance, Command, Entry, Open, Send};
-use acd::version::NEWEST_VERSION;
 use codec::cell::HashChainApplier;
 use codec::snapshot::{CellChunks, decode_cell};
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
@@ -18,6 +17,7 @@ use types::ids::{
     Session,
 };
 use types::routing_config::VersionedRoutingConfig;
+use types::version::NEWEST_VERSION;
 
 fn request(n: u64) -> RequestId {
     RequestId::new(&format!("6f1c2d3e-0000-4abc-8def-{n:012x}")).expect("well formed")

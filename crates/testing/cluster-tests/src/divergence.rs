@@ -33,8 +33,7 @@ pub(crate) async fn message(client: &Client, id: &str, text: &str) {
         .unwrap();
 }
 
-/// Waits until every replica maintains the state machine hash chain, which requires the machine
-/// version that introduces it.
+/// Waits until every replica has applied an entry, which starts its hash chain.
 pub(crate) async fn wait_for_hash_chain(dev: &DevCluster) {
     let has_chain = |at: usize| {
         let view = cell(dev, at).view.clone();
@@ -47,7 +46,7 @@ pub(crate) async fn wait_for_hash_chain(dev: &DevCluster) {
     };
     timeout(WAIT, waiting)
         .await
-        .expect("the machine version is raised");
+        .expect("every replica applies an entry");
 }
 
 pub(crate) async fn halted(dev: &DevCluster, at: usize) -> Arc<Halt> {

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use acd::version::MIGRATION_SINCE;
 use forward::link;
 use grpc::raft::v1::forward_service_client::ForwardServiceClient;
 use proto_api::v1::{ErrorReason, RemoveNodeRequest, ReplaceSiteRequest};
 use proto_internal::raft::v1::JoinRequest;
+use types::version::NO_VERSION;
 
 use crate::conversations::client_of;
 use crate::error_reasons::formed;
@@ -23,7 +23,7 @@ async fn new_command_is_refused_until_older_node_is_removed() {
         api_address: "127.0.0.1:1".to_owned(),
         peer_address: "127.0.0.1:2".to_owned(),
         version: "0.0.1".to_owned(),
-        machine_version: MIGRATION_SINCE.0,
+        machine_version: NO_VERSION.0,
         ..JoinRequest::default()
     };
     let mut nodes = ForwardServiceClient::new(channel);

@@ -142,7 +142,7 @@ fn list_mutants() {
 
 #[cfg(feature = "mutants")]
 fn enable_mutant(mutant: Mutant) -> anyhow::Result<()> {
-    Ok(mutants::plant(mutant)?)
+    Ok(mutants::enable(mutant)?)
 }
 
 #[cfg(not(feature = "mutants"))]

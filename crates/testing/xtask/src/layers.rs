@@ -200,6 +200,9 @@ pub const PURE: &[PureCrates] = &[
         crates: &["types", "acd", "topology"],
         allowed: &[
             "mutants",
+            "serde",
+            "serde_core",
+            "serde_derive",
             "suggest",
             "thiserror",
             "thiserror-impl",
@@ -215,6 +218,7 @@ pub const PURE: &[PureCrates] = &[
             "blake3",
             "bytes",
             "cfg-if",
+            "cobs",
             "constant_time_eq",
             "cpufeatures", // detects CPU instruction sets
             "equivalent",
@@ -223,6 +227,7 @@ pub const PURE: &[PureCrates] = &[
             "libc", // used by cpufeatures only on ARM, where the kernel reports the instruction sets
             "memchr",
             "mutants", // compiles to constants outside the simulation
+            "postcard",
             "prost",
             "prost-derive",
             "proto-api",

@@ -9,7 +9,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 use openraft::errors::{NetworkError, RPCError, Unreachable};
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use proto_internal::raft::v1 as pb;
@@ -111,10 +111,7 @@ impl<S> AppendSession<S> {
                     }
                 }
                 Event::Timer => match self.on_timer() {
-                    Some(_)
-                        if mutant_enabled(Mutant::CommitWithoutQuorum)
-                            && self.sent_to.is_some() =>
-                    {
+                    Some(_) if mutant!(CommitWithoutQuorum) && self.sent_to.is_some() => {
                         self.in_flight.clear();
                         Some(Ok(Ok(self.sent_to)))
                     }
@@ -158,7 +155,7 @@ impl<S> AppendSession<S> {
         let sending = tokio::time::timeout_at(due, self.call.send(frame));
         match sending.await {
             Ok(Ok(())) => {
-                if mutant_enabled(Mutant::CommitWithoutQuorum) {
+                if mutant!(CommitWithoutQuorum) {
                     let last = append.entries.last().map(|entry| entry.log_id);
                     self.sent_to = last.or(self.sent_to);
                 }

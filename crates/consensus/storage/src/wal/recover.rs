@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 use platform::{CreateMode, Disk, DiskQueue, OpenFileOptions};
 
 use super::core::{SharedGroup, WalCore};
@@ -341,7 +341,7 @@ impl Replay {
                     batch,
                 );
         }
-        if was_synced && !mutant_enabled(Mutant::CutCoveredTail) {
+        if was_synced && !mutant!(CutCoveredTail) {
             return Err(self.damaged(loaded, at, what));
         }
         let file = loaded.segment.path.clone();

@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 use platform::mailbox::Receiver;
 use platform::{Commit, Executor, Task};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
@@ -241,11 +241,11 @@ impl WalWriter {
             bytes: batch.into(),
             trailer: encoder.marker(),
         };
-        if mutant_enabled(Mutant::AckBeforeSync) {
+        if mutant!(AckBeforeSync) {
             self.acknowledge(std::mem::take(&mut operations));
         }
         let started = Instant::now();
-        if !mutant_enabled(Mutant::AckWithoutWrite)
+        if !mutant!(AckWithoutWrite)
             && let Err(error) = self.active.file.commit(commit).await
         {
             return Err(WriteFailure { error, operations });
@@ -413,7 +413,7 @@ impl WalWriter {
         let mut chain = group.state.lock().written.tail_chain();
         let mut locations = Vec::with_capacity(records.len());
         for record in records {
-            let term = match mutant_enabled(Mutant::ChainWithoutTerm) {
+            let term = match mutant!(ChainWithoutTerm) {
                 true => 0,
                 false => record.term,
             };

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use serde::Serialize;
 use types::ids::{AgentId, RequestId, SkillId, StaffId};
 use types::routing_config::{AgentProfile, Level, Pool};
 
@@ -13,7 +14,7 @@ pub const ASSIGNMENT_SKILLS_MAX: usize = 16;
 
 /// An agent's team, pool and skills, where they differ from the routing configuration. Languages,
 /// site, capacity and outsourcer status cannot be overridden.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
 pub struct AgentAssignment {
     /// The team. An empty string keeps the configured team.
     pub team: String,

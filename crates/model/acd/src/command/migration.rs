@@ -3,13 +3,14 @@
 //! Only leaders propose these commands, and all of them are idempotent. The control group decides
 //! which cell each customer and agent belongs to.
 
+use serde::Serialize;
 use types::ids::{AccountId, AgentId, CellId, CustomerKey, LogIndex, SiteId};
 
 /// Maximum number of customers in one `TakeRegion` command. With the longest IDs, this is 1 MiB.
 pub const CUSTOMERS_MAX: usize = 2_048;
 
 /// The command that transfers the customers of a region to this cell.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct TakeRegion {
     /// The region being transferred.
     pub region: SiteId,

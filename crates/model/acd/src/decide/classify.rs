@@ -19,7 +19,6 @@ use crate::reply::CommandResult;
 use crate::routing_decisions::{RoutingDirective, RoutingMethod};
 use crate::state::State;
 use crate::transcript::Author;
-use crate::version::LAST_AGENT_SINCE;
 use types::ids::QueueId;
 use types::routing_config::QueueConfig;
 
@@ -147,9 +146,6 @@ fn wait_after_classification(
     conversation: &Conversation,
     (open, rules): (&Open, &QueueConfig),
 ) -> Waiting {
-    if !state.is_version_at_least(LAST_AGENT_SINCE) {
-        return Waiting::FOR_ANY_AGENT;
-    }
     let whose = (&conversation.account, open.last_agent.as_ref());
     let mut waiting = last_agent_wait(state, whose, (&conversation.channel, rules));
     let (preferred, before) = match &conversation.phase {

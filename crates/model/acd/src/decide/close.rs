@@ -3,7 +3,7 @@
 //! Invariant: ending a conversation leaves no open offer, reserved capacity or owner behind,
 //! regardless of its phase and of who ends it. Wrap-up is completed in `handling`.
 
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 
 use super::{
     author_of, cached_result, check_length, check_not_quarantined, check_ownership, check_unsealed,
@@ -233,7 +233,7 @@ fn end_active(
     let wrap_up = WrapUp {
         agent: active.agent.clone(),
         since: batch.now(),
-        units: match mutant_enabled(Mutant::WrapUpWithoutUnits) {
+        units: match mutant!(WrapUpWithoutUnits) {
             true => 0,
             false => active.units,
         },

@@ -11,7 +11,7 @@
 
 use std::sync::Arc;
 
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 
 use super::offer::record_miss;
 use super::{RETRY_MS, clear_missed_offers, find, wrong_state};
@@ -34,7 +34,6 @@ use crate::reply::CommandResult;
 use crate::routing_decisions::{RoutingAlternatives, RoutingMethod};
 use crate::state::State;
 use crate::transcript::{Author, HoldReason, RequeueReason};
-use crate::version::LAST_AGENT_SINCE;
 use types::ids::{AgentId, OfferId};
 
 /// Retry delay in milliseconds for a remote agent request that this cell refuses because it is too
@@ -91,7 +90,7 @@ fn remote_request(
         agent_cell,
         n: of_cell.map_or(0, |of_cell| of_cell.last_number)
             + started as u64
-            + u64::from(!mutant_enabled(Mutant::ClaimNumberTwice)),
+            + u64::from(!mutant!(ClaimNumberTwice)),
     };
     batch.push(Event::RemoteRequestStarted {
         offer,
@@ -155,7 +154,7 @@ pub(super) fn handle_response(
             },
             Some(conversation),
         ) if still_needs_agent(state, conversation, (only_agent.as_ref(), agent))
-            || mutant_enabled(Mutant::GrantForWhoIsServed) =>
+            || mutant!(GrantForWhoIsServed) =>
         {
             let asked = OfferTarget {
                 agent: agent.clone(),
@@ -309,7 +308,7 @@ pub(super) fn reserve(
     check_targets_this_cell(state, offer)?;
     let of_cell = state.cross_cell.reservations.get(&offer.cell);
     let is_released = of_cell.is_some_and(|of_cell| of_cell.is_released(offer.n));
-    if is_released && !mutant_enabled(Mutant::SettledSlotTakenAgain) {
+    if is_released && !mutant!(SettledSlotTakenAgain) {
         return Ok(CommandResult::Reservation(
             ReservationReply::AlreadyReleased,
         ));
@@ -490,8 +489,7 @@ fn select_resuming_agent<'s>(
     name: &AgentId,
 ) -> Option<SelectedAgent<'s>> {
     let agent = state.agents.get(name).filter(|agent| {
-        let may_serve = asked.criteria.residency.allows(&agent.profile.site);
-        agent.is_reachable() && (may_serve || !state.is_version_at_least(LAST_AGENT_SINCE))
+        agent.is_reachable() && asked.criteria.residency.allows(&agent.profile.site)
     })?;
     let units = check_capacity(state, agent, &state.load_of(name), &asked.criteria.channel).ok()?;
     Some((agent, units, RoutingAlternatives::single_candidate()))

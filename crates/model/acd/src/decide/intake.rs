@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 
 use super::send::store_message;
 use super::{
@@ -66,7 +66,7 @@ pub(super) fn open(batch: &mut EventBatch<'_>, open: &Open) -> Result<CommandRes
     let opened = match record
         .and_then(|record| record.open)
         .and_then(|id| state.conversation(id))
-        .filter(|_| !mutant_enabled(Mutant::OpenTwice))
+        .filter(|_| !mutant!(OpenTwice))
     {
         Some(conversation) => join_conversation(batch, conversation, open)?,
         None => create_conversation(batch, record.map(|record| &**record), open)?,

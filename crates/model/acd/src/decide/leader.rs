@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 
 use crate::command::LeaderStarted;
 use crate::event::{Alarm, Event};
@@ -44,7 +44,7 @@ pub(super) fn started(batch: &mut EventBatch<'_>, started: &LeaderStarted) -> Co
         without_leader_ms: started.without_leader_ms,
         moved_ms,
     });
-    if mutant_enabled(Mutant::LeaderExpiresOffers) {
+    if mutant!(LeaderExpiresOffers) {
         super::offer::expire_all(batch);
     }
     if series == SERIES_UNSTABLE {

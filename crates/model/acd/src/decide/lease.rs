@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 
 use super::handling::{awaits_customer, put_on_hold, resume_handling, units_to_resume_with_load};
 use super::{find, offer};
@@ -23,7 +23,6 @@ use crate::refusal::Refusal;
 use crate::reply::CommandResult;
 use crate::state::State;
 use crate::transcript::{Author, HoldReason, RequeueReason};
-use crate::version::LAST_AGENT_SINCE;
 use types::ids::{AgentId, Body, CellTime, ConversationId, LogIndex};
 use types::routing_config::OnAgentLost;
 
@@ -295,7 +294,7 @@ fn mark_suspect(batch: &mut EventBatch<'_>, name: &AgentId, our_fault: bool) {
     set_lease(batch, name, LeaseState::Suspect, our_fault);
     rescind_offers(batch, &[name]);
     release_waiting(batch, name, ReleaseScope::TimeLimited);
-    if mutant_enabled(Mutant::SlotFreedBySilence) {
+    if mutant!(SlotFreedBySilence) {
         let (state, end) = (batch.state, ReservationOutcome::Released);
         for offer in state.reservations_of(name) {
             batch.push(Event::ReservationReleased {
@@ -418,7 +417,7 @@ fn is_offered_due_to_absence(state: &State, conversation: &Conversation, name: &
     was_owner
         && !already_offered
         && !by_person
-        && (may_serve || !state.is_version_at_least(LAST_AGENT_SINCE))
+        && may_serve
         && !is_skipped(conversation, name)
         && !state.is_paused(&conversation.queue)
 }

@@ -3,7 +3,7 @@
 //! Invariant: the first response to be applied wins, and a late response is refused with the
 //! offer's outcome. Offers are created by `matching` through `EventBatch`.
 
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 
 use super::{
     cached_result, check_length, check_not_quarantined, check_session, clear_missed_offers, find,
@@ -142,7 +142,7 @@ pub(super) fn accept(
         });
     }
     clear_missed_offers(batch, &offer_ref.agent);
-    let epoch = match mutant_enabled(Mutant::AcceptKeepsEpoch) {
+    let epoch = match mutant!(AcceptKeepsEpoch) {
         true => conversation.owner_epoch,
         false => next_epoch(conversation.owner_epoch),
     };
@@ -325,7 +325,7 @@ fn is_server_fault(state: &State, offered: &Offered, offer: &Offer, tick: &Tick)
     let made_at = offered.made_at;
     let late = |shown: CellTime| shown.since_ms(made_at) > offered.period_ms / SHOWN_LATE_DIVISOR;
     let interrupted = state.meta.leader.started_since(made_at);
-    (interrupted && !mutant_enabled(Mutant::MissedThroughOutage))
+    (interrupted && !mutant!(MissedThroughOutage))
         || offer.shown_at.is_some_and(late)
         || tick.unreachable.contains(&offer.agent)
 }

@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 
 use super::{
     author_of, check_body, check_not_quarantined, check_ownership, clear_missed_offers, find,
@@ -107,7 +107,7 @@ pub(crate) fn find_sent_message(
 ) -> Result<Option<Sent>, Refusal> {
     let Some(item) = conversation
         .find_message(id, author)
-        .filter(|_| !mutant_enabled(Mutant::ForgetMessageIds))
+        .filter(|_| !mutant!(ForgetMessageIds))
     else {
         return Ok(None);
     };
@@ -117,7 +117,7 @@ pub(crate) fn find_sent_message(
         });
     }
     let (mut sequence, at, wall_ms) = (item.sequence, item.at, item.wall_ms);
-    sequence.0 += u64::from(mutant_enabled(Mutant::AnswerDiffers));
+    sequence.0 += u64::from(mutant!(AnswerDiffers));
     Ok(Some(Sent {
         conversation: conversation.id,
         sequence,

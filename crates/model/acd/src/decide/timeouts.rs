@@ -3,7 +3,7 @@
 //! Each deadline is handled in its own step. A deadline that was extended in the meantime is
 //! rescheduled without firing. Due times are computed in `deadlines`.
 
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 
 use crate::command::Tick;
 use crate::conversation::{Conversation, Exclusivity, Phase, Waiting};
@@ -55,7 +55,7 @@ fn fire_timer(batch: &mut EventBatch<'_>, conversation: &Conversation, timer: Ti
     match (timer, &conversation.phase) {
         (Timer::OfferExpiry, Phase::Offered(offered)) => {
             super::offer::expire(batch, conversation, offered, tick);
-            if mutant_enabled(Mutant::DeadlineTwice) {
+            if mutant!(DeadlineTwice) {
                 super::offer::expire(batch, conversation, offered, tick);
             }
         }

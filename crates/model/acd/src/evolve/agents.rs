@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 
 use crate::agent::{Agent, AssignmentOverride};
 use crate::capacity::{LoadRatio, is_eligible};
@@ -160,7 +160,7 @@ impl State {
         leader.starts += 1;
         leader.started_at = now;
         leader.series = series;
-        if mutant_enabled(Mutant::LeaderRenewsNothing) {
+        if mutant!(LeaderRenewsNothing) {
             return;
         }
         if full {

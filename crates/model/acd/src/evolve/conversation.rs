@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 
 use crate::conversation::{
     Closed, Conversation, CustomerDisconnect, Ending, Exclusivity, Phase, Rating,
@@ -150,7 +150,7 @@ impl State {
         self.update_conversation(id.index, |record| {
             if waits && record.phase.owner().is_some() {
                 record.returned_at = now;
-                if mutant_enabled(Mutant::RequeueNewAge) {
+                if mutant!(RequeueNewAge) {
                     record.first_queued_at = now;
                 }
             }
@@ -165,7 +165,7 @@ impl State {
                 record.items.shrink();
             }
         });
-        if mutant_enabled(Mutant::DropAtClose) && matches!(phase, Phase::Closed(_)) {
+        if mutant!(DropAtClose) && matches!(phase, Phase::Closed(_)) {
             self.drop_conversation(id.index);
         }
     }
@@ -248,7 +248,7 @@ impl State {
             if record.skipped_agents.len() >= SKIPPED_AGENTS_MAX {
                 record.skipped_agents.remove(0);
             }
-            if !mutant_enabled(Mutant::DeclineForgotten) {
+            if !mutant!(DeclineForgotten) {
                 record.skipped_agents.push(passed.clone());
             }
         }

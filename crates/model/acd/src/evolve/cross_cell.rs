@@ -5,7 +5,7 @@
 //! `Reserved` stage. When a conversation no longer needs or has that agent, for any reason, the
 //! reservation is released. Messages from other cells are validated in `decide::cross_cell`.
 
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 
 use crate::conversation::{Ending, Phase};
 use crate::cross_cell::{
@@ -122,7 +122,7 @@ impl State {
         let guests = &mut self.cross_cell_mut().remote_agents;
         if let Some(guest) = guests.get_mut(&conversation)
             && (guest.cell, guest.request_number) == (offer.agent_cell, Some(offer.n))
-            && !mutant_enabled(Mutant::EndedClaimHeld)
+            && !mutant!(EndedClaimHeld)
         {
             guest.request_number = None;
         }
@@ -213,7 +213,7 @@ impl State {
             return;
         };
         of_cell.live.insert(offer.n, slot.clone());
-        if mutant_enabled(Mutant::SlotTakesNoUnits) {
+        if mutant!(SlotTakesNoUnits) {
             return;
         }
         self.record_agent_offered(&slot.agent, (&slot.queue, Some(&slot.channel)));
@@ -235,7 +235,7 @@ impl State {
             .reservations
             .entry(offer.cell)
             .or_default();
-        let slot = match mutant_enabled(Mutant::SettledSlotStays) {
+        let slot = match mutant!(SettledSlotStays) {
             true => None,
             false => of_cell.live.remove(&offer.n),
         };
@@ -272,9 +272,9 @@ impl State {
                 .remote_request(offer)
                 .map(|claim| &claim.stage)
             && !self.needs_agent(&found, only_agent.as_ref())
-            && !mutant_enabled(Mutant::GrantForWhoIsServed)
+            && !mutant!(GrantForWhoIsServed)
         {
-            match mutant_enabled(Mutant::GrantForgotten) {
+            match mutant!(GrantForgotten) {
                 true => self.remove_remote_request(offer),
                 false => self.end_remote_request(offer, ReservationOutcome::Released),
             }
@@ -292,7 +292,7 @@ impl State {
             .any(|(agent, _)| *agent == guest.agent);
         let owns = found.phase.owner() == Some(&guest.agent);
         let held = self.reserved_request(&found);
-        let ends = !takes && !mutant_enabled(Mutant::ClaimOutlivesWork);
+        let ends = !takes && !mutant!(ClaimOutlivesWork);
         if let Some(offer) = held.filter(|_| ends) {
             self.end_remote_request(offer, ReservationOutcome::Released);
         }
@@ -330,7 +330,7 @@ impl State {
             }
         }
         let slots = across.all_reservations(self.meta.cell);
-        for (offer, slot) in slots.filter(|_| !mutant_enabled(Mutant::SlotsForgottenInSnapshot)) {
+        for (offer, slot) in slots.filter(|_| !mutant!(SlotsForgottenInSnapshot)) {
             self.index_reservation(offer, slot);
         }
         for (offer, position) in across.all_queued_requests(self.meta.cell) {

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use super::support::*;
 use crate::command::*;
 use crate::refusal::Refusal;
-use crate::version::{CONTRACTS_SINCE, MIGRATION_SINCE};
 use types::buckets::Bucket;
 use types::buckets::{BucketSet, OwnedBuckets};
 use types::ids::*;
@@ -37,7 +36,6 @@ fn is_wrong_cell(acd: &mut TestAcd, customer: &str) -> bool {
 #[test]
 fn open_for_unowned_bucket_is_refused_with_retry_hint() {
     let mut acd = TestAcd::new();
-    acd.apply(Command::RaiseVersion(MIGRATION_SINCE));
     acd.apply(assign_buckets(&["zoe"]));
     acd.open("zoe");
     assert!(is_wrong_cell(&mut acd, "yan"));
@@ -62,7 +60,6 @@ fn take_region(customers: &[&str], is_last_batch: bool) -> Command {
 #[test]
 fn cell_that_handed_over_region_serves_only_open_conversations() {
     let mut acd = TestAcd::new();
-    acd.apply(Command::RaiseVersion(MIGRATION_SINCE));
     acd.open("zoe");
     let give = || Command::GiveRegion(site("fra"));
     acd.apply(give());
@@ -84,7 +81,6 @@ fn cell_that_handed_over_region_serves_only_open_conversations() {
 #[test]
 fn migrated_customer_can_open_once_previous_cell_clears_them() {
     let mut acd = TestAcd::new();
-    acd.apply(Command::RaiseVersion(MIGRATION_SINCE));
     acd.apply(assign_buckets(&[]));
     acd.apply(take_region(&["zoe"], false));
     assert!(
@@ -117,7 +113,6 @@ fn give(acd: &mut TestAcd, placement: u64) {
 #[test]
 fn agent_migrates_only_when_logged_out_and_returns_with_newer_placement() {
     let mut acd = TestAcd::new();
-    acd.apply(Command::RaiseVersion(MIGRATION_SINCE));
     let session = acd.log_in("ana");
     give(&mut acd, 0);
     let record = |acd: &TestAcd| acd.state().agent(&agent("ana")).unwrap().clone();
@@ -161,7 +156,6 @@ fn agents_of_one_contract_migrate_together() {
         let fra = plan.sites.get_mut(&site("fra")).unwrap();
         fra.outsourced_max = Some(2);
     });
-    acd.apply(Command::RaiseVersion(CONTRACTS_SINCE));
     let session = acd.log_in("ben");
     let candidates = ["ana", "ben", "cem"].map(|name| (agent(name), LogIndex(0)));
     let movable = |acd: &TestAcd| {
@@ -194,7 +188,6 @@ fn cell_without_bucket_assignment_accepts_all_customers() {
 #[test]
 fn assigning_owned_buckets_is_a_no_op() {
     let mut acd = TestAcd::new();
-    acd.apply(Command::RaiseVersion(MachineVersion(2)));
     acd.apply(assign_buckets(&["zoe", "yan"]));
     let before = acd.state().meta().buckets.clone();
     assert!(acd.apply(assign_buckets(&["zoe"])).events.is_empty());

@@ -3,7 +3,6 @@
 
 use super::support::*;
 use crate::command::{Classify, Command, IntakeMatches, Open, OutOfHours, TransferTarget};
-use crate::version::LAST_AGENT_SINCE;
 use types::ids::{ConversationId, RoutingConfigVersion};
 use types::routing_config::{
     IntakeCriteria, IntakeRule, Priority, RoutingConfig, StickyCondition, StickyRouting,
@@ -169,26 +168,20 @@ fn set_last_agent_ana(open: &mut Open) {
 
 #[test]
 fn classification_applies_last_agent_routing() {
-    for (is_raised, offered) in [(true, None), (false, Some("ben"))] {
-        let mut acd = with_last_agent_routing(&["billing"]);
-        if is_raised {
-            acd.apply(Command::RaiseVersion(LAST_AGENT_SINCE));
-        }
-        let id = open_without_message(&mut acd, "zoe");
-        assert_eq!(acd.offered_to(id).as_deref(), Some("ben"));
-        send_and_classify_with(&mut acd, id, set_last_agent_ana);
-        assert_eq!(queue_of(&acd, id), "billing");
-        assert_eq!(acd.offered_to(id).as_deref(), offered);
-        acd.wait_ms(60_000 * u64::from(is_raised));
-        assert_eq!(acd.offered_to(id).as_deref(), Some("ben"));
-    }
+    let mut acd = with_last_agent_routing(&["billing"]);
+    let id = open_without_message(&mut acd, "zoe");
+    assert_eq!(acd.offered_to(id).as_deref(), Some("ben"));
+    send_and_classify_with(&mut acd, id, set_last_agent_ana);
+    assert_eq!(queue_of(&acd, id), "billing");
+    assert_eq!(acd.offered_to(id).as_deref(), None);
+    acd.wait_ms(60_000);
+    assert_eq!(acd.offered_to(id).as_deref(), Some("ben"));
 }
 
 /// Returns a conversation that opened without a message and waits for ana, its last agent. Both
 /// queues use last-agent routing.
 fn waits_for_ana() -> (TestAcd, ConversationId) {
     let mut acd = with_last_agent_routing(&["sales", "billing"]);
-    acd.apply(Command::RaiseVersion(LAST_AGENT_SINCE));
     let mut open = acd.open_command("zoe");
     open.body = None;
     set_last_agent_ana(&mut open);

@@ -9,7 +9,6 @@ use crate::explain::{NotOfferedReason, WaitCause};
 use crate::refusal::Refusal;
 use crate::routing_decisions::Exclusion;
 use crate::state::State;
-use crate::version::LAST_AGENT_SINCE;
 use types::ids::*;
 use types::routing_config::*;
 
@@ -307,7 +306,6 @@ fn new_residency_requeues_work_of_remote_agents() {
 #[test]
 fn agent_moved_outside_residency_by_newer_config_cannot_resume_held_work() {
     let mut pair = CellPair::with(restrict_residency);
-    pair.west.apply(Command::RaiseVersion(LAST_AGENT_SINCE));
     pair.west.log_in("ana");
     let id = pair.active("ann");
     pair.east.hold(id).unwrap();
@@ -326,7 +324,6 @@ fn agent_moved_outside_residency_by_newer_config_cannot_resume_held_work() {
 #[test]
 fn returning_agent_outside_residency_does_not_reclaim_offer() {
     let mut acd = TestAcd::new();
-    acd.apply(Command::RaiseVersion(LAST_AGENT_SINCE));
     acd.log_in("ben");
     let id = acd.open_and_accept("ann");
     acd.lease("ben", LeaseState::Lost).unwrap();

@@ -4,13 +4,14 @@
 use std::sync::Arc;
 
 use super::support::*;
-use crate::Cell;
 use crate::command::*;
 use crate::event::Event;
-use crate::version::{CommandTooNew, FIRST_VERSION, NEWEST_VERSION};
+use crate::version::CommandTooNew;
+use crate::{Cell, InjectedState};
 use types::ids::*;
+use types::version::{FIRST_VERSION, NEWEST_VERSION, NO_VERSION};
 
-fn version_2_command() -> Command {
+fn newer_command() -> Command {
     Command::AssignBuckets(Arc::default())
 }
 
@@ -35,26 +36,28 @@ fn a_version_is_raised_once_and_never_lowered() {
 #[test]
 fn command_is_too_new_until_its_version_is_active() {
     let mut acd = TestAcd::new();
+    acd.cell.inject_state(InjectedState::OlderVersion);
     assert_eq!(
-        acd.cell.check_version(&version_2_command()),
+        acd.cell.check_version(&newer_command()),
         Err(CommandTooNew {
-            required: MachineVersion(2),
-            active: FIRST_VERSION
+            required: FIRST_VERSION,
+            active: NO_VERSION
         })
     );
-    assert_eq!(acd.cell.check_version(&Command::MatchMore), Ok(()));
-    acd.apply(Command::RaiseVersion(NEWEST_VERSION));
-    assert_eq!(acd.cell.check_version(&version_2_command()), Ok(()));
+    let raise = Command::RaiseVersion(NEWEST_VERSION);
+    assert_eq!(acd.cell.check_version(&raise), Ok(()));
+    acd.apply(raise);
+    assert_eq!(acd.cell.check_version(&newer_command()), Ok(()));
 }
 
 #[test]
 fn version_raise_is_always_proposable_but_readable_only_by_new_version() {
     let raise = Command::RaiseVersion(MachineVersion(7));
-    assert_eq!(raise.required_version(), FIRST_VERSION);
+    assert_eq!(raise.required_version(), NO_VERSION);
     assert_eq!(raise.readable_since(), MachineVersion(7));
     assert_eq!(
-        version_2_command().readable_since(),
-        version_2_command().required_version()
+        newer_command().readable_since(),
+        newer_command().required_version()
     );
 }
 
@@ -63,7 +66,7 @@ fn version_and_buckets_survive_snapshot() {
     let mut acd = TestAcd::new();
     let first = acd.cell.clone();
     acd.apply(Command::RaiseVersion(MachineVersion(2)));
-    acd.apply(version_2_command());
+    acd.apply(newer_command());
     let restored = Cell::from_records(acd.cell.freeze().records()).unwrap();
     assert_eq!(restored.version(), MachineVersion(2));
     assert_eq!(restored, acd.cell);

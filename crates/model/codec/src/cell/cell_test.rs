@@ -1,9 +1,9 @@
 //! Tests for the serialization of cell log entries.
 
 use acd::command::{Command, Entry};
-use acd::version::NEWEST_VERSION;
 use proptest::prelude::*;
 use types::ids::{CellTime, MachineVersion};
+use types::version::NEWEST_VERSION;
 
 use super::{decode_entry, decode_traced, encode_entry, encode_traced};
 use crate::error::CodecError;

@@ -3,16 +3,30 @@
 //!
 //! Replicas and the verifier all advance the chain through this one function. State machines that
 //! produced the same replies and events have the same hash, and after a divergence the hashes never
-//! match again. `event` encodes the replies and events, and the `actors` crate compares hashes
-//! between replicas.
+//! match again. The `actors` crate compares hashes between replicas.
+//!
+//! Replies and events are hashed in the [postcard] format, which is specified, independent of the
+//! platform and free of names. It is positional, and replicas on different releases must compute
+//! the same hash during a rolling upgrade. After the first release, therefore:
+//!
+//! - Never reorder or remove a field or variant. Add variants at the end of their enum.
+//! - Give a new field `#[serde(skip_serializing_if = "...")]` for its default value, and set it only
+//!   once the machine version that introduced it is active.
+//!
+//! [postcard]: https://postcard.jamesmunns.com/wire-format
+
+use std::mem;
 
 use acd::checkpoint::Digest;
 use acd::command::Entry;
-use acd::version::CHAIN_SINCE;
+use acd::event::Event;
+use acd::refusal::Refusal;
 use acd::{Applied, Cell};
+use prost::Message as _;
+use serde::Serialize;
 use types::ids::LogIndex;
 
-use super::event;
+use crate::routing_config::plan_to_wire;
 
 /// Maximum buffer capacity retained between entries, in bytes. Most entries need less than 1 KiB,
 /// and one that moves 1,000 conversations needs about 16 KiB.
@@ -27,26 +41,23 @@ pub struct HashChainApplier {
 impl HashChainApplier {
     /// Applies one committed entry. Entries must be applied in log order. Like `Cell::apply`, this
     /// never fails.
-    ///
-    /// The chain starts at the entry that raises the state machine version to `CHAIN_SINCE`, so
-    /// replicas agree on it even if they were upgraded at different times.
     pub fn apply(&mut self, cell: &mut Cell, index: LogIndex, entry: &Entry) -> Applied {
         let applied = cell.apply(index, entry);
-        if cell.version() >= CHAIN_SINCE {
-            let chain = self.next(cell.state().meta().chain, index, &applied);
-            cell.set_chain(chain);
-        }
+        let chain = self.next(cell.state().meta().chain, index, &applied);
+        cell.set_chain(chain);
         applied
     }
 
     /// Returns the chain hash after the entry at `index`.
     fn next(&mut self, before: Digest, index: LogIndex, applied: &Applied) -> Digest {
         self.bytes.clear();
-        self.bytes.extend_from_slice(&before.0);
-        self.bytes.extend_from_slice(&index.0.to_le_bytes());
-        self.append_length_prefixed(|bytes| event::encode_reply(&applied.reply, bytes));
-        for emitted in &applied.events {
-            self.append_length_prefixed(|bytes| event::encode_event(emitted, bytes));
+        let reply = applied.reply.as_ref().map_err(refusal_code);
+        self.append(&(before, index, reply, &applied.events));
+        for event in &applied.events {
+            if let Event::RoutingConfigActivated { config } = event {
+                let content = plan_to_wire(&config.plan).encode_to_vec();
+                self.append(&(config.version, truncated_hash(&content)));
+            }
         }
         let chain = truncated_hash(&self.bytes);
         if self.bytes.capacity() > RETAINED_BUFFER_BYTES {
@@ -55,22 +66,65 @@ impl HashChainApplier {
         chain
     }
 
-    /// Appends the bytes that `encode` writes, with a length prefix so that different event lists
-    /// never encode to the same bytes.
-    fn append_length_prefixed(&mut self, encode: impl FnOnce(&mut Vec<u8>)) {
-        let at = self.bytes.len();
-        self.bytes.extend_from_slice(&[0; 4]);
-        encode(&mut self.bytes);
-        let length = (self.bytes.len() - at - 4) as u32;
-        self.bytes[at..at + 4].copy_from_slice(&length.to_le_bytes());
+    fn append(&mut self, value: &impl Serialize) {
+        self.bytes = postcard::to_extend(value, mem::take(&mut self.bytes))
+            .expect("a Vec grows as needed, and every sequence has a known length");
     }
 }
 
 /// Returns the BLAKE3 hash of `bytes` truncated to 16 bytes, the same size as in the log's hash
 /// chain.
-pub(super) fn truncated_hash(bytes: &[u8]) -> Digest {
-    let hash = blake3::hash(bytes);
-    let mut truncated_hash = [0; 16];
-    truncated_hash.copy_from_slice(&hash.as_bytes()[..16]);
-    Digest(truncated_hash)
+fn truncated_hash(bytes: &[u8]) -> Digest {
+    let mut truncated = [0; 16];
+    truncated.copy_from_slice(&blake3::hash(bytes).as_bytes()[..16]);
+    Digest(truncated)
+}
+
+/// Returns the permanent number of a refusal. Only this is hashed, so that texts may change.
+fn refusal_code(refusal: &Refusal) -> u32 {
+    match refusal {
+        Refusal::ConversationNotFound { .. } => 1,
+        Refusal::ConversationClosed { .. } => 2,
+        Refusal::WrongState { .. } => 3,
+        Refusal::MessageEmpty => 4,
+        Refusal::MessageTooLarge { .. } => 5,
+        Refusal::ScoreOutOfRange { .. } => 6,
+        Refusal::QueueNotFound { .. } => 7,
+        Refusal::QueuePaused { .. } => 8,
+        Refusal::QueueFull { .. } => 9,
+        Refusal::AccountNotFound { .. } => 10,
+        Refusal::AgentNotFound { .. } => 11,
+        Refusal::AgentNotLoggedIn { .. } => 12,
+        Refusal::AgentNotReady { .. } => 13,
+        Refusal::AgentUnreachable { .. } => 14,
+        Refusal::AgentAtCapacity { .. } => 15,
+        Refusal::AgentNotSkilled { .. } => 16,
+        Refusal::AgentOutsideResidency { .. } => 41,
+        Refusal::StaleSession { .. } => 17,
+        Refusal::StaleOwnerEpoch { .. } => 18,
+        Refusal::OfferNotFound { .. } => 19,
+        Refusal::OfferEnded { .. } => 20,
+        Refusal::OfferNotYours { .. } => 21,
+        Refusal::RequestIdReused { .. } => 22,
+        Refusal::TooManyRequests { .. } => 23,
+        Refusal::CursorFromTheFuture { .. } => 24,
+        Refusal::MachineDefect { .. } => 25,
+        Refusal::RoutingConfigBehind { .. } => 26,
+        Refusal::WrongCell { .. } => 27,
+        Refusal::CellFull { .. } => 28,
+        Refusal::WrapUpNotOver { .. } => 29,
+        Refusal::NotOwner { .. } => 30,
+        Refusal::NotAllowed { .. } => 31,
+        Refusal::LeaseTooEarly { .. } => 32,
+        Refusal::FieldTooLong { .. } => 33,
+        Refusal::ArchiveBehind { .. } => 34,
+        Refusal::JustArchived { .. } => 35,
+        Refusal::ArchiveMismatch { .. } => 36,
+        Refusal::QueueAlreadyPaused { .. } => 37,
+        Refusal::QueueNotPaused { .. } => 38,
+        Refusal::TooManyRemoteRequests { .. } => 39,
+        Refusal::QueueClosed { .. } => 40,
+        Refusal::TeamOrSkillNotFound { .. } => 42,
+        Refusal::ContractFull { .. } => 43,
+    }
 }

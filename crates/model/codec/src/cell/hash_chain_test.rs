@@ -6,11 +6,10 @@ use acd::Cell;
 use acd::checkpoint::Digest;
 use acd::command::{Actor, Command, Entry, Open, Send};
 use acd::event::Event;
-use acd::version::{BUCKETS_SINCE, CHAIN_SINCE};
 use types::ids::{
     Body, CellId, CellTime, ConversationId, LogIndex, RequestId, RoutingConfigVersion,
 };
-use types::routing_config::VersionedRoutingConfig;
+use types::routing_config::{RoutingConfig, VersionedRoutingConfig};
 
 use super::hash_chain::HashChainApplier;
 
@@ -29,16 +28,13 @@ impl ChainedCell {
         }
     }
 
-    /// Returns a cell that has a routing configuration and an active hash chain.
-    fn with_active_chain() -> Self {
+    /// Returns a cell that has a routing configuration.
+    fn with(config: RoutingConfig) -> Self {
         let mut chained = Self::new();
-        let plan = crate::routing_toml::parse(crate::routing_toml::SAMPLE)
-            .expect("the sample configuration is valid");
         chained.apply(Command::ActivateRoutingConfig(VersionedRoutingConfig {
             version: RoutingConfigVersion(1),
-            plan: Arc::new(plan),
+            plan: Arc::new(config),
         }));
-        chained.apply(Command::RaiseVersion(CHAIN_SINCE));
         chained
     }
 
@@ -56,6 +52,10 @@ impl ChainedCell {
     fn chain(&self) -> Digest {
         self.cell.state().meta().chain
     }
+}
+
+fn sample_config() -> RoutingConfig {
+    crate::routing_toml::parse(crate::routing_toml::SAMPLE).expect("the sample is valid")
 }
 
 fn open(customer: &str) -> Command {
@@ -85,18 +85,27 @@ fn send(index: u64, text: &str) -> Command {
 }
 
 #[test]
-fn chain_starts_at_entry_that_raises_the_version() {
-    let mut early = ChainedCell::new();
-    early.apply(Command::RaiseVersion(BUCKETS_SINCE));
-    early.apply(open("ann"));
-    assert_eq!(early.chain(), Digest::default());
-    early.apply(Command::RaiseVersion(CHAIN_SINCE));
-    assert_ne!(early.chain(), Digest::default());
+fn chain_starts_at_the_first_entry() {
+    let mut chained = ChainedCell::new();
+    assert_eq!(chained.chain(), Digest::default());
+    chained.apply(Command::tick());
+    assert_ne!(chained.chain(), Digest::default());
+}
+
+#[test]
+fn chain_covers_the_content_of_a_routing_config() {
+    let mut changed = sample_config();
+    changed.agents.pop_first().expect("the sample has agents");
+    let (one, other) = (
+        ChainedCell::with(sample_config()),
+        ChainedCell::with(changed),
+    );
+    assert_ne!(one.chain(), other.chain());
 }
 
 #[test]
 fn every_entry_advances_chain_including_refusals_and_no_ops() {
-    let mut chained = ChainedCell::with_active_chain();
+    let mut chained = ChainedCell::with(sample_config());
     let mut seen = vec![chained.chain()];
     // The message to an unknown conversation is refused, and the tick has no timers to fire.
     for command in [
@@ -114,13 +123,13 @@ fn every_entry_advances_chain_including_refusals_and_no_ops() {
 #[test]
 fn identical_histories_match_and_one_different_byte_diverges_permanently() {
     let (mut one, mut same, mut other) = (
-        ChainedCell::with_active_chain(),
-        ChainedCell::with_active_chain(),
-        ChainedCell::with_active_chain(),
+        ChainedCell::with(sample_config()),
+        ChainedCell::with(sample_config()),
+        ChainedCell::with(sample_config()),
     );
     for (chained, text) in [(&mut one, "hi"), (&mut same, "hi"), (&mut other, "ho")] {
         chained.apply(open("ann"));
-        chained.apply(send(3, text));
+        chained.apply(send(2, text));
         for _ in 0..3 {
             chained.apply(Command::tick());
         }
@@ -133,9 +142,9 @@ fn identical_histories_match_and_one_different_byte_diverges_permanently() {
 /// would diverge and halt. Such a change requires a new state machine version.
 #[test]
 fn chain_hash_of_known_log_is_stable() {
-    let mut chained = ChainedCell::with_active_chain();
+    let mut chained = ChainedCell::with(sample_config());
     chained.apply(open("ann"));
-    chained.apply(send(3, "hi"));
+    chained.apply(send(2, "hi"));
     chained.apply(send(99, "nobody hears this"));
     assert_eq!(
         chained.chain().to_string(),

@@ -14,7 +14,7 @@ use types::ids::SiteId;
 use types::routing_config::VersionedRoutingConfig;
 
 use super::{ENTRY_FORMAT, assignment, cross_cell, migration};
-use crate::error::machine_version_to_wire;
+use crate::error::required_version_to_wire;
 use crate::ids::{
     actor_to_wire, attributes_to_wire, body_to_wire, checkpoint_to_wire, conversation_to_wire,
     digest_to_wire, instance_to_wire, offer_to_wire, request_id_to_wire,
@@ -28,7 +28,7 @@ pub(super) fn entry(entry: &Entry) -> pb::Entry {
         format: ENTRY_FORMAT,
         at_ms: entry.at.0,
         wall_ms: entry.wall_ms,
-        machine_version: machine_version_to_wire(entry.command.readable_since()),
+        machine_version: required_version_to_wire(entry.command.readable_since()),
         traceparent: String::new(),
         command: Some(command(&entry.command)),
     }

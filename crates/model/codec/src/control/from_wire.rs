@@ -16,10 +16,10 @@ use topology::command::{
 };
 use topology::layout::Layout;
 use topology::rtt::SiteRtts;
-use types::ids::{CellId, CellTime, NodeId, RoutingConfigVersion, SiteId};
+use types::ids::{CellId, CellTime, MachineVersion, NodeId, RoutingConfigVersion, SiteId};
 
 use crate::cell::migration::agent_placements;
-use crate::error::{CodecError, machine_version};
+use crate::error::CodecError;
 use crate::ids::{name, request_id, required};
 
 type DecodeResult<T> = Result<T, CodecError>;
@@ -182,7 +182,7 @@ fn bootstrap(stored: &pb::Bootstrap) -> DecodeResult<BootstrapCluster> {
         site: site(stored.site.as_ref())?,
         addresses: addresses(stored.addresses.as_ref())?,
         software_version: stored.software_version.clone(),
-        machine_version: machine_version(stored.machine_version),
+        machine_version: MachineVersion(stored.machine_version),
     })
 }
 
@@ -194,7 +194,7 @@ fn join(stored: &pb::Join) -> DecodeResult<Join> {
         addresses: addresses(stored.addresses.as_ref())?,
         profile: profile(stored.profile)?,
         software_version: stored.software_version.clone(),
-        machine_version: machine_version(stored.machine_version),
+        machine_version: MachineVersion(stored.machine_version),
     })
 }
 
@@ -204,7 +204,7 @@ fn node_address(stored: &pb::NodeAddress) -> DecodeResult<AnnounceNode> {
         addresses: addresses(stored.addresses.as_ref())?,
         profile: profile(stored.profile)?,
         software_version: stored.software_version.clone(),
-        machine_version: machine_version(stored.machine_version),
+        machine_version: MachineVersion(stored.machine_version),
     })
 }
 

@@ -18,7 +18,7 @@ use types::ids::{CellId, NodeId, SiteId};
 
 use super::CONTROL_ENTRY_FORMAT;
 use crate::cell::migration::agent_placements_to_wire;
-use crate::error::machine_version_to_wire;
+use crate::error::required_version_to_wire;
 use crate::ids::request_id_to_wire;
 
 pub(super) fn entry(entry: &ControlEntry) -> pb::ControlEntry {
@@ -26,7 +26,7 @@ pub(super) fn entry(entry: &ControlEntry) -> pb::ControlEntry {
         format: CONTROL_ENTRY_FORMAT,
         at_ms: entry.at.0,
         wall_ms: entry.wall_ms,
-        machine_version: machine_version_to_wire(entry.command.min_version()),
+        machine_version: required_version_to_wire(entry.command.min_version()),
         command: Some(command(&entry.command)),
     }
 }
@@ -141,7 +141,7 @@ fn bootstrap(bootstrap: &BootstrapCluster) -> pb::Bootstrap {
         site: Some(site(&bootstrap.site)),
         addresses: Some(addresses(&bootstrap.addresses)),
         software_version: bootstrap.software_version.clone(),
-        machine_version: machine_version_to_wire(bootstrap.machine_version),
+        machine_version: bootstrap.machine_version.0,
     }
 }
 
@@ -153,7 +153,7 @@ fn join(join: &Join) -> pb::Join {
         addresses: Some(addresses(&join.addresses)),
         profile: profile(join.profile).into(),
         software_version: join.software_version.clone(),
-        machine_version: machine_version_to_wire(join.machine_version),
+        machine_version: join.machine_version.0,
     }
 }
 
@@ -163,7 +163,7 @@ fn node_address(cmd: &AnnounceNode) -> pb::NodeAddress {
         addresses: Some(addresses(&cmd.addresses)),
         profile: profile(cmd.profile).into(),
         software_version: cmd.software_version.clone(),
-        machine_version: machine_version_to_wire(cmd.machine_version),
+        machine_version: cmd.machine_version.0,
     }
 }
 

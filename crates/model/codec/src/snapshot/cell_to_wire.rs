@@ -26,7 +26,6 @@ use crate::cell::cross_cell::{
     reservation_reply_to_wire,
 };
 use crate::cell::to_wire::{agent_status, lease_state, owned_buckets, versioned_routing_config};
-use crate::error::machine_version_to_wire;
 use crate::ids::{
     checkpoint_to_wire, conversation_to_wire, digest_to_wire, offer_to_wire, request_id_to_wire,
 };
@@ -66,7 +65,7 @@ fn head(meta: &Meta) -> pb::CellHead {
     let extensions = meta.leader.extensions.iter();
     pb::CellHead {
         format: CELL_FORMAT,
-        machine_version: machine_version_to_wire(meta.version),
+        machine_version: meta.version.0,
         buckets: meta.buckets.as_deref().map(owned_buckets),
         cell: meta.cell.0,
         applied: meta.applied.0,

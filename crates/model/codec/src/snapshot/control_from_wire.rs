@@ -19,14 +19,16 @@ use topology::state::{
 };
 use topology::{ControlOutcome, ControlState};
 use types::buckets::BUCKETS;
-use types::ids::{CellId, CellTime, LogIndex, NodeId, RoutingConfigVersion, SiteId};
+use types::ids::{
+    CellId, CellTime, LogIndex, MachineVersion, NodeId, RoutingConfigVersion, SiteId,
+};
 
 use super::CONTROL_FORMAT;
 use super::chunks::{ChunkReader, corrupt_snapshot};
 use crate::control::from_wire::{
     addresses, cluster, layout, members, profile, site_rtts, site_state,
 };
-use crate::error::{CodecError, check_format, machine_version};
+use crate::error::{CodecError, check_format};
 use crate::ids::{name, request_id, required};
 
 type DecodeResult<T> = Result<T, CodecError>;
@@ -164,7 +166,7 @@ fn node(stored: &pb::ControlNode) -> DecodeResult<NodeRecord> {
         site: name(&stored.site, "node.site")?,
         addresses: addresses(stored.addresses.as_ref())?,
         software_version: stored.software_version.clone(),
-        machine_version: machine_version(stored.machine_version),
+        machine_version: MachineVersion(stored.machine_version),
         request_id,
         fingerprint: stored.fingerprint,
         joined_wall_ms: stored.joined_wall_ms,

@@ -16,7 +16,6 @@ use types::ids::{AgentId, CellId, NodeId};
 
 use super::CONTROL_FORMAT;
 use crate::control::to_wire::{addresses, layout, members, profile, site_rtts, site_state};
-use crate::error::machine_version_to_wire;
 use crate::ids::request_id_to_wire;
 
 pub(super) type Record = pb::ControlRecord;
@@ -133,7 +132,7 @@ fn node(id: NodeId, node: &NodeRecord) -> pb::ControlNode {
         site: node.site.to_string(),
         addresses: Some(addresses(&node.addresses)),
         software_version: node.software_version.clone(),
-        machine_version: machine_version_to_wire(node.machine_version),
+        machine_version: node.machine_version.0,
         request_id: node.request_id.as_ref().map(request_id_to_wire),
         fingerprint: node.fingerprint,
         joined_wall_ms: node.joined_wall_ms,

@@ -14,7 +14,7 @@ use acd::routing_decisions::{RoutingDecision, RoutingDirective, RoutingMethod};
 use acd::transcript::{
     Author, HoldReason, Item, ItemKind, Message, NoticeKind, RemarkItem, RequeueReason,
 };
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 use proto_internal::store::v1 as pb;
 use types::ids::{CellId, CellTime, LogIndex, OwnerEpoch, RoutingConfigVersion, Sequence, Session};
 use types::routing_config::{Requirement, Strategy};
@@ -83,7 +83,7 @@ pub(crate) fn conversation(stored: &pb::Conversation) -> DecodeResult<Conversati
         requests: stored
             .requests
             .iter()
-            .filter(|_| !mutant_enabled(Mutant::ForgetDedupAfterSnapshot))
+            .filter(|_| !mutant!(ForgetDedupAfterSnapshot))
             .map(idempotency_record)
             .collect::<DecodeResult<_>>()?,
         routing_decisions: stored

@@ -10,7 +10,7 @@ use acd::routing_decisions::{RoutingDecision, RoutingDirective, RoutingMethod};
 use acd::transcript::{
     Author, HoldReason, Item, ItemKind, Message, NoticeKind, RemarkItem, RequeueReason,
 };
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 use proto_internal::store::v1 as pb;
 use types::routing_config::Strategy;
 
@@ -72,7 +72,7 @@ pub(crate) fn conversation(value: &Conversation) -> pb::Conversation {
         notes: value.remarks.iter().map(|value| remark(value)).collect(),
         messages: value.messages,
         message_bytes: value.message_bytes,
-        requests: match mutant_enabled(Mutant::DropDedupFromSnapshot) {
+        requests: match mutant!(DropDedupFromSnapshot) {
             true => Vec::new(),
             false => value.requests.iter().map(idempotency_record).collect(),
         },

@@ -21,7 +21,6 @@ use acd::cross_cell::{
     AgentSelector, RemoteAgentCriteria, RemoteQueuePriority, RemoteRequestStage,
     ReservationOutcome, ReservationReply,
 };
-use acd::version::NEWEST_VERSION;
 use types::buckets::Bucket;
 use types::buckets::{BucketSet, OwnedBuckets};
 use types::ids::{
@@ -32,6 +31,7 @@ use types::routing_config::{
     AttributeConfig, AttributeType, CustomerAttribute, Level, Pool, Priority, Residency,
     RoutingConfig, VersionedRoutingConfig,
 };
+use types::version::NEWEST_VERSION;
 
 use crate::cell::HashChainApplier;
 

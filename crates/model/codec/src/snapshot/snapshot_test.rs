@@ -7,7 +7,6 @@ use acd::Cell;
 use acd::command::{Command, Entry, Open};
 use acd::conversation::Phase;
 use acd::cross_cell::RemoteRequestStage;
-use acd::version::NEWEST_VERSION;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use topology::abandon::AbandonedCell;
@@ -25,6 +24,7 @@ use types::ids::{
     RoutingConfigVersion, SiteId, StaffId,
 };
 use types::routing_config::{Residency, VersionedRoutingConfig};
+use types::version::NEWEST_VERSION;
 
 use super::history::History;
 use super::{CHUNK_BYTES_MAX, CellChunks, ControlChunks, decode_cell, decode_control};

@@ -7,6 +7,8 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use serde::Serialize;
+
 use super::{ContactAttribute, RoutingConfig};
 use crate::expression::Expression;
 use crate::ids::{AttributeId, IntentId};
@@ -41,7 +43,7 @@ pub enum AttributeType {
 }
 
 /// The value of a customer attribute that the routing configuration declares.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct CustomerAttribute {
     /// The name of the attribute.
     pub name: AttributeId,

@@ -6,6 +6,8 @@
 
 use std::collections::BTreeSet;
 
+use serde::Serialize;
+
 use super::{AgentProfile, Level, QueueConfig, Strategy};
 use crate::expression::{Attribute, Expression, Subject, ValueType};
 use crate::ids::{LanguageId, SiteId, SkillId};
@@ -17,7 +19,7 @@ pub const LEVEL_MAX: Level = Level(5);
 pub const TIER_MAX: u8 = 3;
 
 /// The part of the workforce that an agent belongs to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize)]
 pub enum Pool {
     /// Agents whose regular job is to serve customers.
     #[default]
@@ -53,7 +55,7 @@ impl Pool {
 }
 
 /// A requirement for agents. An agent must meet all of a queue's requirements.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum Requirement {
     /// The agent has the skill at this level or above.
     Skill(SkillId, Level),

@@ -9,11 +9,13 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
+use serde::Serialize;
+
 use super::RoutingConfig;
 use crate::ids::{AccountId, SiteId};
 
 /// A set of allowed sites, or no restriction. Cheap to clone.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize)]
 pub struct Residency(Option<Arc<BTreeSet<SiteId>>>);
 
 impl Residency {

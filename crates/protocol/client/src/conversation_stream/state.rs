@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 use proto_api::v1::{self as api, stream_conversation_request, stream_conversation_response};
 use tokio::time::Instant;
 
@@ -120,7 +120,7 @@ impl StreamStateMachine for ConversationStreamState {
                 conversation_id: self.conversation_id.clone(),
                 cursor: self
                     .cursor
-                    .saturating_sub(u64::from(mutant_enabled(Mutant::ResumeOffByOne))),
+                    .saturating_sub(u64::from(mutant!(ResumeOffByOne))),
                 observe: self.observe,
             },
         ))
@@ -343,7 +343,7 @@ impl ConversationStreamState {
         if front.not_before.is_some_and(|due| due > now) {
             return None;
         }
-        if front.written && mutant_enabled(Mutant::NewIdOnRetry) {
+        if front.written && mutant!(NewIdOnRetry) {
             front.request.request_id = self.deps.uuid();
         }
         self.was_written = std::mem::replace(&mut front.written, true);
@@ -366,8 +366,7 @@ impl ConversationStreamState {
     }
 
     fn on_item(&mut self, item: api::TranscriptItem) -> Vec<Step> {
-        if item.sequence < self.cursor
-            || (item.sequence == self.cursor && !mutant_enabled(Mutant::ResumeOffByOne))
+        if item.sequence < self.cursor || (item.sequence == self.cursor && !mutant!(ResumeOffByOne))
         {
             return Vec::new();
         }

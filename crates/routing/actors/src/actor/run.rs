@@ -18,7 +18,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 use platform::trace::TraceContext;
 use platform::{mailbox, supervise};
 use ports::{Committed, ProposeError};
@@ -537,7 +537,7 @@ impl ConversationActor {
     /// Implements the `PassivateWithUnsentOutput` mutant: returns true if the customer's last
     /// stream has closed and the disconnect has not been proposed yet.
     fn passivates_before_reporting(&self) -> bool {
-        mutant_enabled(Mutant::PassivateWithUnsentOutput)
+        mutant!(PassivateWithUnsentOutput)
             && self.self_ref.customer_attached.load(Ordering::Acquire)
             && self.streams.customer_streams() == 0
     }

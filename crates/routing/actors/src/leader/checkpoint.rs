@@ -11,12 +11,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acd::checkpoint::{ChainHashes, Checkpoint, Digest};
-use acd::version::CHAIN_SINCE;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
 use tokio::time::{Instant, sleep};
-use types::ids::{CellTime, LogIndex, MachineVersion};
+use types::ids::{CellTime, LogIndex};
 
 use super::LeaderDeps;
 
@@ -70,7 +69,6 @@ impl VoterClient for NoVoters {
 /// The inputs that determine whether a checkpoint is due.
 #[derive(Debug, Clone, Copy)]
 struct CheckpointProgress {
-    version: MachineVersion,
     /// The index of the last applied command.
     applied: LogIndex,
     last: Option<Checkpoint>,
@@ -80,9 +78,6 @@ struct CheckpointProgress {
 /// Returns true if a checkpoint is due. A checkpoint's own entry does not count as activity, so an
 /// idle cell writes nothing.
 fn is_due(progress: CheckpointProgress) -> bool {
-    if progress.version < CHAIN_SINCE {
-        return false;
-    }
     let (index, logged, at) = match progress.last {
         Some(last) => (last.hashes.index, last.logged, last.at),
         None => (LogIndex(0), LogIndex(0), CellTime(0)),
@@ -209,7 +204,6 @@ impl Checkpointer {
         let shared = &deps.core.view.shared;
         let now = shared.clock.lock().stamp(shared.mono_ms());
         let progress = deps.core.view.with(|cell, applied| CheckpointProgress {
-            version: cell.version(),
             applied,
             last: cell.state().meta().checkpoint,
             now,
@@ -330,7 +324,6 @@ mod tests {
     }
 
     const QUIET: CheckpointProgress = CheckpointProgress {
-        version: CHAIN_SINCE,
         applied: LogIndex(12),
         last: Some(Checkpoint {
             hashes: ChainHashes {
@@ -362,11 +355,6 @@ mod tests {
             ..QUIET
         };
         assert!(is_due(first));
-        let old = CheckpointProgress {
-            version: MachineVersion(CHAIN_SINCE.0 - 1),
-            ..busy
-        };
-        assert!(!is_due(old), "this version does not support checkpoints");
     }
 
     #[test]

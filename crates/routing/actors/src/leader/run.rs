@@ -11,17 +11,17 @@ use std::time::Duration;
 use acd::command::{Command, CustomerPresence, LeaderStarted, Lease, LeaseState, Tick};
 use acd::meta::Meta;
 use acd::reply::{CommandResult, Reply};
-use acd::version::FIRST_VERSION;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 use ports::{Committed, Leadership, ProposeError};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use types::buckets::OwnedBuckets;
 use types::ids::{AgentId, CellTime, ConversationId, MachineVersion, RoutingConfigVersion, SiteId};
 use types::routing_config::VersionedRoutingConfig;
+use types::version::NO_VERSION;
 
 use super::checkpoint::Checkpointer;
 use super::leader_contact::LeaderContact;
@@ -165,7 +165,7 @@ impl<'a> LeaderTerm<'a> {
             quorum_ok_at: now,
             sweep_queue: Vec::new(),
             next_partition: 0,
-            supported_version: FIRST_VERSION,
+            supported_version: NO_VERSION,
             buckets: None,
             checkpoints: Checkpointer::new(),
         }
@@ -234,7 +234,7 @@ impl<'a> LeaderTerm<'a> {
         let barrier = Barrier::NewTerm {
             after_restart_of_all,
         };
-        if mutant_enabled(Mutant::ServeBeforeBarrier) {
+        if mutant!(ServeBeforeBarrier) {
             self.start_serving();
             return true;
         }
@@ -435,6 +435,11 @@ impl<'a> LeaderTerm<'a> {
                     None => continue,
                 },
             };
+            let view = &self.deps.core.view;
+            if view.with(|cell, _| cell.check_version(&command).is_err()) {
+                self.deferred.push(task);
+                continue;
+            }
             self.in_flight.push(task);
             self.propose(ProposalKind::Task(task), command);
         }

@@ -2,9 +2,9 @@
 //!
 //! At most one proposal of each kind is in flight. `run` makes the proposals.
 
-use acd::version::{BUCKETS_SINCE, FIRST_VERSION, NEWEST_VERSION};
-use mutants::{Mutant, mutant_enabled};
+use mutants::mutant;
 use types::ids::{CellTime, MachineVersion, RoutingConfigVersion};
+use types::version::{NEWEST_VERSION, NO_VERSION};
 
 /// The inputs from which the leader decides which tasks are due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,7 +56,7 @@ pub(crate) fn due(inputs: LeaderInputs, in_flight: &[LeaderTask]) -> Vec<LeaderT
     if inputs.supported_version > inputs.version {
         tasks.push(LeaderTask::RaiseVersion);
     }
-    if inputs.buckets_due && inputs.version >= BUCKETS_SINCE {
+    if inputs.buckets_due {
         tasks.push(LeaderTask::HoldBuckets);
     }
     if inputs.latest_config > inputs.active_config {
@@ -65,7 +65,7 @@ pub(crate) fn due(inputs: LeaderInputs, in_flight: &[LeaderTask]) -> Vec<LeaderT
     let due = inputs
         .deadline
         .is_some_and(|deadline| deadline <= inputs.now);
-    if due && !mutant_enabled(Mutant::TickNever) {
+    if due && !mutant!(TickNever) {
         tasks.push(LeaderTask::Tick);
     }
     if inputs.eviction_due {
@@ -76,15 +76,15 @@ pub(crate) fn due(inputs: LeaderInputs, in_flight: &[LeaderTask]) -> Vec<LeaderT
 }
 
 /// Returns the newest state machine version that all the given nodes and this binary support. A
-/// node with an unknown version counts as supporting only the first.
+/// node with an unknown version counts as supporting none.
 pub(crate) fn common_version(
     versions: impl IntoIterator<Item = Option<MachineVersion>>,
 ) -> MachineVersion {
     let known = versions
         .into_iter()
-        .map(|version| version.unwrap_or(FIRST_VERSION))
+        .map(|version| version.unwrap_or(NO_VERSION))
         .min();
-    known.unwrap_or(FIRST_VERSION).min(NEWEST_VERSION)
+    known.unwrap_or(NO_VERSION).min(NEWEST_VERSION)
 }
 
 /// Returns the milliseconds until the earliest deadline, or `None` if there is none.
@@ -128,8 +128,8 @@ mod tests {
         more_due: false,
         active_config: RoutingConfigVersion(3),
         latest_config: RoutingConfigVersion(3),
-        version: FIRST_VERSION,
-        supported_version: FIRST_VERSION,
+        version: NEWEST_VERSION,
+        supported_version: NEWEST_VERSION,
         buckets_due: false,
         eviction_due: false,
     };
@@ -175,18 +175,15 @@ mod tests {
 
     #[test]
     fn version_is_raised_to_what_all_voters_and_this_binary_support() {
-        let two = Some(MachineVersion(2));
-        assert_eq!(common_version([two, two, two]), MachineVersion(2));
-        assert_eq!(
-            common_version([two, Some(MachineVersion(1))]),
-            FIRST_VERSION
-        );
-        assert_eq!(common_version([two, None]), FIRST_VERSION);
-        assert_eq!(common_version([]), FIRST_VERSION);
+        let newest = Some(NEWEST_VERSION);
+        assert_eq!(common_version([newest, newest, newest]), NEWEST_VERSION);
+        assert_eq!(common_version([newest, Some(NO_VERSION)]), NO_VERSION);
+        assert_eq!(common_version([newest, None]), NO_VERSION);
+        assert_eq!(common_version([]), NO_VERSION);
         let newer = Some(MachineVersion(NEWEST_VERSION.0 + 1));
         assert_eq!(common_version([newer, newer]), NEWEST_VERSION);
         let inputs = LeaderInputs {
-            supported_version: MachineVersion(2),
+            version: NO_VERSION,
             ..IDLE
         };
         assert_eq!(due(inputs, &[]), [LeaderTask::RaiseVersion]);
@@ -206,18 +203,12 @@ mod tests {
     }
 
     #[test]
-    fn buckets_are_proposed_only_when_version_supports_them() {
+    fn buckets_are_proposed_when_due() {
         let inputs = LeaderInputs {
             buckets_due: true,
             ..IDLE
         };
-        assert_eq!(due(inputs, &[]), []);
-        let raised = LeaderInputs {
-            version: BUCKETS_SINCE,
-            supported_version: BUCKETS_SINCE,
-            ..inputs
-        };
-        assert_eq!(due(raised, &[]), [LeaderTask::HoldBuckets]);
+        assert_eq!(due(inputs, &[]), [LeaderTask::HoldBuckets]);
     }
 
     #[test]

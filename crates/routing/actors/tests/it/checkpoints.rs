@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use acd::checkpoint::{ChainHashes, Checkpoint, Digest};
 use acd::command::{Command, Entry};
-use acd::version::NEWEST_VERSION;
 use actors::{
     CellDeps, CellHandle, CellRegistry, CellReplica, ClientEdge, FaultAttribution, ReplicaHashes,
     ReplicaView, VoterClient, start_cell,
@@ -23,6 +22,7 @@ use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use types::buckets::OwnedBuckets;
 use types::ids::{CellId, CellTime, LogIndex, MachineVersion, SiteId};
+use types::version::NEWEST_VERSION;
 
 const CELL: CellId = CellId(1);
 
@@ -200,8 +200,7 @@ fn entry(command: Command) -> Vec<u8> {
 fn replica() -> (CellReplica, ReplicaView, ChainHashes) {
     let (mut replica, view) = actors::replica(CELL);
     replica.set_log_chain(Arc::new(FakeLogChain));
-    let raise = Command::RaiseVersion(NEWEST_VERSION);
-    for (index, command) in (1..).zip([raise, Command::MatchMore]) {
+    for (index, command) in (1..).zip([Command::tick(), Command::MatchMore]) {
         let applied = replica.apply(LogPosition { index, term: 1 }, &entry(command));
         assert!(applied.is_ok());
     }

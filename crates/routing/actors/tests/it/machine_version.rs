@@ -9,9 +9,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use acd::Cell;
 use acd::command::{Command, Entry};
-use acd::version::{CommandTooNew, FIRST_VERSION, NEWEST_VERSION};
+use acd::version::CommandTooNew;
+use acd::{Cell, InjectedState};
 use actors::{
     CellActionError, CellDeps, CellHandle, CellRegistry, CellReplica, FaultAttribution,
     ReplicaHashes, ReplicaView, VoterClient, start_cell,
@@ -24,6 +24,7 @@ use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use types::buckets::OwnedBuckets;
 use types::ids::{CellId, CellTime, LogIndex, MachineVersion, SiteId};
+use types::version::{FIRST_VERSION, NEWEST_VERSION, NO_VERSION};
 
 const CELL: CellId = CellId(1);
 
@@ -75,9 +76,10 @@ struct TestLeader {
 }
 
 impl TestLeader {
-    /// Starts the leader of three voters, of which nodes 1 and 2 support the newest version.
+    /// Starts the leader of three voters, of which nodes 1 and 2 support the newest version. The
+    /// active version is older.
     async fn new() -> Self {
-        let (replica, view) = actors::replica(CELL);
+        let (replica, view) = older_replica();
         let group = Arc::new(LocalGroup::new(replica));
         let registry = Arc::new(FakeRegistry::default());
         registry.set(1, NEWEST_VERSION);
@@ -136,6 +138,17 @@ impl FakeRegistry {
     }
 }
 
+/// Returns a replica whose active version precedes this release.
+fn older_replica() -> (CellReplica, ReplicaView) {
+    let mut cell = Cell::new(CELL);
+    cell.inject_state(InjectedState::OlderVersion);
+    let chunks = codec::snapshot::CellChunks::new(cell.freeze());
+    let (mut replica, view) = actors::replica(CELL);
+    assert!(replica.restore(chunks.map(Bytes::from).collect()).is_ok());
+    replica.flush();
+    (replica, view)
+}
+
 fn newer_command() -> Command {
     Command::AssignBuckets(Arc::default())
 }
@@ -148,8 +161,8 @@ async fn command_newer_than_active_version_is_refused_and_not_appended() {
     assert_eq!(
         refused,
         Err(CellActionError::TooNew(CommandTooNew {
-            required: MachineVersion(2),
-            active: FIRST_VERSION
+            required: FIRST_VERSION,
+            active: NO_VERSION
         }))
     );
     assert_eq!(leader.group.committed_count(), before);
@@ -164,7 +177,7 @@ async fn version_is_raised_when_all_voters_support_it_then_buckets_are_recorded(
     };
     *leader.registry.buckets.lock() = Some(held.clone());
     tokio::time::sleep(Duration::from_secs(10)).await;
-    assert_eq!(leader.version(), FIRST_VERSION, "voter 3 is older");
+    assert_eq!(leader.version(), NO_VERSION, "voter 3 is older");
     assert_eq!(leader.buckets(), None);
     leader.registry.set(3, NEWEST_VERSION);
     leader
@@ -226,11 +239,11 @@ fn replica_halts_on_entry_with_unsupported_version() {
 
 #[test]
 fn replica_halts_on_command_newer_than_active_version() {
-    let (mut replica, _view) = actors::replica(CELL);
+    let (mut replica, _view) = older_replica();
     let newer = entry(newer_command());
     let reason = halt_reason(|| replica.apply(at(1), &newer));
     assert!(
-        reason.contains("requires machine version 2, but version 1 is active"),
+        reason.contains("requires machine version 1, but version 0 is active"),
         "{reason}"
     );
 }

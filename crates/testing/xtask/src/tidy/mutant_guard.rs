@@ -54,7 +54,7 @@ fn check_manifest(file: &TextFile, findings: &mut Vec<Finding>) {
 fn enables_mutants(file: &TextFile, keys: &[&str], value: &Value) -> bool {
     match value {
         Value::String(word) => {
-            let switch = ["planted", "mutants"]
+            let switch = ["enabled", "mutants"]
                 .iter()
                 .any(|feature| word.rsplit('/').next() == Some(*feature));
             switch
@@ -84,9 +84,9 @@ mod tests {
 
     #[test]
     fn simulation_feature_may_enable_mutants() {
-        let switch = "[features]\nmutants = [\"mutants/planted\"]\n";
+        let switch = "[features]\nmutants = [\"mutants/enabled\"]\n";
         assert_eq!(found(&[(ENABLING_FEATURE.0, switch)]), [""; 0]);
-        let list = "[package]\nname = \"mutants\"\n[features]\nplanted = []\n";
+        let list = "[package]\nname = \"mutants\"\n[features]\nenabled = []\n";
         let guarded = format!("{GUARD_ASSERTION}\n    \"no\"\n);\n");
         assert_eq!(
             found(&[(MUTANTS_MANIFEST, list), (BINARY_MAIN, &guarded)]),
@@ -99,15 +99,15 @@ mod tests {
     #[test]
     fn enabling_mutants_elsewhere_is_reported() {
         for manifest in [
-            "[features]\ndefault = [\"mutants/planted\"]\n",
+            "[features]\ndefault = [\"mutants/enabled\"]\n",
             "[features]\nmutants = [\"sim/mutants\"]\n",
-            "[dependencies]\nmutants = { workspace = true, features = [\"planted\"] }\n",
+            "[dependencies]\nmutants = { workspace = true, features = [\"enabled\"] }\n",
             "[dev-dependencies]\nsim = { path = \"../sim\", features = [\"mutants\"] }\n",
-            "[target.'cfg(unix)'.dependencies]\nmutants = { path = \"../m\", features = [\"planted\"] }\n",
+            "[target.'cfg(unix)'.dependencies]\nmutants = { path = \"../m\", features = [\"enabled\"] }\n",
         ] {
             assert_eq!(found(&[("crates/a/Cargo.toml", manifest)]).len(), 1);
         }
-        let always = "[features]\ndefault = [\"mutants\"]\nmutants = [\"mutants/planted\"]\n";
+        let always = "[features]\ndefault = [\"mutants\"]\nmutants = [\"mutants/enabled\"]\n";
         assert_eq!(found(&[(ENABLING_FEATURE.0, always)]), [ENABLING_FEATURE.0]);
     }
 
