@@ -7,20 +7,20 @@
 //! Networking is in `transport`, storage is in `log` and `replica`, and snapshots and stall
 //! recovery are in `maintenance`.
 
-mod handle;
-mod progress;
-mod read;
-mod skip_marker;
-mod transfer_targets;
-
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::marker::PhantomData;
+use std::ops::Deref;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use mutants::mutant;
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{
     ChangeMembershipError, ClientWriteError, Fatal, InitializeError, LinearizableReadError,
     RaftError,
@@ -31,25 +31,21 @@ use ports::{
     Committed, FollowerStatus, Group, GroupStatus, Halt, Leadership, ProposeError, ReadError,
     StateMachine, TransferLeadershipError,
 };
+use proto_internal::raft::v1 as pb;
 use storage::{GroupId, GroupLog, SnapshotStore, Wal};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
-use crate::election_priority;
 use crate::erased::{AnyMachine, AnyReply, ErasedMachine};
 use crate::error::{MembershipError, StartError};
 use crate::host::Host;
 use crate::log::Log;
-use crate::maintenance::{self, GroupMaintenance};
+use crate::maintenance::{self, GroupMaintenance, TransferTarget};
 use crate::replica::{Replica, ReplicaContext, ReplicaShared, snapshot_header};
 use crate::serve::{GroupRpcHandler, RaftInstance};
-use crate::skip;
 use crate::transport::PeerClientFactory;
 use crate::types::{Command, LeaderId, Member, ProposalResponder, Types};
-
-pub use handle::GroupHandle;
-pub use progress::ReplicaProgress;
-pub use skip_marker::SkipMarker;
+use crate::{election_priority, skip};
 
 /// Maximum command size: 1 MiB of payload plus its envelope.
 pub(crate) const COMMAND_BYTES_MAX: usize = 1024 * 1024 + 64 * 1024;
@@ -517,7 +513,7 @@ impl Group<AnyReply> for RunningGroup {
         }
         let raft = &self.raft;
         let confirm = || raft.get_read_linearizer(ReadPolicy::ReadIndex);
-        let confirmed = read::confirm_leadership(&self.shared.synthesized_acks, confirm).await;
+        let confirmed = confirm_leadership(&self.shared.synthesized_acks, confirm).await;
         let linearizer = confirmed.map_err(|error| match error {
             RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)) => {
                 ReadError::NotLeader {
@@ -554,7 +550,7 @@ impl Group<AnyReply> for RunningGroup {
         let membership = metrics.membership_config.membership();
         let sets = membership.get_joint_config().iter();
         let lease = self.host.transport.identity.profile.election_max();
-        let quorum_ok = progress::is_quorum_confirmed(&metrics, lease);
+        let quorum_ok = is_quorum_confirmed(&metrics, lease);
         GroupStatus {
             term: metrics.current_term,
             leader: metrics.current_leader,
@@ -573,7 +569,7 @@ impl Group<AnyReply> for RunningGroup {
 
     fn has_quorum(&self) -> bool {
         let lease = self.host.transport.identity.profile.election_max();
-        self.with_metrics(|metrics| progress::is_quorum_confirmed(metrics, lease))
+        self.with_metrics(|metrics| is_quorum_confirmed(metrics, lease))
     }
 
     async fn transfer_leadership(&self) -> Result<(), TransferLeadershipError> {
@@ -621,4 +617,280 @@ fn followers(
             last_ack_ms: ack_ms(node),
         })
         .collect()
+}
+
+/// A handle to a group on this node whose state machine is `M`. Cheap to clone.
+pub struct GroupHandle<M> {
+    running: Arc<RunningGroup>,
+    machine: PhantomData<fn() -> M>,
+}
+
+impl<M> GroupHandle<M> {
+    fn new(running: Arc<RunningGroup>) -> Self {
+        Self {
+            running,
+            machine: PhantomData,
+        }
+    }
+}
+
+impl<M> Clone for GroupHandle<M> {
+    fn clone(&self) -> Self {
+        Self::new(Arc::clone(&self.running))
+    }
+}
+
+impl<M> Deref for GroupHandle<M> {
+    type Target = RunningGroup;
+
+    fn deref(&self) -> &RunningGroup {
+        &self.running
+    }
+}
+
+impl<M> fmt::Debug for GroupHandle<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} on node {}", self.running.group, self.running.node)
+    }
+}
+
+#[async_trait]
+impl<M: StateMachine> Group<M::Reply> for GroupHandle<M> {
+    async fn propose(
+        &self,
+        term: u64,
+        payload: Bytes,
+    ) -> Result<Committed<M::Reply>, ProposeError> {
+        let committed = self.running.propose(term, payload).await?;
+        let reply = committed.reply.downcast();
+        Ok(Committed {
+            index: committed.index,
+            reply: *reply.expect("the group was started with this state machine type"),
+        })
+    }
+
+    async fn linearize(&self) -> Result<u64, ReadError> {
+        self.running.linearize().await
+    }
+
+    fn leadership(&self) -> watch::Receiver<Leadership> {
+        self.running.leadership()
+    }
+
+    fn applied(&self) -> watch::Receiver<u64> {
+        self.running.applied()
+    }
+
+    fn chain(&self, index: u64) -> Option<[u8; 16]> {
+        self.running.chain(index)
+    }
+
+    fn status(&self) -> GroupStatus {
+        self.running.status()
+    }
+
+    fn has_quorum(&self) -> bool {
+        self.running.has_quorum()
+    }
+
+    async fn transfer_leadership(&self) -> Result<(), TransferLeadershipError> {
+        self.running.transfer_leadership().await
+    }
+}
+
+/// A replica's log progress and leadership at one point in time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReplicaProgress {
+    /// This node's view of the group's leadership.
+    pub leadership: Leadership,
+    /// The highest index in this replica's log.
+    pub last_log: u64,
+    /// The highest index known to be committed.
+    pub committed: u64,
+    /// The highest index that this replica has applied.
+    pub applied: u64,
+    /// Whether the state machine has panicked, so that the replica serves no requests.
+    pub is_halted: bool,
+}
+
+/// Returns true if this replica is the leader and either a quorum responded during the last
+/// `within` or it is the only voter.
+fn is_quorum_confirmed(metrics: &RaftMetrics<Types>, within: Duration) -> bool {
+    let acked = metrics.last_quorum_acked;
+    metrics.state.is_leader()
+        && (acked.is_some_and(|at| at.elapsed() <= within) || is_sole_voter(metrics))
+}
+
+impl RunningGroup {
+    /// Calls `read` on openraft's metrics without cloning them. `read` blocks openraft's core task,
+    /// so it must be fast and must not access the metrics again.
+    fn with_metrics<T>(&self, read: impl FnOnce(&RaftMetrics<Types>) -> T) -> T {
+        let receiver = self.raft.metrics();
+        let metrics = receiver.borrow_watched();
+        read(&metrics)
+    }
+
+    /// Returns true if applying entries is blocked by failing disk reads. Such a replica still
+    /// votes, but could not serve requests as leader.
+    #[must_use]
+    pub fn is_blocked_on_disk(&self) -> bool {
+        self.shared.is_blocked_on_disk()
+    }
+
+    /// Returns the replica's current log progress and leadership.
+    #[must_use]
+    pub fn progress(&self) -> ReplicaProgress {
+        let (last_log, committed) = self.with_metrics(|metrics| {
+            let committed = metrics.local_committed.as_ref().map_or(0, |id| id.index);
+            (metrics.last_log_index.unwrap_or(0), committed)
+        });
+        ReplicaProgress {
+            leadership: *self.leadership.borrow(),
+            last_log,
+            committed,
+            applied: *self.shared.applied.borrow(),
+            is_halted: self.shared.halted.borrow().is_some(),
+        }
+    }
+}
+
+/// Repeats the quorum check until one completes without a synthesized acknowledgment.
+///
+/// openraft treats a synthesized acknowledgment as evidence that the voter is alive, so a leader
+/// that was frozen for a long time could otherwise confirm itself.
+async fn confirm_leadership<T, E, F: Future<Output = Result<T, E>>>(
+    synthesized_acks: &AtomicU64,
+    mut check_quorum: impl FnMut() -> F,
+) -> Result<T, E> {
+    loop {
+        let before = synthesized_acks.load(Ordering::Acquire);
+        let result = check_quorum().await?;
+        if synthesized_acks.load(Ordering::Acquire) == before {
+            return Ok(result);
+        }
+    }
+}
+
+/// An operator's instruction to skip a log entry.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SkipMarker {
+    /// The index of the entry to skip.
+    pub index: u64,
+    /// The operator who requested the skip.
+    pub by: String,
+    /// The operator's reason, kept for auditing.
+    pub reason: String,
+    /// When the skip was requested, in Unix milliseconds.
+    pub wall_ms: u64,
+}
+
+impl RunningGroup {
+    /// Returns the log index of the marker that skips the entry at `index`, if this replica knows
+    /// of one. Markers are retained only as long as that part of the log.
+    #[must_use]
+    pub fn skip_marker_index(&self, index: u64) -> Option<u64> {
+        self.shared.skipped.lock().get(&index).copied()
+    }
+
+    /// Returns up to `max` pairs of skipped entry index and marker index, newest entry first.
+    #[must_use]
+    pub fn skipped_entries(&self, max: usize) -> Vec<(u64, u64)> {
+        let skipped_entries = self.shared.skipped.lock();
+        let newest = skipped_entries.iter().rev().take(max);
+        newest
+            .map(|(index, marker_index)| (*index, *marker_index))
+            .collect()
+    }
+
+    /// Commits a skip marker, waits until this replica has processed it, and returns its log index.
+    ///
+    /// This works even if the replica is halted, and it is idempotent.
+    ///
+    /// # Errors
+    /// See [`ProposeError`].
+    pub async fn skip(&self, marker: SkipMarker) -> Result<u64, ProposeError> {
+        let permit = Arc::clone(&self.proposals).try_acquire_owned();
+        let (responder, receiver) = ProposalResponder::new(permit.map_err(|_| ProposeError::Busy)?);
+        let skip = pb::SkipMarker {
+            index: marker.index,
+            by: marker.by,
+            reason: marker.reason,
+            wall_ms: marker.wall_ms,
+        };
+        let write = self.raft.write(Command::Skip(skip));
+        if let Err(error) = write.responder(responder).await {
+            return Err(ProposeError::Stopped {
+                reason: error.to_string(),
+            });
+        }
+        match receiver.await {
+            Ok(Ok(written)) => Ok(written.log_id.index),
+            Ok(Err(ClientWriteError::ForwardToLeader(forward))) => Err(ProposeError::NotLeader {
+                leader: forward.leader_id,
+            }),
+            Ok(Err(_)) | Err(_) => Err(ProposeError::OutcomeUnknown),
+        }
+    }
+}
+
+impl RunningGroup {
+    /// Returns the other voters that could take over leadership now, most up-to-date first.
+    ///
+    /// A voter qualifies if it responded within an election timeout and replicates every entry that
+    /// was in the leader's log at the time of the call. During a real transfer, writes pause while
+    /// the target waits for the end of the log, for at most the minimum election timeout, so this
+    /// method allows the same time. It takes one round trip if all voters are healthy, and returns
+    /// immediately if no entries are in flight.
+    pub async fn transfer_targets(&self) -> Vec<u64> {
+        let profile = self.host.transport.identity.profile;
+        let responsive = |metrics: &RaftMetrics<Types>| {
+            let mut transfer_targets = maintenance::transfer_targets(metrics, &self.shared);
+            transfer_targets.retain(|target| target.unavailable_for <= profile.election_max());
+            transfer_targets
+        };
+        let last_index = self.raft_metrics().last_log_index.unwrap_or(0);
+        let all_caught_up = |metrics: &RaftMetrics<Types>| {
+            let transfer_targets = responsive(metrics);
+            transfer_targets
+                .iter()
+                .all(|target| target.matched >= last_index)
+        };
+        // A timeout is not an error: voters that are still behind are filtered out below.
+        let wait = self.raft.wait(Some(profile.election_min()));
+        let _ = wait.metrics(all_caught_up, "voters have caught up").await;
+        caught_up_nodes(responsive(&self.raft_metrics()), last_index)
+    }
+}
+
+fn caught_up_nodes(mut transfer_targets: Vec<TransferTarget>, last_index: u64) -> Vec<u64> {
+    transfer_targets.retain(|target| target.matched >= last_index);
+    transfer_targets.sort_by_key(|target| Reverse(target.matched));
+    transfer_targets
+        .into_iter()
+        .map(|target| target.node)
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn synthesized_ack_does_not_confirm_a_read() {
+        let synthesized_acks = AtomicU64::new(3);
+        let mut attempts = 0;
+        let result = confirm_leadership(&synthesized_acks, || {
+            attempts += 1;
+            if attempts < 3 {
+                // Simulate an acknowledgment being synthesized during the quorum check.
+                synthesized_acks.fetch_add(1, Ordering::AcqRel);
+            }
+            ready(Ok::<_, ()>(attempts))
+        });
+        assert_eq!(result.await, Ok(3));
+        let refused = confirm_leadership(&synthesized_acks, || ready(Err::<(), _>("no quorum")));
+        assert_eq!(refused.await, Err("no quorum"));
+    }
 }

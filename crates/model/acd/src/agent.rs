@@ -102,7 +102,7 @@ pub enum Shift {
     /// The shift ends soon. Current work continues, but the agent gets no new work because it would
     /// probably not finish in time.
     Ending,
-    /// The shift has ended or has not started. The agent's conversations are handed over.
+    /// The shift has ended or has not started. The agent's conversations are transferred.
     Over,
 }
 

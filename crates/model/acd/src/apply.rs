@@ -71,7 +71,7 @@ impl Cell {
     }
 
     /// Returns the mutable state, so that tests can inject faults.
-    #[cfg(any(test, feature = "defects"))]
+    #[cfg(any(test, feature = "testing"))]
     pub(super) fn state_mut_for_tests(&mut self) -> &mut State {
         &mut self.state
     }

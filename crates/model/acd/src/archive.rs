@@ -48,7 +48,7 @@ pub(crate) const ARCHIVE_RETRY_MS: u64 = 2_000;
 
 /// Retry delay in milliseconds for a command whose conversation was just archived. The retry is
 /// answered from the archive.
-pub(crate) const JUST_ARCHIVED_RETRY_MS: u64 = 20;
+pub const JUST_ARCHIVED_RETRY_MS: u64 = 20;
 
 /// A range of sealed conversations that a quorum of archives has stored. There is one range per UTC
 /// day.

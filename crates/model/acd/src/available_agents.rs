@@ -186,3 +186,56 @@ impl<'f> Iterator for MergedRanks<'f> {
         next?.1.next()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::AvailableAgent;
+    use crate::Cell;
+    use crate::capacity::AgentRank;
+    use crate::command::{Command, Entry};
+    use crate::reply::CommandResult;
+    use crate::routing_classes::ClassKey;
+    use crate::testing::*;
+    use types::ids::{CellTime, LogIndex};
+
+    #[test]
+    fn corrupt_available_agent_index_quarantines_candidate_without_taking_capacity() {
+        let mut acd = TestAcd::new();
+        acd.log_in("ana");
+        acd.not_ready("ana");
+        let id = acd.open("a");
+        let mut state = acd.state().clone();
+        let view = state.agent_view(&agent("ana")).unwrap();
+        let key = AgentRank::new(
+            &ClassKey::without_rules(&channel("web")),
+            view.agent,
+            &view.load,
+        );
+        let free = AvailableAgent {
+            key,
+            spare_capacity: 1,
+            contract: None,
+            costs: None,
+        };
+        let classes: Vec<_> = state
+            .indexes
+            .classes
+            .iter()
+            .map(|(class, _)| class)
+            .collect();
+        for class in classes {
+            let classes = &mut state.indexes.classes;
+            classes.add_agent(class, &agent("ana"), Some(free.clone()));
+        }
+        acd.cell = Cell::from_state(state);
+        let entry = Entry {
+            at: CellTime(acd.now_ms),
+            wall_ms: 0,
+            command: Command::MatchMore,
+        };
+        let applied = acd.cell.apply(LogIndex(acd.index + 1), &entry);
+        assert_eq!(applied.reply, Ok(CommandResult::Nothing));
+        assert!(acd.conversation(id).quarantined.is_some());
+        assert_eq!((acd.offered_to(id), acd.used_units("ana")), (None, 0));
+    }
+}

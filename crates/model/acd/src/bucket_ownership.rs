@@ -2,7 +2,7 @@
 //! agents can migrate to another.
 //!
 //! Once a cell knows its buckets, it never opens a conversation for another cell's customer. A
-//! stale assignment from the control group never changes a region that was handed over or taken
+//! stale assignment from the control group never changes a region that was migrated or taken
 //! over. The control group assigns buckets to cells, and the `forward` crate routes requests to the
 //! right cell.
 

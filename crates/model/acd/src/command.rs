@@ -3,37 +3,26 @@
 //! A command carries every input that its decision needs other than the state. The decisions are in
 //! `decide`.
 
-mod assignment;
-mod cross_cell;
-mod migration;
-mod open;
-mod overflow;
-mod shift;
-mod transfer;
-
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
 use serde::Serialize;
-
-use super::archive::ArchivedUpto;
-use super::checkpoint::ChainHashes;
 use types::buckets::OwnedBuckets;
 use types::ids::{
-    AgentId, Body, CellTime, ConversationId, DeviceId, LogIndex, MachineVersion, OfferId,
-    OwnerEpoch, QueueId, RequestId, Session, SiteId, StaffId,
+    AccountId, AgentId, Body, CellId, CellTime, ConversationId, CustomerKey, DeviceId, LanguageId,
+    LogIndex, MachineVersion, OfferId, OwnerEpoch, QueueId, RequestId, RoutingConfigVersion,
+    Session, SiteId, SkillId, StaffId,
 };
-use types::routing_config::VersionedRoutingConfig;
+use types::routing_config::{
+    AgentProfile, CustomerAttribute, Level, Pool, Priority, Residency, VersionedRoutingConfig,
+};
 
-pub use assignment::{ASSIGNMENT_SKILLS_MAX, AgentAssignment, ReassignAgent};
-pub use cross_cell::{
-    ReleaseReservation, RemoteAgentPresence, RemoteRequestAnswered, RequestRemoteAgent, Reserve,
-};
-pub use migration::{CUSTOMERS_MAX, GiveAgents, TakeRegion};
-pub use open::{Classify, IntakeMatches, Open, OutOfHours, RoutingHookResult};
-pub use overflow::OverflowQueue;
-pub use shift::SetShift;
-pub use transfer::{AgentTarget, Assign, Requeue, Transfer, TransferTarget};
+use crate::agent::Shift;
+use crate::archive::ArchivedUpto;
+use crate::cell_selection::CellSelection;
+use crate::checkpoint::ChainHashes;
+use crate::cross_cell::{RemoteAgentCriteria, ReservationOutcome, ReservationReply};
 
 /// One entry in a cell's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,7 +53,7 @@ pub enum Command {
     AssignBuckets(Arc<OwnedBuckets>),
     /// Activates a routing configuration. Proposed by the leader.
     ActivateRoutingConfig(VersionedRoutingConfig),
-    /// Opens a conversation, or returns the customer's open conversation if there is one (rule 7).
+    /// Opens a conversation, or returns the customer's open conversation if there is one.
     Open(Open),
     /// Classifies a conversation that was opened without a message, using the customer's first
     /// message. Proposed by the leader.
@@ -554,4 +543,409 @@ pub struct QueueAction {
     pub supervisor: StaffId,
     /// The reason to record, at most 1 KiB.
     pub reason: String,
+}
+
+/// The command that opens a conversation.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Open {
+    /// The idempotency key of the request. Also the ID of the first message, if there is one.
+    pub request_id: RequestId,
+    /// The channel account that the customer contacted.
+    pub account: AccountId,
+    /// The customer's key on that account.
+    pub customer: CustomerKey,
+    /// The customer's name as shown to agents. May be empty.
+    pub display_name: String,
+    /// The site of the edge that received the request.
+    pub site: SiteId,
+    /// The requested queue, or `None` to use the intake table of the routing configuration.
+    pub queue: Option<QueueId>,
+    /// The customer's language.
+    pub language: Option<LanguageId>,
+    /// The conversation's topics, at most 16.
+    pub topics: Vec<String>,
+    /// Customer attributes supplied by the client, at most 16.
+    pub attributes: Vec<CustomerAttribute>,
+    /// A queue boost in milliseconds, added to any boost from the routing configuration. The queue
+    /// caps the total.
+    pub boost_ms: u64,
+    /// Whether a bot handles the conversation first.
+    pub bot_first: bool,
+    /// The customer's first message, if any.
+    pub body: Option<Body>,
+    /// When the message was written according to the client, in Unix milliseconds, or 0 if unknown.
+    pub sent_ms: u64,
+    /// The client device that sent the message.
+    pub instance: Option<ClientInstance>,
+    /// The customer's last conversation according to the archive, for a customer who has no record
+    /// in the state.
+    pub previous: Option<ConversationId>,
+    /// The customer's previous cell, if it has confirmed that the customer has no open conversation
+    /// there.
+    pub cleared_by_cell: Option<CellId>,
+    /// Set if the target queue is outside its opening hours according to the leader's clock.
+    pub closed: Option<Box<OutOfHours>>,
+    /// The intake rules that the first message matches, as classified by the leader.
+    pub intake_matches: Option<Box<IntakeMatches>>,
+    /// The result of the external routing hook, if one was called.
+    pub hook_result: Option<Box<RoutingHookResult>>,
+    /// The customer's last agent, if the queue uses last-agent routing for returning customers.
+    pub last_agent: Option<AgentId>,
+    /// Whether an eligible agent is on duty in another cell. The leader checks this only if none is
+    /// on duty in this cell.
+    pub staffed_elsewhere: bool,
+}
+
+impl Open {
+    /// Creates the command with no first message and no routing preferences.
+    pub fn new(
+        request_id: RequestId,
+        account: AccountId,
+        customer: CustomerKey,
+        site: SiteId,
+    ) -> Self {
+        Self {
+            request_id,
+            account,
+            customer,
+            display_name: String::new(),
+            site,
+            queue: None,
+            language: None,
+            topics: Vec::new(),
+            attributes: Vec::new(),
+            boost_ms: 0,
+            bot_first: false,
+            body: None,
+            sent_ms: 0,
+            instance: None,
+            previous: None,
+            cleared_by_cell: None,
+            closed: None,
+            intake_matches: None,
+            hook_result: None,
+            last_agent: None,
+            staffed_elsewhere: false,
+        }
+    }
+}
+
+/// The command that routes a conversation by its first message, if it was opened without one.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Classify {
+    /// The ID of the conversation.
+    pub conversation: ConversationId,
+    /// The `Open` command as it would be built now, with the leader's routing inputs. It omits the
+    /// message, which is already stored.
+    pub open: Box<Open>,
+}
+
+/// The rules of an intake table that a first message matches.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IntakeMatches {
+    /// The routing configuration version that the table belongs to. The matches do not apply to any
+    /// other version.
+    pub config_version: RoutingConfigVersion,
+    /// The zero-based indexes of the matching rows, in ascending order.
+    pub rows: Vec<u32>,
+}
+
+/// The queue and priority that the company's external routing hook chose for a new conversation.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RoutingHookResult {
+    /// The queue, which overrides any requested queue. `None` leaves the queue unchanged.
+    pub queue: Option<QueueId>,
+    /// The priority class. `None` leaves it unchanged.
+    pub priority: Option<Priority>,
+    /// A queue boost in milliseconds, added to all other boosts.
+    pub boost_ms: u64,
+}
+
+/// Identifies a queue that is outside its opening hours.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OutOfHours {
+    /// The closed queue.
+    pub queue: QueueId,
+    /// When the queue next opens, in Unix milliseconds, or 0 if it does not open within a year.
+    pub opens_wall_ms: u64,
+}
+
+/// Omits the customer's key and name.
+impl fmt::Debug for Open {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Open")
+            .field("request_id", &self.request_id)
+            .field("account", &self.account)
+            .field("site", &self.site)
+            .field("queue", &self.queue)
+            .field("body", &self.body)
+            .finish_non_exhaustive()
+    }
+}
+
+/// The destination of a transfer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum TransferTarget {
+    /// A specific agent.
+    Agent(AgentTarget),
+    /// Another queue. The conversation keeps its accumulated wait time.
+    Queue(QueueId),
+}
+
+/// The agent that a transfer or assignment targets.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AgentTarget {
+    /// The ID of the agent. Unless `wait` is set, the command is refused if the agent is at
+    /// capacity, not ready or lost.
+    pub agent: AgentId,
+    /// Whether the conversation waits in the agent's personal queue until they are available.
+    pub wait: bool,
+    /// The agent's cell, if the agent is remote. That cell has confirmed that the agent can take
+    /// the conversation.
+    pub cell: Option<CellId>,
+}
+
+impl AgentTarget {
+    /// Creates a target for an agent in the conversation's own cell.
+    pub fn new(agent: AgentId, wait: bool) -> Self {
+        Self {
+            agent,
+            wait,
+            cell: None,
+        }
+    }
+
+    /// Returns true if the agent belongs to a cell other than `here`.
+    pub fn is_remote(&self, here: CellId) -> bool {
+        self.cell.is_some_and(|cell| cell != here)
+    }
+}
+
+/// The command that transfers a conversation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Transfer {
+    /// The ID of the conversation.
+    pub conversation: ConversationId,
+    /// The idempotency key of the request.
+    pub request_id: RequestId,
+    /// The party that transfers the conversation.
+    pub by: Actor,
+    /// The destination of the transfer.
+    pub target: TransferTarget,
+    /// An internal note for the receiving agent.
+    pub note: Option<Body>,
+}
+
+/// The command that takes a conversation from its agent and returns it to its queue.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Requeue {
+    /// The ID of the conversation.
+    pub conversation: ConversationId,
+    /// The idempotency key of the request.
+    pub request_id: RequestId,
+    /// The supervisor who requeues the conversation.
+    pub supervisor: StaffId,
+    /// The reason to record, at most 1 KiB.
+    pub reason: String,
+}
+
+/// The command that directs a waiting conversation to a specific agent.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Assign {
+    /// The ID of the conversation.
+    pub conversation: ConversationId,
+    /// The idempotency key of the request.
+    pub request_id: RequestId,
+    /// The supervisor who assigns the conversation.
+    pub supervisor: StaffId,
+    /// The agent to assign the conversation to.
+    pub to: AgentTarget,
+    /// The reason to record, at most 1 KiB.
+    pub reason: String,
+}
+
+/// Maximum number of skill levels that one reassignment may change.
+pub const ASSIGNMENT_SKILLS_MAX: usize = 16;
+
+/// An agent's team, pool and skills, where they differ from the routing configuration. Languages,
+/// site, capacity and outsourcer status cannot be overridden.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
+pub struct AgentAssignment {
+    /// The team. An empty string keeps the configured team.
+    pub team: String,
+    /// The pool. `None` keeps the configured pool.
+    pub pool: Option<Pool>,
+    /// The skill levels to override, where 0 removes the skill. Other skills keep their configured
+    /// level.
+    pub skills: BTreeMap<SkillId, Level>,
+}
+
+impl AgentAssignment {
+    /// Merges this assignment over an earlier one. Fields that it leaves unset keep their earlier
+    /// values.
+    #[must_use]
+    pub(crate) fn merged_over(self, earlier: &Self) -> Self {
+        let mut skills = earlier.skills.clone();
+        skills.extend(self.skills);
+        Self {
+            team: match self.team.is_empty() {
+                true => earlier.team.clone(),
+                false => self.team,
+            },
+            pool: self.pool.or(earlier.pool),
+            skills,
+        }
+    }
+
+    /// Returns an agent's profile with this assignment applied.
+    pub(crate) fn apply_to(&self, configured: &AgentProfile) -> AgentProfile {
+        let mut profile = configured.clone();
+        if !self.team.is_empty() {
+            profile.team.clone_from(&self.team);
+        }
+        profile.pool = self.pool.unwrap_or(profile.pool);
+        for (skill, level) in &self.skills {
+            profile.skills.insert(skill.clone(), *level);
+        }
+        profile.skills.retain(|_, level| level.0 > 0);
+        profile
+    }
+}
+
+/// The command that reassigns an agent until their session ends or the next routing configuration
+/// is activated. An assignment that changes nothing restores the configured profile.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReassignAgent {
+    /// The agent to reassign, who must be signed in.
+    pub agent: AgentId,
+    /// The idempotency key of the request.
+    pub request_id: RequestId,
+    /// The supervisor who reassigns the agent.
+    pub supervisor: StaffId,
+    /// The new assignment. Fields that it leaves unset keep their values from any earlier
+    /// reassignment.
+    pub assignment: AgentAssignment,
+    /// The reason to record, at most 1 KiB.
+    pub reason: String,
+}
+
+/// The command that records a change in the state of an agent's shift.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SetShift {
+    /// The ID of the agent.
+    pub agent: AgentId,
+    /// The new state of the shift.
+    pub shift: Shift,
+    /// Queues whose conversations would probably not finish before the shift ends, although those
+    /// of other queues would.
+    pub no_time_queues: Vec<QueueId>,
+}
+
+/// The command that applies overflow steps to a queue's current and future conversations, or to a
+/// subset of those waiting.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OverflowQueue {
+    /// The ID of the queue.
+    pub queue: QueueId,
+    /// The routing configuration version that defines the steps. The command has no effect if
+    /// another version is active.
+    pub config_version: RoutingConfigVersion,
+    /// The number of steps to apply. With 0, overflow depends only on each conversation's wait.
+    /// Agents who are already eligible for a waiting conversation stay eligible.
+    pub steps: u8,
+    /// Limits the command to waiting conversations that may be served only at these sites. If
+    /// unrestricted, the command applies to all conversations.
+    pub within: Residency,
+}
+
+/// The command that starts a remote agent request for a waiting conversation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RequestRemoteAgent {
+    /// The ID of the waiting conversation.
+    pub conversation: ConversationId,
+    /// The cell to request an agent from.
+    pub agent_cell: CellId,
+    /// Whether the request waits in that cell's queue if no agent is available. Otherwise it is
+    /// refused.
+    pub queued: bool,
+    /// Why that cell was selected, or `None` if the conversation waits for a specific agent of that
+    /// cell.
+    pub selection: Option<Arc<CellSelection>>,
+}
+
+/// The command that records the other cell's reply to a remote agent request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RemoteRequestAnswered {
+    /// The ID of the remote agent request.
+    pub offer: OfferId,
+    /// The reply from the agent's cell.
+    pub reply: ReservationReply,
+}
+
+/// The command that reserves a local agent for another cell.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Reserve {
+    /// The ID of the remote agent request. A repeated request gets the same reply.
+    pub offer: OfferId,
+    /// Every request from that cell to this one with a lower number has been released.
+    pub released_below: u64,
+    /// The criteria that the agent must meet.
+    pub criteria: RemoteAgentCriteria,
+}
+
+/// The command that releases another cell's reservation on a local agent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReleaseReservation {
+    /// The ID of the remote agent request.
+    pub offer: OfferId,
+    /// How the reservation ended.
+    pub outcome: ReservationOutcome,
+}
+
+/// A presence report for a remote agent who is reserved for conversations of this cell or has some
+/// on hold.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RemoteAgentPresence {
+    /// The ID of the agent.
+    pub agent: AgentId,
+    /// The session for which the reservations were made. The agent may have a newer session by now.
+    pub session: Session,
+    /// The IDs of the affected remote agent requests. Conversations on hold have none.
+    pub offers: Vec<OfferId>,
+    /// The agent's lease state. `Gone` means that the agent signed out or started a new session,
+    /// and `Alive` that they are present.
+    pub state: LeaseState,
+    /// How long the agent has been silent, in milliseconds, excluding the grace time granted after
+    /// leader changes.
+    pub silent_ms: u64,
+    /// Whether an outage on our side (no connection to the client's edge) caused the silence. If
+    /// so, it is not counted against the agent.
+    pub our_fault: bool,
+    /// Whether the agent is gone because their shift ended.
+    pub off_shift: bool,
+}
+
+/// Maximum number of customers in one `TakeRegion` command. With the longest IDs, this is 1 MiB.
+pub const CUSTOMERS_MAX: usize = 2_048;
+
+/// The command that transfers the customers of a region to this cell.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct TakeRegion {
+    /// The region being transferred.
+    pub region: SiteId,
+    /// The region's previous cell, which no longer starts conversations for its customers.
+    pub from: CellId,
+    /// Customers who may have an open conversation or an idempotency record in the previous cell,
+    /// at most `CUSTOMERS_MAX`.
+    pub customers: Vec<(AccountId, CustomerKey)>,
+    /// Whether this is the last batch. After it, the region's customers start conversations here.
+    pub is_last_batch: bool,
+}
+
+/// The command that hands signed-out agents with no work to another cell.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GiveAgents {
+    /// The agents, each with the placement that ends. Later sign-ins under that placement or an
+    /// older one are refused.
+    pub agents: Vec<(AgentId, LogIndex)>,
 }

@@ -79,7 +79,7 @@ pub struct Conversation {
     /// The conversation's current queue.
     pub queue: QueueId,
     /// The routing configuration version that was active when the conversation entered its queue.
-    /// Its timers, texts and service level target come from this version.
+    /// The conversation's timers, texts and service level target come from this version.
     pub pinned: RoutingConfigVersion,
     /// The routing configuration version whose requirements determine the conversation's routing
     /// class.

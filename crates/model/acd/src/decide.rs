@@ -121,7 +121,7 @@ pub(crate) fn subject_of(state: &State, command: &Command) -> Option<LogIndex> {
         state
             .cross_cell
             .remote_request(offer)
-            .map(|claim| claim.conversation)
+            .map(|remote_request| remote_request.conversation)
     };
     let exact = |id| find(state, id).ok().map(|found| found.id.index);
     let named = match command {

@@ -2,33 +2,33 @@
 //! time to reach.
 //!
 //! A marker followed by a space and more text triggers a normal panic whose message contains the
-//! whole text. None of this is compiled without the `defects` feature. Feature unification can
+//! whole text. None of this is compiled without the `testing` feature. Feature unification can
 //! enable it for a binary that is built together with tests, so markers do nothing until a test
 //! calls `arm_defects`. See `apply` for how panics are caught.
 
-#[cfg(any(test, feature = "defects"))]
+#[cfg(any(test, feature = "testing"))]
 use std::sync::atomic::{AtomicBool, Ordering};
 
-#[cfg(any(test, feature = "defects"))]
+#[cfg(any(test, feature = "testing"))]
 use types::ids::RoutingConfigVersion;
-#[cfg(any(test, feature = "defects"))]
+#[cfg(any(test, feature = "testing"))]
 use {
     super::{Cell, state::CONVERSATIONS_MAX},
     types::{buckets::OwnedBuckets, version::NO_VERSION},
 };
 
 /// A message with this text, or a customer with this name, makes `decide` panic.
-#[cfg(any(test, feature = "defects"))]
-pub(crate) const IN_DECIDE: &str = "\u{2620} decide";
+#[cfg(any(test, feature = "testing"))]
+pub const IN_DECIDE: &str = "\u{2620} decide";
 /// A customer with this name makes matching panic.
-#[cfg(any(test, feature = "defects"))]
-pub(crate) const IN_MATCHING: &str = "\u{2620} matching";
+#[cfg(any(test, feature = "testing"))]
+pub const IN_MATCHING: &str = "\u{2620} matching";
 /// A customer with this name makes the conversation's deadline handler panic.
-#[cfg(any(test, feature = "defects"))]
-pub(crate) const IN_DEADLINE: &str = "\u{2620} deadline";
+#[cfg(any(test, feature = "testing"))]
+pub const IN_DEADLINE: &str = "\u{2620} deadline";
 
 /// A message with this text makes `evolve` panic, which halts every replica.
-#[cfg(any(test, feature = "defects"))]
+#[cfg(any(test, feature = "testing"))]
 pub(crate) const IN_EVOLVE: &str = "\u{2620} evolve";
 
 /// A code location at which a defect can be injected.
@@ -41,17 +41,17 @@ pub(crate) enum InjectionPoint {
 }
 
 /// Whether markers trigger panics in this process.
-#[cfg(any(test, feature = "defects"))]
+#[cfg(any(test, feature = "testing"))]
 static ARMED: AtomicBool = AtomicBool::new(cfg!(test));
 
 /// Enables the markers for the rest of this process. For tests only.
-#[cfg(any(test, feature = "defects"))]
+#[cfg(any(test, feature = "testing"))]
 pub fn arm_defects() {
     ARMED.store(true, Ordering::Relaxed);
 }
 
 /// Panics if `text` is the marker for this injection point and markers are enabled.
-#[cfg(any(test, feature = "defects"))]
+#[cfg(any(test, feature = "testing"))]
 pub(crate) fn trip(point: InjectionPoint, text: &[u8]) {
     if !ARMED.load(Ordering::Relaxed) {
         return;
@@ -73,12 +73,12 @@ pub(crate) fn trip(point: InjectionPoint, text: &[u8]) {
 }
 
 /// Does nothing in this build.
-#[cfg(not(any(test, feature = "defects")))]
+#[cfg(not(any(test, feature = "testing")))]
 pub(crate) fn trip(_point: InjectionPoint, _text: &[u8]) {}
 
 /// A state that a cell would normally reach only after a long time or in a cluster with other
 /// cells.
-#[cfg(any(test, feature = "defects"))]
+#[cfg(any(test, feature = "testing"))]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InjectedState {
     /// The cell holds the maximum number of conversations.
@@ -91,7 +91,7 @@ pub enum InjectedState {
     OlderVersion,
 }
 
-#[cfg(any(test, feature = "defects"))]
+#[cfg(any(test, feature = "testing"))]
 impl Cell {
     /// Forces this replica into the given state. Doing so on only one replica makes it diverge.
     pub fn inject_state(&mut self, injected: InjectedState) {

@@ -263,7 +263,7 @@ pub enum Event {
     },
     /// A region's customers now start conversations in another cell. Not published.
     RegionGiven {
-        /// The region that was handed over.
+        /// The region that was migrated.
         region: SiteId,
     },
     /// A region, or one batch of its customers, was transferred to this cell. Not published.

@@ -431,14 +431,14 @@ impl State {
             else {
                 continue;
             };
-            let named = conversation.routing_decisions.iter().filter(|receipt| {
-                receipt.chosen.as_ref() == Some(name)
-                    || receipt.considered.iter().any(|one| one.agent == *name)
-                    || receipt.excluded.iter().any(|(agent, _)| agent == name)
+            let named = conversation.routing_decisions.iter().filter(|decision| {
+                decision.chosen.as_ref() == Some(name)
+                    || decision.considered.iter().any(|one| one.agent == *name)
+                    || decision.excluded.iter().any(|(agent, _)| agent == name)
             });
-            found.extend(named.map(|receipt| (conversation.id, receipt.clone())));
+            found.extend(named.map(|decision| (conversation.id, decision.clone())));
         }
-        found.sort_by_key(|(id, receipt)| std::cmp::Reverse((receipt.index, id.index)));
+        found.sort_by_key(|(id, decision)| std::cmp::Reverse((decision.index, id.index)));
         found.truncate(MENTIONS_MAX);
         found
     }

@@ -229,8 +229,8 @@ impl Holder {
     /// Returns the owner or first offered agent, and any other agents with a simultaneous offer.
     fn all(phase: &Phase) -> (Option<Self>, Vec<Self>) {
         if let Phase::Offered(offered) = phase {
-            let mut asked = offered.to.iter().map(Self::from_offer);
-            return (asked.next(), asked.collect());
+            let mut request = offered.to.iter().map(Self::from_offer);
+            return (request.next(), request.collect());
         }
         let owner = phase.owner().map(|agent| Self {
             agent: agent.clone(),

@@ -6,7 +6,8 @@
 //! derived from the stored `state`. `views` and `explain` provide read-only queries, and
 //! `snapshot_records` converts the state to and from a snapshot.
 //!
-//! The `actors` crate proposes commands, and the `codec` crate serializes them.
+//! The `actors` crate proposes commands, and the `codec` crate serializes them. Run this
+//! crate's tests with `cargo test -p acd-tests`.
 
 pub mod command;
 pub mod event;
@@ -60,13 +61,14 @@ mod remote_routing;
 mod requirements;
 mod staffing_index;
 
-#[cfg(test)]
-mod tests;
+#[cfg(any(test, feature = "testing"))]
+#[doc(hidden)]
+pub mod testing;
 
 pub use apply::{Applied, Cell};
 pub use archived::{RECENT_CONVERSATIONS_MAX, replay_archived_open};
 pub use decide::queue_for;
-#[cfg(any(test, feature = "defects"))]
+#[cfg(any(test, feature = "testing"))]
 pub use defects::{InjectedState, arm_defects};
 pub use remote_routing::{CellLoad, KindOfWork, WaitingConversation};
 pub use snapshot_records::{CellSnapshot, LoadError, SnapshotRecord};

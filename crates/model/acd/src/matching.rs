@@ -4,7 +4,6 @@
 //! matching finishes, no available agent is eligible for a conversation that could be offered. See
 //! `event_batch` and `evolve` for the effects of an offer.
 
-use std::cell::Cell as Noted;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, btree_set};
 use std::sync::Arc;
@@ -80,7 +79,7 @@ impl MatchSearch {
 
 /// Holds the conversation that is being matched, so that the right one is quarantined after a
 /// panic.
-pub(crate) type CurrentConversation = Noted<Option<LogIndex>>;
+pub(crate) type CurrentConversation = std::cell::Cell<Option<LogIndex>>;
 
 impl State {
     /// Returns true if any routing class or personal queue may have a match.

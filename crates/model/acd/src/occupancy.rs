@@ -85,17 +85,17 @@ fn add(days: &mut Vec<OccupancyDay>, (day, minutes): (u32, u64), busy: Occupancy
 mod tests {
     use super::*;
     use crate::command::Command;
-    use crate::tests::support::*;
+    use crate::testing::*;
 
     #[test]
     fn each_minute_records_units_in_use() {
-        let mut floor = TestAcd::with(|_| {});
-        floor.log_in("ana");
-        floor.open_and_accept("a");
-        floor.wait_ms(MINUTE_MS);
-        floor.apply(Command::tick());
+        let mut acd = TestAcd::with(|_| {});
+        acd.log_in("ana");
+        acd.open_and_accept("a");
+        acd.wait_ms(MINUTE_MS);
+        acd.apply(Command::tick());
         let busy = |name| {
-            let found = floor.state().agent(&agent(name)).unwrap();
+            let found = acd.state().agent(&agent(name)).unwrap();
             let days = found.occupancy_days.iter();
             days.map(|day| (day.used, day.units)).collect::<Vec<_>>()
         };

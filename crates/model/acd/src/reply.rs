@@ -42,7 +42,7 @@ pub struct Opened {
     pub queue: QueueId,
     /// The sequence number of the first message, if the request had one.
     pub sequence: Option<Sequence>,
-    /// Whether the conversation was already open before this request (rule 7).
+    /// Whether the conversation was already open before this request.
     pub existing: bool,
     /// The text to show to the customer: the greeting, or a notice that no agents are signed in.
     pub text: Arc<str>,

@@ -21,16 +21,18 @@ fn fraction(totals: &Totals, definition: ServiceLevelDefinition) -> (u64, u64) {
     let all = totals.answered + totals.abandoned;
     let late = totals.abandoned.saturating_sub(totals.abandoned_in);
     match definition {
-        ServiceLevelDefinition::AbandonedInCount => (totals.answered_in + totals.abandoned_in, all),
+        ServiceLevelDefinition::EarlyAbandonsPositive => {
+            (totals.answered_in + totals.abandoned_in, all)
+        }
         ServiceLevelDefinition::AnsweredOnly => (totals.answered_in, totals.answered),
-        ServiceLevelDefinition::AllAbandonedAgainst => (totals.answered_in, all),
-        ServiceLevelDefinition::LateAbandonedAgainst => {
+        ServiceLevelDefinition::AllAbandonsNegative => (totals.answered_in, all),
+        ServiceLevelDefinition::LateAbandonsNegative => {
             (totals.answered_in, totals.answered + late)
         }
-        ServiceLevelDefinition::ShortAbandonedFor => {
+        ServiceLevelDefinition::ShortAbandonsPositive => {
             (totals.answered_in + totals.abandoned_short, all)
         }
-        ServiceLevelDefinition::ShortAbandonedOut => (
+        ServiceLevelDefinition::ShortAbandonsExcluded => (
             totals.answered_in,
             all.saturating_sub(totals.abandoned_short),
         ),
@@ -53,12 +55,12 @@ mod tests {
             ..Totals::default()
         };
         let golden = [
-            (Definition::AbandonedInCount, 8_302),
+            (Definition::EarlyAbandonsPositive, 8_302),
             (Definition::AnsweredOnly, 8_600),
-            (Definition::AllAbandonedAgainst, 8_113),
-            (Definition::LateAbandonedAgainst, 8_269),
-            (Definition::ShortAbandonedFor, 8_208),
-            (Definition::ShortAbandonedOut, 8_190),
+            (Definition::AllAbandonsNegative, 8_113),
+            (Definition::LateAbandonsNegative, 8_269),
+            (Definition::ShortAbandonsPositive, 8_208),
+            (Definition::ShortAbandonsExcluded, 8_190),
         ];
         for (definition, share) in golden {
             assert_eq!(

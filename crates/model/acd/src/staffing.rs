@@ -174,7 +174,7 @@ impl State {
 mod tests {
     use super::*;
     use crate::command::LeaseState;
-    use crate::tests::support::*;
+    use crate::testing::*;
     use types::routing_config::{OverflowStep, OverflowTrigger, Requirement};
 
     /// Computes one queue's staffing by checking each agent directly, as a reference for the
@@ -205,8 +205,8 @@ mod tests {
         (staffed, free, staffing)
     }
 
-    fn check(floor: &TestAcd) {
-        let state = floor.state();
+    fn check(acd: &TestAcd) {
+        let state = acd.state();
         let views = state.queue_views(state.now());
         let reported: Vec<_> = views
             .map(|view| (view.queue, (view.staffed, view.free, view.staffing)))
@@ -233,7 +233,7 @@ mod tests {
     /// Ana becomes eligible for the billing queue through overflow after five minutes.
     #[test]
     fn batched_staffing_matches_per_queue_computation() {
-        let mut floor = TestAcd::with(|plan| {
+        let mut acd = TestAcd::with(|plan| {
             plan.agents.get_mut(&agent("ana")).unwrap().tier = 2;
             let billing = plan.queues.get_mut(&queue("billing")).unwrap();
             billing.requires = vec![Requirement::Tier(1)];
@@ -243,22 +243,22 @@ mod tests {
                 requires: Vec::new(),
             }];
         });
-        check(&floor);
-        floor.log_in("ana");
+        check(&acd);
+        acd.log_in("ana");
         for customer in ["a", "b", "c", "d"] {
-            floor.open_and_accept(customer);
+            acd.open_and_accept(customer);
         }
-        check(&floor);
-        floor.log_in("ben");
-        floor.log_in("cem");
-        check(&floor);
+        check(&acd);
+        acd.log_in("ben");
+        acd.log_in("cem");
+        check(&acd);
         let free = ["sales", "billing"].map(|name| {
-            let view = floor.queue_view(name);
+            let view = acd.queue_view(name);
             (view.staffed, view.free, view.staffing.ready)
         });
         assert_eq!(free, [(3, 2, 3), (2, 2, 3)], "ana is at capacity");
-        floor.not_ready("cem");
-        floor.lease("ben", LeaseState::Suspect).unwrap();
-        check(&floor);
+        acd.not_ready("cem");
+        acd.lease("ben", LeaseState::Suspect).unwrap();
+        check(&acd);
     }
 }

@@ -13,7 +13,7 @@ use topology::ControlEntry;
 use crate::error::{CodecError, check_format, check_machine_version};
 
 pub use from_wire::site_rtts;
-pub use to_wire::site_rtts as away_to_wire;
+pub use to_wire::site_rtts as site_rtts_to_wire;
 
 #[cfg(test)]
 mod control_test;

@@ -12,17 +12,17 @@ use topology::{RoutingKeyPath, RoutingValidationError, ValidationProblem};
 use types::routing_config::{Priority, Residency, RoutingConfig};
 
 pub(crate) use from_wire::{
-    agent as agent_from_wire, queue as queue_from_wire, routing_config as plan_from_wire,
+    agent as agent_from_wire, queue as queue_from_wire, routing_config as routing_config_from_wire,
 };
 pub(crate) use to_wire::{
-    agent as agent_to_wire, queue as queue_to_wire, routing_config as plan_to_wire,
+    agent as agent_to_wire, queue as queue_to_wire, routing_config as routing_config_to_wire,
 };
 
 use crate::error::{CodecError, check_format};
 use crate::ids::name;
 
 #[cfg(test)]
-mod plan_test;
+mod routing_config_test;
 
 /// The current format version of a stored routing configuration, which this release writes.
 pub const ROUTING_CONFIG_FORMAT: u32 = 1;
@@ -32,7 +32,7 @@ pub const ROUTING_CONFIG_BYTES_MAX: usize = 1 << 20;
 
 /// Encodes a routing configuration.
 pub fn encode_routing_config(plan: &RoutingConfig) -> Vec<u8> {
-    plan_to_wire(plan).encode_to_vec()
+    routing_config_to_wire(plan).encode_to_vec()
 }
 
 /// Decodes a routing configuration.
@@ -40,7 +40,7 @@ pub fn encode_routing_config(plan: &RoutingConfig) -> Vec<u8> {
 /// # Errors
 /// Fails if the bytes are not a valid configuration or use a newer format.
 pub fn decode_routing_config(bytes: &[u8]) -> Result<RoutingConfig, CodecError> {
-    plan_from_wire(&pb::RoutingConfig::decode(bytes)?)
+    routing_config_from_wire(&pb::RoutingConfig::decode(bytes)?)
 }
 
 /// Encodes a data residency restriction as its list of sites, for configurations, log entries and
@@ -75,7 +75,7 @@ pub fn priority(stored: i32) -> Result<Option<Priority>, CodecError> {
 /// Returns all errors.
 pub fn validate_routing_config(plan: &RoutingConfig) -> Vec<RoutingValidationError> {
     let mut errors = topology::validate(plan);
-    let bytes = plan_to_wire(plan).encoded_len();
+    let bytes = routing_config_to_wire(plan).encoded_len();
     if bytes > ROUTING_CONFIG_BYTES_MAX {
         let problem = ValidationProblem::TooLarge {
             bytes,

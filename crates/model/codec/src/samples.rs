@@ -3,8 +3,6 @@
 //! They generate every command variant and every optional field. The submodules cover `Open`
 //! commands, routing configurations and remote agent requests.
 
-mod cross_cell;
-mod opens;
 mod routing_configs;
 
 use std::fmt::Debug;
@@ -13,16 +11,20 @@ use std::sync::Arc;
 
 use acd::agent::Shift;
 use acd::archive::ArchivedUpto;
+use acd::cell_selection::{AgentQuery, CellLoadSample, CellSelection, RemoteQueueState};
 use acd::checkpoint::{ChainHashes, Digest};
 use acd::command::{
-    Accept, Actor, AgentAssignment, AgentStatus, AgentTarget, Assign, ClientInstance, Close,
-    Command, CustomerPresence, Decline, Entry, GiveAgents, HandOff, LeaderStarted, Lease,
-    LeaseState, LogIn, LogOut, Note, OfferRef, OverflowQueue, OwnerAction, QueueAction, Rate,
-    ReassignAgent, ReleaseReservation, RemoteAgentPresence, RemoteRequestAnswered,
-    RequestRemoteAgent, Requeue, Reserve, Send, SetShift, SetStatus, TakeRegion, Tick, Transfer,
-    TransferTarget, Unquarantine,
+    Accept, Actor, AgentAssignment, AgentStatus, AgentTarget, Assign, Classify, ClientInstance,
+    Close, Command, CustomerPresence, Decline, Entry, GiveAgents, HandOff, IntakeMatches,
+    LeaderStarted, Lease, LeaseState, LogIn, LogOut, Note, OfferRef, Open, OutOfHours,
+    OverflowQueue, OwnerAction, QueueAction, Rate, ReassignAgent, ReleaseReservation,
+    RemoteAgentPresence, RemoteRequestAnswered, RequestRemoteAgent, Requeue, Reserve,
+    RoutingHookResult, Send, SetShift, SetStatus, TakeRegion, Tick, Transfer, TransferTarget,
+    Unquarantine,
 };
-use acd::cross_cell::{ReservationOutcome, ReservationReply};
+use acd::cross_cell::{
+    AgentSelector, RemoteAgentCriteria, RemoteQueuePriority, ReservationOutcome, ReservationReply,
+};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use types::buckets::{BucketSet, OwnedBuckets, SET_BYTES};
@@ -30,13 +32,12 @@ use types::ids::{
     Body, CellId, CellTime, ConversationId, IdError, LogIndex, OfferId, OwnerEpoch, RequestId,
     RoutingConfigVersion, Session,
 };
-use types::routing_config::{Level, VersionedRoutingConfig};
+use types::routing_config::{CustomerAttribute, Level, Priority, VersionedRoutingConfig};
 use types::version::NEWEST_VERSION;
 
-use cross_cell::{agent_requirements, cell_choices};
-use opens::opening_commands;
-pub(crate) use routing_configs::{empty_routing_config, routing_configs};
 use routing_configs::{pools, priorities, residencies};
+
+pub(crate) use routing_configs::{empty_routing_config, routing_configs};
 
 /// Generates realistic but awkward IDs, with non-Latin scripts, dots, spaces and quotes.
 pub(crate) fn names<T: FromStr<Err = IdError> + Debug>() -> impl Strategy<Value = T> {
@@ -565,4 +566,178 @@ pub(crate) fn entries() -> impl Strategy<Value = Entry> {
         wall_ms,
         command,
     })
+}
+
+/// Generates `Open` commands, and the reclassification commands that wrap them.
+fn opening_commands() -> impl Strategy<Value = Command> {
+    prop_oneof![
+        opens().prop_map(Command::Open),
+        (conversations(), opens()).prop_map(|(conversation, open)| {
+            let open = Box::new(open);
+            Command::Classify(Classify { conversation, open })
+        }),
+    ]
+}
+
+fn opens() -> impl Strategy<Value = Open> {
+    let cell_for_customer = (request_ids(), names(), names(), texts(), names());
+    let work_event = (
+        proptest::option::of(names()),
+        proptest::option::of(names()),
+        vec(texts(), 0..3),
+        any::<u64>(),
+        vec(attributes(), 0..3),
+    );
+    let message_fields = (
+        any::<bool>(),
+        proptest::option::of(bodies()),
+        any::<u64>(),
+        instances(),
+        proptest::option::of(1..u32::MAX),
+        (
+            proptest::option::of((names(), any::<u64>())),
+            proptest::option::of((any::<u64>(), vec(any::<u32>(), 0..3))),
+            proptest::option::of(names()),
+            proptest::option::of(decisions()),
+        ),
+    );
+    (cell_for_customer, work_event, message_fields).prop_map(|(customer, work, message)| Open {
+        request_id: customer.0,
+        account: customer.1,
+        customer: customer.2,
+        display_name: customer.3,
+        site: customer.4,
+        queue: work.0,
+        language: work.1,
+        topics: work.2,
+        attributes: work.4,
+        boost_ms: work.3,
+        bot_first: message.0,
+        body: message.1,
+        sent_ms: message.2,
+        instance: message.3,
+        previous: None,
+        cleared_by_cell: message.4.map(CellId),
+        last_agent: message.5.2,
+        staffed_elsewhere: message.0,
+        hook_result: message.5.3.map(Box::new),
+        intake_matches: message.5.1.map(|(config_version, rows)| {
+            let config_version = RoutingConfigVersion(config_version);
+            Box::new(IntakeMatches {
+                config_version,
+                rows,
+            })
+        }),
+        closed: message.5.0.map(|(queue, opens_wall_ms)| {
+            Box::new(OutOfHours {
+                queue,
+                opens_wall_ms,
+            })
+        }),
+    })
+}
+
+fn attributes() -> impl Strategy<Value = CustomerAttribute> {
+    (names(), texts()).prop_map(|(name, value)| CustomerAttribute {
+        name,
+        value: value.into(),
+    })
+}
+
+fn decisions() -> impl Strategy<Value = RoutingHookResult> {
+    let priority = proptest::sample::select(vec![Priority::Emergency, Priority::Background]);
+    let queue = proptest::option::of(names());
+    (queue, proptest::option::of(priority), any::<u64>()).prop_map(|(queue, priority, boost_ms)| {
+        RoutingHookResult {
+            queue,
+            priority,
+            boost_ms,
+        }
+    })
+}
+
+fn agent_requirements() -> impl Strategy<Value = RemoteAgentCriteria> {
+    let selector = prop_oneof![
+        Just(AgentSelector::Any),
+        names().prop_map(AgentSelector::Named),
+        names().prop_map(AgentSelector::Owner),
+    ];
+    let selector = (selector, proptest::option::of(names()), vec(names(), 0..4));
+    let position = (priorities(), any::<u64>());
+    let position = position.prop_map(|(priority, waited_ms)| RemoteQueuePriority {
+        priority,
+        waited_ms,
+    });
+    let rules = (
+        any::<u64>(),
+        any::<u8>(),
+        proptest::option::of(position),
+        residencies(),
+        any::<Option<u64>>(),
+    );
+    (conversations(), names(), names(), rules, selector).prop_map(
+        |(conversation, queue, channel, rules, (selector, prefer, skipped_agents))| {
+            let (plan, overflow_steps, position, residency, max_cost_ms) = rules;
+            RemoteAgentCriteria {
+                conversation,
+                queue,
+                channel,
+                config_version: RoutingConfigVersion(plan),
+                overflow_steps,
+                residency,
+                selector,
+                prefer,
+                skipped_agents,
+                queue_priority: position,
+                max_cost_ms,
+            }
+        },
+    )
+}
+
+fn cell_choices() -> impl Strategy<Value = Option<CellSelection>> {
+    let line = (
+        any::<u32>(),
+        proptest::option::of(priorities()),
+        any::<u64>(),
+    );
+    let line = proptest::option::of(line);
+    let numbers = (any::<u32>(), any::<u64>(), any::<[bool; 2]>());
+    let sample = (
+        any::<u32>(),
+        proptest::option::of(any::<u64>()),
+        numbers,
+        line,
+    );
+    let sample = sample.prop_map(
+        |(cell, age_ms, (idle, cost_ms, [backing_off, outside_residency]), line)| CellLoadSample {
+            cell: CellId(cell),
+            age_ms,
+            idle,
+            cost_ms,
+            backing_off,
+            outside_residency,
+            queue: line.map(|(own_queued, priority, waited_ms)| RemoteQueueState {
+                own_queued,
+                priority,
+                waited_ms,
+            }),
+        },
+    );
+    let waits = (any::<u64>(), any::<u64>());
+    let query = (any::<u32>(), any::<bool>(), priorities(), waits);
+    let choice = (query, vec(sample, 0..12));
+    proptest::option::of(
+        choice.prop_map(|((own, queued, priority, waits), samples)| {
+            let (max_cost_ms, waited_ms) = waits;
+            let query = AgentQuery {
+                own_cell: CellId(own),
+                queued,
+                priority,
+                max_cost_ms,
+                waited_ms,
+            };
+            query.selection(samples)
+        }),
+    )
 }

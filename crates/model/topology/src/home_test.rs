@@ -274,7 +274,7 @@ fn agent_stays_in_previous_cell_until_released() {
 #[test]
 fn reverted_site_change_gives_agent_a_new_placement() {
     let (topology, agent) = with_pending_move();
-    let plan_with = |site: SiteId, version| {
+    let config_with = |site: SiteId, version| {
         let mut plan = small_config();
         plan.agents.get_mut(&agent).expect("one").site = site;
         ControlCommand::ApplyPlan(ApplyRoutingConfig {
@@ -290,10 +290,10 @@ fn reverted_site_change_gives_agent_a_new_placement() {
         .buckets
         .regions
         .insert(sha(), vec![TWO; bucket_count]);
-    let away = apply_all(topology, vec![plan_with(sha(), 1)]);
+    let away = apply_all(topology, vec![config_with(sha(), 1)]);
     assert_eq!(away.agent_placement(&agent).expect("one").cell, ONE);
     assert_eq!(away.agents_to_move().len(), 1);
-    let back = apply_all(away, vec![plan_with(fra(), 2)]);
+    let back = apply_all(away, vec![config_with(fra(), 2)]);
     let placement = back.agent_placement(&agent).expect("one");
     assert_eq!((placement.cell, placement.since), (ONE, back.applied));
     assert!(back.agents_to_move().is_empty());

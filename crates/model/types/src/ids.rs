@@ -76,7 +76,7 @@ macro_rules! name_id {
 }
 
 /// Implements `Debug` for IDs that are safe to log.
-macro_rules! shown {
+macro_rules! impl_debug_as_text {
     ($($name:ident),* $(,)?) => {
         $(impl fmt::Debug for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -86,7 +86,7 @@ macro_rules! shown {
     };
 }
 
-shown!(
+impl_debug_as_text!(
     TenantId,
     SiteId,
     QueueId,
@@ -104,7 +104,7 @@ shown!(
 );
 
 /// Gives access to the shared string of IDs that a packed transcript stores in its string table.
-macro_rules! kept {
+macro_rules! impl_shared_text {
     ($($name:ident),* $(,)?) => {
         $(impl $name {
             /// Returns the shared string.
@@ -120,7 +120,7 @@ macro_rules! kept {
     };
 }
 
-kept!(QueueId, AgentId, StaffId, DeviceId);
+impl_shared_text!(QueueId, AgentId, StaffId, DeviceId);
 
 /// Prints only the length. A customer key is personal data, often a phone number or an address, and
 /// must never be logged.

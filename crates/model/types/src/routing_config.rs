@@ -3,25 +3,21 @@
 //! A cell can adopt any configuration that passes the topology's `validate` function. The `codec`
 //! crate reads and writes the TOML form, and the `acd` crate handles adoption.
 
-mod contact;
-mod cost;
 mod customer;
 mod requirement;
-mod residency;
-mod site;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::sync::Arc;
 
 use serde::Serialize;
 
+use crate::expression::{Attribute, Expression, ValueType};
 use crate::ids::{
     AccountId, AgentId, AttributeId, ChannelId, HoursId, IntentId, LanguageId, QueueId,
     RoutingConfigVersion, SiteId, SkillId, TenantId,
 };
 
-pub use contact::ContactAttribute;
-pub use cost::{AgentCost, COSTS_MAX};
 pub use customer::{
     ATTRIBUTES_MAX, AttributeConfig, AttributeError, AttributeType, BUILT_IN_ATTRIBUTES,
     CustomerAttribute, IntakeCriteria, RecentContacts,
@@ -31,8 +27,6 @@ pub use requirement::{
     AgentAttribute, ExpectedWaitTrigger, LEVEL_MAX, OverflowStep, OverflowTrigger, Pool,
     QueueDepthTrigger, Requirement, TIER_MAX, are_implied,
 };
-pub use residency::Residency;
-pub use site::SiteRoutingConfig;
 
 /// A skill or language proficiency, from 1 (basic) to 5 (expert or native).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
@@ -120,28 +114,28 @@ pub enum WrapUpMode {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ServiceLevelDefinition {
     /// (answered in time + abandoned in time) / (answered + abandoned).
-    AbandonedInCount,
+    EarlyAbandonsPositive,
     /// Answered in time / answered.
     AnsweredOnly,
     /// Answered in time / (answered + abandoned).
-    AllAbandonedAgainst,
+    AllAbandonsNegative,
     /// Answered in time / (answered + abandoned after the threshold). This is the default.
-    LateAbandonedAgainst,
+    LateAbandonsNegative,
     /// (answered in time + short abandons) / (answered + abandoned).
-    ShortAbandonedFor,
+    ShortAbandonsPositive,
     /// Answered in time / (answered + abandoned - short abandons).
-    ShortAbandonedOut,
+    ShortAbandonsExcluded,
 }
 
 impl ServiceLevelDefinition {
     /// All definitions, in the order in which `docs/reference/routing.md` numbers them from 1.
     pub const ALL: [Self; 6] = [
-        Self::AbandonedInCount,
+        Self::EarlyAbandonsPositive,
         Self::AnsweredOnly,
-        Self::AllAbandonedAgainst,
-        Self::LateAbandonedAgainst,
-        Self::ShortAbandonedFor,
-        Self::ShortAbandonedOut,
+        Self::AllAbandonsNegative,
+        Self::LateAbandonsNegative,
+        Self::ShortAbandonsPositive,
+        Self::ShortAbandonsExcluded,
     ];
 
     /// Returns the definition's number in `docs/reference/routing.md`, from 1 to 6.
@@ -614,7 +608,199 @@ impl Default for ServiceLevel {
         Self {
             threshold_ms: 20_000,
             target_permille: 800,
-            definition: ServiceLevelDefinition::LateAbandonedAgainst,
+            definition: ServiceLevelDefinition::LateAbandonsNegative,
         }
+    }
+}
+
+/// A site's settings in the routing configuration.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SiteRoutingConfig {
+    /// The site's display name.
+    pub display_name: String,
+    /// The site's IANA time zone.
+    pub time_zone: String,
+    /// The contractual limit on concurrent conversations for the site's agents in the `outsourcer`
+    /// pool, or `None` for no limit.
+    pub outsourced_max: Option<u32>,
+    /// The limit on conversations per hour for the site's outsourced agents, including current
+    /// conversations, or `None` for no limit.
+    pub outsourced_per_hour: Option<u32>,
+}
+
+/// A set of allowed sites, or no restriction. Cheap to clone.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize)]
+pub struct Residency(Option<Arc<BTreeSet<SiteId>>>);
+
+impl Residency {
+    /// No restriction: every site is allowed.
+    pub const ANYWHERE: &'static Self = &Self(None);
+
+    /// Creates a restriction to `sites`. An empty set means no restriction.
+    pub fn restricted_to(sites: BTreeSet<SiteId>) -> Self {
+        Self((!sites.is_empty()).then(|| Arc::new(sites)))
+    }
+
+    /// Returns true if `site` is allowed.
+    pub fn allows(&self, site: &SiteId) -> bool {
+        self.0.as_ref().is_none_or(|sites| sites.contains(site))
+    }
+
+    /// Returns the allowed sites in order, or nothing if there is no restriction.
+    pub fn sites(&self) -> impl Iterator<Item = &SiteId> {
+        self.0.iter().flat_map(|sites| sites.iter())
+    }
+
+    /// Returns true if there is no restriction.
+    pub fn is_anywhere(&self) -> bool {
+        self.0.is_none()
+    }
+
+    /// Returns the sites that both residencies allow, which may be none.
+    #[must_use]
+    pub fn intersect(&self, other: &Self) -> Self {
+        match (&self.0, &other.0) {
+            (Some(one), Some(other)) => Self(Some(Arc::new(&**one & &**other))),
+            (None, _) => other.clone(),
+            (_, None) => self.clone(),
+        }
+    }
+}
+
+/// Formats as `fra, muc`, as `anywhere` if there is no restriction, or as `nowhere` if no site is
+/// allowed.
+impl fmt::Display for Residency {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let sites: Vec<&str> = self.sites().map(SiteId::as_str).collect();
+        match (self.is_anywhere(), sites.is_empty()) {
+            (true, _) => f.write_str("anywhere"),
+            (_, true) => f.write_str("nowhere"),
+            _ => f.write_str(&sites.join(", ")),
+        }
+    }
+}
+
+impl RoutingConfig {
+    /// Returns the residency of a channel account. An unknown account has no restriction.
+    pub fn residency_of(&self, account: &AccountId) -> &Residency {
+        let account = self.channel_accounts.get(account);
+        account.map_or(Residency::ANYWHERE, |account| &account.residency)
+    }
+}
+
+/// Maximum number of agent costs per queue. Each is evaluated for every agent when a new routing
+/// configuration is adopted.
+pub const COSTS_MAX: usize = 16;
+
+/// A cost for certain remote agents in addition to their site's cost, for example because they are
+/// less fluent in the language or unfamiliar with the region.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AgentCost {
+    /// The condition that selects the agents.
+    pub agents: Expression<AgentAttribute>,
+    /// The additional cost, in milliseconds of waiting.
+    pub ms: u64,
+}
+
+impl QueueConfig {
+    /// Returns the sum of the agent costs that match a remote agent, in milliseconds of waiting. It
+    /// excludes the site's cost.
+    pub fn agent_penalty_ms(&self, agent: &AgentProfile) -> u64 {
+        let costs = self.costs.iter().filter(|cost| cost.agents.evaluate(agent));
+        costs.fold(0, |sum, cost| sum.saturating_add(cost.ms))
+    }
+
+    /// Returns the total cost of a remote agent, including the site's cost, in milliseconds of
+    /// waiting.
+    pub fn cost_ms(&self, agent: &AgentProfile) -> u64 {
+        let site_ms = self.site_cost_ms(Some(&agent.site));
+        site_ms.saturating_add(self.agent_penalty_ms(agent))
+    }
+
+    /// Returns true if the cost can differ between agents.
+    pub fn has_per_agent_costs(&self) -> bool {
+        !self.costs.is_empty() || !self.local_wait_by_site_ms.is_empty()
+    }
+
+    /// Returns true if using a remote agent can have any cost.
+    pub fn has_costs(&self) -> bool {
+        self.local_wait_ms > 0
+            || self.local_wait_by_site_ms.values().any(|ms| *ms > 0)
+            || !self.costs.is_empty()
+    }
+}
+
+impl RoutingConfig {
+    /// Returns the queues in which the cost can differ between agents, in name order.
+    fn queues_with_agent_costs(&self) -> impl Iterator<Item = (&QueueId, &QueueConfig)> {
+        let queues = self.queues.iter();
+        queues.filter(|(_, rules)| rules.has_per_agent_costs())
+    }
+
+    /// Precomputes an agent's cost for each queue with per-agent costs, so that it is not evaluated
+    /// for every offer. Returns `None` if there is no such queue.
+    pub fn agent_costs(&self, agent: &AgentProfile) -> Option<Arc<[u64]>> {
+        let costs = self
+            .queues_with_agent_costs()
+            .map(|(_, rules)| rules.cost_ms(agent));
+        let per_queue: Arc<[u64]> = costs.collect();
+        (!per_queue.is_empty()).then_some(per_queue)
+    }
+
+    /// Returns a queue's index in the result of `agent_costs`, or `None` if all agents cost the
+    /// same in that queue.
+    pub fn cost_index(&self, queue: &QueueId) -> Option<usize> {
+        self.queues_with_agent_costs()
+            .position(|(priced, _)| priced == queue)
+    }
+}
+
+/// An attribute of a conversation that a condition can test.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ContactAttribute {
+    /// `language`: the configured language that best matches the customer's, such as `en` for
+    /// `en-US`. Empty if none matches.
+    Language,
+    /// `channel`: the conversation's channel type.
+    Channel,
+    /// `region`: the site of the channel account.
+    Region,
+    /// `site`: the site that received the request.
+    Site,
+    /// `topics`: the topics that the client supplied.
+    Topics,
+    /// `customer.level`: the values of a customer attribute. It is a set because an attribute, such
+    /// as a tag, can have several values.
+    Customer(AttributeId),
+    /// `number.orders`: the largest value of a numeric customer attribute, or 0 if it is not set.
+    Number(AttributeId),
+}
+
+impl Attribute for ContactAttribute {
+    const NAMES: &'static [&'static str] = &[
+        "language",
+        "channel",
+        "region",
+        "site",
+        "topics",
+        "customer.",
+        "number.",
+    ];
+
+    fn lookup(name: &str, member: Option<&str>) -> Option<(Self, ValueType)> {
+        let found = match (name, member) {
+            ("language", None) => (Self::Language, ValueType::Text),
+            ("channel", None) => (Self::Channel, ValueType::Text),
+            ("region", None) => (Self::Region, ValueType::Text),
+            ("site", None) => (Self::Site, ValueType::Text),
+            ("topics", None) => (Self::Topics, ValueType::TextSet),
+            ("customer", Some(of)) => (
+                Self::Customer(AttributeId::new(of).ok()?),
+                ValueType::TextSet,
+            ),
+            ("number", Some(of)) => (Self::Number(AttributeId::new(of).ok()?), ValueType::Number),
+            _ => return None,
+        };
+        Some(found)
     }
 }

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use codec::control::away_to_wire;
+use codec::control::site_rtts_to_wire;
 use parking_lot::Mutex;
 use proto_internal::store::v1::SiteRtt;
 use topology::rtt::SiteRtts;
@@ -59,7 +59,7 @@ impl PeerObservations {
 
     /// Returns this node's round-trip times to other sites, for its status response.
     pub fn site_rtts_to_wire(&self) -> Vec<SiteRtt> {
-        away_to_wire(&self.0.lock().site_rtts_ms)
+        site_rtts_to_wire(&self.0.lock().site_rtts_ms)
     }
 
     /// Returns the problems that the latest measurements show.

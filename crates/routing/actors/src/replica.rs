@@ -285,8 +285,7 @@ impl StateMachine for CellReplica {
     fn apply(&mut self, at: LogPosition, payload: &[u8]) -> Reply {
         let (mut entry, traceparent) = match codec::cell::decode_traced(payload) {
             Ok(decoded) => decoded,
-            // The entry is corrupt or from a newer version, so this replica must halt (design rule
-            // 2).
+            // The entry is corrupt or from a newer version, so this replica must halt.
             Err(error) => halt(decode_failure(&format!("log entry {}", at.index), &error)),
         };
         if let Err(too_new) = self.shared.cell.read().check_version(&entry.command) {

@@ -21,19 +21,19 @@ impl State {
     /// commands necessary.
     pub fn commands_for_abandoned_cell(&self, abandoned: CellId) -> Vec<Command> {
         let ours = self.meta.cell;
-        let claims = self
+        let requests = self
             .cross_cell
             .remote_requests
             .get(&abandoned)
             .map(|peer| &peer.live);
-        let ended = claims.into_iter().flatten().filter_map(|(n, claim)| {
+        let ended = requests.into_iter().flatten().filter_map(|(n, request)| {
             let (cell, agent_cell, n) = (ours, abandoned, *n);
             let offer = OfferId {
                 cell,
                 agent_cell,
                 n,
             };
-            self.end_request_command(offer, claim)
+            self.end_request_command(offer, request)
         });
         let slots = self.cross_cell.reservations.get(&abandoned).into_iter();
         let held = slots.flat_map(|peer| peer.live.keys().chain(peer.queued.keys()));
@@ -85,8 +85,8 @@ impl State {
         matters.then_some(Command::RemoteAgentPresence(away))
     }
 
-    fn end_request_command(&self, offer: OfferId, claim: &RemoteAgentRequest) -> Option<Command> {
-        match &claim.stage {
+    fn end_request_command(&self, offer: OfferId, request: &RemoteAgentRequest) -> Option<Command> {
+        match &request.stage {
             RemoteRequestStage::Pending { .. } => {
                 let reply = ReservationReply::AgentAbsent;
                 Some(Command::RemoteRequestAnswered(RemoteRequestAnswered {
@@ -96,7 +96,7 @@ impl State {
             }
             RemoteRequestStage::Releasing(_) => Some(Command::RemoteRequestReleased(offer)),
             RemoteRequestStage::Reserved => {
-                let guest = self.remote_agent(claim.conversation)?;
+                let guest = self.remote_agent(request.conversation)?;
                 self.agent_gone_command(&guest.agent, guest.session, vec![offer])
             }
         }

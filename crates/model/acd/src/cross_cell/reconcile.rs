@@ -79,14 +79,14 @@ impl State {
     /// quorum has just confirmed.
     pub fn unknown_work(&self, requester: CellId, shared: &SharedWork) -> UnknownWork {
         let slots = self.cross_cell.reservations.get(&requester);
-        let claims = self.cross_cell.remote_requests.get(&requester);
+        let requests = self.cross_cell.remote_requests.get(&requester);
         let has_slot = |agent_session: &RemoteAgentSession, n: u64| {
             let slot = slots.and_then(|peer| peer.live.get(&n));
             slot.is_some_and(|slot| {
                 (&slot.agent, slot.session) == (&agent_session.agent, agent_session.session)
             })
         };
-        let has_claim = |n: u64| claims.is_some_and(|peer| peer.live.contains_key(&n));
+        let has_claim = |n: u64| requests.is_some_and(|peer| peer.live.contains_key(&n));
         let held = shared.remote_requests.iter();
         let held =
             held.flat_map(|(agent_session, held)| held.iter().map(move |n| (agent_session, *n)));
@@ -193,10 +193,12 @@ impl State {
     /// Returns the numbers of the requests that have a reservation in `other`, grouped by agent.
     fn reserved_requests_to(&self, other: CellId) -> BTreeMap<RemoteAgentSession, Vec<u64>> {
         let mut by_agent = BTreeMap::<RemoteAgentSession, Vec<u64>>::new();
-        let claims = self.cross_cell.remote_requests.get(&other).into_iter();
-        let live = claims.flat_map(|peer| &peer.live);
-        for (n, claim) in live.filter(|(_, claim)| claim.stage == RemoteRequestStage::Reserved) {
-            if let Some(guest) = self.remote_agent(claim.conversation) {
+        let requests = self.cross_cell.remote_requests.get(&other).into_iter();
+        let live = requests.flat_map(|peer| &peer.live);
+        for (n, request) in
+            live.filter(|(_, request)| request.stage == RemoteRequestStage::Reserved)
+        {
+            if let Some(guest) = self.remote_agent(request.conversation) {
                 let agent_session = RemoteAgentSession {
                     agent: guest.agent.clone(),
                     session: guest.session,

@@ -257,7 +257,7 @@ fn supervisor_override(
     if set.status == AgentStatus::Ready && chose_not_ready {
         return Err(Refusal::NotAllowed {
             actor: "supervisor",
-            action: "make an agent ready who has chosen not to be",
+            action: "override a not-ready status that the agent set",
         });
     }
     Ok(Some(Box::new(StatusOverride {
@@ -403,7 +403,7 @@ fn validate_assignment(
     if is_in_test_trace(pool) != is_in_test_trace(planned.pool) {
         return Err(Refusal::NotAllowed {
             actor: "supervisor",
-            action: "move an agent between an outsourcer and the company's own pools",
+            action: "move an agent between outsourced and in-house pools",
         });
     }
     for skill in action.assignment.skills.keys() {

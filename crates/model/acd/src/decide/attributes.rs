@@ -49,9 +49,9 @@ pub(super) fn record_unknown(batch: &mut EventBatch<'_>, conversation: &Conversa
     let unknown: Vec<String> = unknown
         .map(|provided| format!("{} = {}", provided.name, provided.value))
         .collect();
-    let mut receipts = conversation.routing_decisions.iter();
+    let mut decisions = conversation.routing_decisions.iter();
     if unknown.is_empty()
-        || receipts.any(|receipt| receipt.method == RoutingMethod::UnknownDetailsDropped)
+        || decisions.any(|decision| decision.method == RoutingMethod::UnknownDetailsDropped)
     {
         return;
     }

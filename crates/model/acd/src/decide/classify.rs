@@ -95,10 +95,12 @@ pub(super) fn classify(
     classified.unclassified = false;
     if *route.queue == conversation.queue {
         let rules = batch.rules(conversation)?;
-        classified.requested_priority = route.urgency;
+        classified.requested_priority = route.priority;
         classified.priority = classified.priority_in(rules);
         // Keep any earlier boost, because a queue position never moves back.
-        classified.requested_boost_ms = route.boost_asked_ms.max(conversation.requested_boost_ms);
+        classified.requested_boost_ms = route
+            .requested_boost_ms
+            .max(conversation.requested_boost_ms);
         let boost_ms = classified.requested_boost_ms.min(rules.boost_max_ms);
         classified.boost_ms = boost_ms.max(conversation.boost_ms);
         let conversation = Arc::new(classified);
@@ -121,8 +123,8 @@ pub(super) fn classify(
             return Ok(CommandResult::Nothing);
         }
     };
-    classified.requested_priority = route.urgency;
-    classified.requested_boost_ms = route.boost_asked_ms;
+    classified.requested_priority = route.priority;
+    classified.requested_boost_ms = route.requested_boost_ms;
     let waiting = wait_after_classification(state, &classified, (&classify.open, rules));
     batch.push(Event::DetailsUpdated {
         conversation: Arc::new(classified.clone()),
@@ -181,8 +183,8 @@ impl State {
         plan.zip(account).is_some_and(|(plan, account)| {
             let route = choose_route((self.meta.config_version, plan), account, open);
             *route.queue != found.queue
-                || route.urgency != found.requested_priority
-                || route.boost_asked_ms > found.requested_boost_ms
+                || route.priority != found.requested_priority
+                || route.requested_boost_ms > found.requested_boost_ms
         })
     }
 }

@@ -265,8 +265,8 @@ pub fn queue_for(
 /// The queue, requested boost and priority of a new conversation.
 pub(super) struct IntakeRoute<'p> {
     pub(super) queue: &'p QueueId,
-    pub(super) boost_asked_ms: u64,
-    pub(super) urgency: Option<Priority>,
+    pub(super) requested_boost_ms: u64,
+    pub(super) priority: Option<Priority>,
 }
 
 /// Chooses the queue, boost and priority of a new conversation.
@@ -298,8 +298,8 @@ pub(super) fn choose_route<'p>(
     ];
     IntakeRoute {
         queue: found.unwrap_or(&account.queue),
-        boost_asked_ms: boosts.into_iter().fold(0, u64::saturating_add),
-        urgency: decided
+        requested_boost_ms: boosts.into_iter().fold(0, u64::saturating_add),
+        priority: decided
             .and_then(|decided| decided.priority)
             .or(rule.and_then(|rule| rule.priority)),
     }
@@ -477,10 +477,10 @@ fn new_conversation(
         overflow_steps: queue_record.map_or(0, |queue| queue.overflow_steps),
         carried_requirements: None,
         last_agent,
-        priority: route.urgency.unwrap_or(rules.priority),
-        requested_priority: route.urgency,
-        requested_boost_ms: route.boost_asked_ms,
-        boost_ms: route.boost_asked_ms.min(rules.boost_max_ms),
+        priority: route.priority.unwrap_or(rules.priority),
+        requested_priority: route.priority,
+        requested_boost_ms: route.requested_boost_ms,
+        boost_ms: route.requested_boost_ms.min(rules.boost_max_ms),
         phase: first_phase(batch.state, open, (channel, rules)),
         owner_epoch: OwnerEpoch(1),
         quarantined: None,

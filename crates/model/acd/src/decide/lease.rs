@@ -403,9 +403,9 @@ fn is_offered_due_to_absence(state: &State, conversation: &Conversation, name: &
     };
     let since = conversation.returned_at;
     let was_owner = offered.prefer.as_ref() == Some(name) && since > CellTime(0);
-    let mut receipts = conversation.routing_decisions.iter();
+    let mut decisions = conversation.routing_decisions.iter();
     // If the agent has been offered it since, they had their chance and may have declined.
-    let already_offered = receipts.any(|one| one.at > since && one.chosen.as_ref() == Some(name));
+    let already_offered = decisions.any(|one| one.at > since && one.chosen.as_ref() == Some(name));
     // Ignore routing decisions that selected no agent, because they do not explain the current
     // offer.
     let mut newest_first = conversation.routing_decisions.iter().rev();
@@ -500,11 +500,11 @@ pub(super) fn add_shift_end_remark(
     conversation: &Conversation,
     name: &AgentId,
 ) {
-    let text = format!("handed over: the shift of {name} is over");
+    let text = format!("transferred automatically: the shift of {name} has ended");
     batch.push_remark(conversation, Author::System, Body::plaintext(&text));
 }
 
-/// Ends an agent's session and hands over their work.
+/// Ends an agent's session and transfers their work.
 pub(super) fn end_session(batch: &mut EventBatch<'_>, name: &AgentId) {
     hand_over(batch, name);
     let now = batch.now();

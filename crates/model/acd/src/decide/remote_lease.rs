@@ -18,8 +18,8 @@ use crate::transcript::{HoldReason, RequeueReason};
 pub(super) fn away(batch: &mut EventBatch<'_>, away: &RemoteAgentPresence) -> CommandResult {
     let state = batch.state;
     for offer in &away.offers {
-        let claim = state.cross_cell.remote_request(*offer);
-        let found = claim.and_then(|claim| state.conversations.get(&claim.conversation));
+        let request = state.cross_cell.remote_request(*offer);
+        let found = request.and_then(|request| state.conversations.get(&request.conversation));
         if let Some(conversation) = found
             && state.reserved_request(conversation) == Some(*offer)
             && state

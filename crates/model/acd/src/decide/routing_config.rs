@@ -114,7 +114,7 @@ fn requeue_residency_violations(batch: &mut EventBatch<'_>, plan: &RoutingConfig
                 Phase::Active(_) | Phase::OnHold(_) => {
                     let site = &profile.site;
                     let text = format!(
-                        "handed over: {name} sits at {site}, where this customer may not be served"
+                        "transferred automatically: {name} is at site {site}, which may not serve this customer"
                     );
                     batch.push_remark(conversation, Author::System, Body::plaintext(&text));
                     let waiting = Waiting {

@@ -133,7 +133,7 @@ fn check_may_write(conversation: &Conversation, actor: &Actor) -> Result<(), Ref
         | (Actor::Bot { .. }, Phase::Bot) => Ok(()),
         (Actor::Supervisor { .. }, _) => Err(Refusal::NotAllowed {
             actor: "supervisor",
-            action: "write to a customer",
+            action: "send a message to a customer",
         }),
         _ => Err(wrong_state(conversation)),
     }

@@ -261,11 +261,11 @@ pub(super) fn pause(
     if let Some(done) = cached {
         return Ok(done);
     }
-    if let Some(steered) = record.paused_by() {
+    if let Some(overridden) = record.paused_by() {
         return Err(Refusal::QueueAlreadyPaused {
             queue: action.queue.clone(),
-            by: steered.by.clone(),
-            reason: steered.reason.to_string(),
+            by: overridden.by.clone(),
+            reason: overridden.reason.to_string(),
         });
     }
     set_queue_override(batch, (action, hash), record, true)
@@ -295,7 +295,7 @@ fn set_queue_override(
     record: &QueueRecord,
     paused: bool,
 ) -> Result<CommandResult, Refusal> {
-    let steered = QueueOverride {
+    let overridden = QueueOverride {
         paused,
         by: action.supervisor.clone(),
         reason: action.reason.as_str().into(),
@@ -304,7 +304,7 @@ fn set_queue_override(
     };
     batch.push(Event::QueueOverridden {
         queue: action.queue.clone(),
-        queue_override: Box::new(steered),
+        queue_override: Box::new(overridden),
     });
     let done = CommandResult::Nothing;
     batch.record_reply(

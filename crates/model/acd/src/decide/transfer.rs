@@ -374,7 +374,7 @@ pub(super) fn check_may_serve(
     if holds {
         return Err(Refusal::NotAllowed {
             actor: "transfer",
-            action: "name the agent who has the conversation",
+            action: "target the agent who already has the conversation",
         });
     }
     let site = &agent.profile.site;

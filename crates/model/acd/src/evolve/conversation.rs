@@ -237,10 +237,11 @@ impl State {
         reason: &str,
     ) {
         if let Some(record) = self.conversations.get_mut(&id.index) {
-            let mut receipts = record.routing_decisions.iter_mut().rev();
-            let offered = receipts.find(|receipt| receipt.chosen.as_ref() == Some(&passed.agent));
-            if let Some(receipt) = offered.filter(|_| !reason.is_empty()) {
-                Arc::make_mut(receipt).declined = Some(reason.into());
+            let mut decisions = record.routing_decisions.iter_mut().rev();
+            let offered =
+                decisions.find(|decision| decision.chosen.as_ref() == Some(&passed.agent));
+            if let Some(decision) = offered.filter(|_| !reason.is_empty()) {
+                Arc::make_mut(decision).declined = Some(reason.into());
             }
             record
                 .skipped_agents

@@ -75,7 +75,7 @@ impl State {
         conversation: LogIndex,
         stage: RemoteRequestStage,
     ) {
-        let claim = RemoteAgentRequest {
+        let remote_request = RemoteAgentRequest {
             conversation,
             since: self.meta.now,
             stage,
@@ -86,7 +86,7 @@ impl State {
             .entry(offer.agent_cell);
         let of_cell = of_cell.or_default();
         of_cell.last_number = of_cell.last_number.max(offer.n);
-        of_cell.live.insert(offer.n, claim);
+        of_cell.live.insert(offer.n, remote_request);
         self.indexes.pending_requests.insert(conversation, offer);
         self.indexes.requests_to_send.insert(offer);
     }
@@ -96,11 +96,11 @@ impl State {
             .cross_cell_mut()
             .remote_requests
             .get_mut(&offer.agent_cell);
-        let claim = of_cell.and_then(|of_cell| of_cell.live.get_mut(&offer.n));
-        if let Some(claim) = claim {
-            let conversation = claim.conversation;
+        let remote_request = of_cell.and_then(|of_cell| of_cell.live.get_mut(&offer.n));
+        if let Some(remote_request) = remote_request {
+            let conversation = remote_request.conversation;
             let is_due = stage != RemoteRequestStage::Reserved;
-            claim.stage = stage;
+            remote_request.stage = stage;
             match is_due {
                 true => self.indexes.requests_to_send.insert(offer),
                 false => self.indexes.requests_to_send.remove(&offer),
@@ -114,10 +114,10 @@ impl State {
     /// Marks a remote agent request for release. If this is called again, the later `end` replaces
     /// the earlier one.
     fn end_remote_request(&mut self, offer: OfferId, end: ReservationOutcome) {
-        let Some(claim) = self.cross_cell.remote_request(offer) else {
+        let Some(remote_request) = self.cross_cell.remote_request(offer) else {
             return;
         };
-        let conversation = claim.conversation;
+        let conversation = remote_request.conversation;
         self.set_request_stage(offer, RemoteRequestStage::Releasing(end));
         let guests = &mut self.cross_cell_mut().remote_agents;
         if let Some(guest) = guests.get_mut(&conversation)
@@ -270,7 +270,7 @@ impl State {
             && let Some(RemoteRequestStage::Pending { only_agent, .. }) = self
                 .cross_cell
                 .remote_request(offer)
-                .map(|claim| &claim.stage)
+                .map(|remote_request| &remote_request.stage)
             && !self.needs_agent(&found, only_agent.as_ref())
             && !mutant!(GrantForWhoIsServed)
         {
@@ -308,9 +308,9 @@ impl State {
         };
         if let Some(n) = guest.request_number
             && let Some(of_cell) = self.cross_cell_mut().remote_requests.get_mut(&guest.cell)
-            && let Some(claim) = of_cell.live.get_mut(&n)
+            && let Some(remote_request) = of_cell.live.get_mut(&n)
         {
-            claim.conversation = to.index;
+            remote_request.conversation = to.index;
         }
         self.cross_cell_mut().remote_agents.insert(to.index, guest);
         self.sync_remote_requests(to.index);
@@ -319,13 +319,13 @@ impl State {
     /// Rebuilds the indexes of remote agent requests and reservations after loading a snapshot.
     pub(crate) fn rebuild_cross_cell_indexes(&mut self) {
         let across = self.cross_cell.clone();
-        for (offer, claim) in across.all_remote_requests(self.meta.cell) {
-            if matches!(claim.stage, RemoteRequestStage::Pending { .. }) {
+        for (offer, remote_request) in across.all_remote_requests(self.meta.cell) {
+            if matches!(remote_request.stage, RemoteRequestStage::Pending { .. }) {
                 self.indexes
                     .pending_requests
-                    .insert(claim.conversation, offer);
+                    .insert(remote_request.conversation, offer);
             }
-            if claim.stage != RemoteRequestStage::Reserved {
+            if remote_request.stage != RemoteRequestStage::Reserved {
                 self.indexes.requests_to_send.insert(offer);
             }
         }

@@ -32,13 +32,13 @@ impl State {
 
     /// Records who paused or resumed a queue. Its waiting conversations are suspended or restored
     /// afterward, in batches.
-    pub(super) fn set_queue_override(&mut self, queue: &QueueId, steered: &QueueOverride) {
+    pub(super) fn set_queue_override(&mut self, queue: &QueueId, queue_override: &QueueOverride) {
         let Some(record) = self.queue_mut(queue) else {
             return;
         };
-        record.supervisor_override = Some(Box::new(steered.clone()));
+        record.supervisor_override = Some(Box::new(queue_override.clone()));
         self.track_pending_suspension(queue);
-        if !steered.paused {
+        if !queue_override.paused {
             let waiting = self.indexes.agents.iter();
             let waiting = waiting.filter(|(_, index)| !index.personal_queue.is_empty());
             let names: Vec<_> = waiting.map(|(name, _)| name.clone()).collect();

@@ -77,18 +77,18 @@ mod tests {
 
     /// Builds an entry in which Ana declines an offer and then gets the same offer again.
     fn reoffer_after_decline() -> (EntryFixture, ConversationId) {
-        let (mut floor, ann) = cell_with_open_offer();
-        let offered = floor
+        let (mut acd, ann) = cell_with_open_offer();
+        let offered = acd
             .last_events
             .iter()
             .find(|event| matches!(event, Event::OfferMade(_)));
         let offered = offered.expect("ana should have an offer").clone();
         let decline = Decline {
-            request_id: floor.next_request_id(),
-            offer: floor.offer_ref(ann),
+            request_id: acd.next_request_id(),
+            offer: acd.offer_ref(ann),
             reason: "busy".into(),
         };
-        let mut made = EntryFixture::apply(&mut floor, Command::Decline(decline));
+        let mut made = EntryFixture::apply(&mut acd, Command::Decline(decline));
         assert_eq!(made.check_all(), Ok(()));
         made.events.push(offered);
         (made, ann)

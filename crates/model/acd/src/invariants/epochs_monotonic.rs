@@ -45,8 +45,8 @@ mod tests {
 
     #[test]
     fn allows_equal_or_higher_epoch() {
-        let (floor, _, bob) = cell_with_busy_agent();
-        let mut fixture = EntryFixture::no_op(&floor);
+        let (acd, _, bob) = cell_with_busy_agent();
+        let mut fixture = EntryFixture::no_op(&acd);
         fixture.touch(bob);
         assert_eq!(fixture.check_all(), Ok(()));
         fixture.after(bob).owner_epoch.0 += 1;
@@ -55,8 +55,8 @@ mod tests {
 
     #[test]
     fn detects_decreasing_epoch() {
-        let (floor, ann, _) = cell_with_busy_agent();
-        let mut fixture = EntryFixture::no_op(&floor);
+        let (acd, ann, _) = cell_with_busy_agent();
+        let mut fixture = EntryFixture::no_op(&acd);
         fixture.touch(ann);
         fixture.after(ann).owner_epoch = OwnerEpoch(0);
         assert_eq!(fixture.violated_rule(), InvariantKind::EpochsMonotonic);

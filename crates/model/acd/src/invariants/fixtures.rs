@@ -11,7 +11,7 @@ use crate::command::{Command, Entry};
 use crate::conversation::{Conversation, Phase};
 use crate::event::Event;
 use crate::reply::{CommandResult, Reply};
-use crate::tests::support::*;
+use crate::testing::*;
 use crate::{Applied, State};
 use types::ids::*;
 
@@ -26,10 +26,10 @@ pub(super) struct EntryFixture {
 }
 
 impl EntryFixture {
-    pub(super) fn no_op(floor: &TestAcd) -> Self {
+    pub(super) fn no_op(acd: &TestAcd) -> Self {
         Self {
-            before: floor.state().clone(),
-            after: floor.state().clone(),
+            before: acd.state().clone(),
+            after: acd.state().clone(),
             events: Vec::new(),
             command: Command::tick(),
             reply: Ok(CommandResult::Nothing),
@@ -37,12 +37,12 @@ impl EntryFixture {
     }
 
     /// Applies a command to the test cell and captures the entry for modification.
-    pub(super) fn apply(floor: &mut TestAcd, command: Command) -> Self {
-        let before = floor.state().clone();
-        let applied = floor.apply(command.clone());
+    pub(super) fn apply(acd: &mut TestAcd, command: Command) -> Self {
+        let before = acd.state().clone();
+        let applied = acd.apply(command.clone());
         Self {
             before,
-            after: floor.state().clone(),
+            after: acd.state().clone(),
             events: applied.events,
             command,
             reply: applied.reply,
@@ -154,23 +154,23 @@ pub(super) fn rule_of(found: CheckResult) -> Option<InvariantKind> {
 
 /// Builds a test cell in which agent Ana has accepted Ann's conversation and Bob is waiting.
 pub(super) fn cell_with_busy_agent() -> (TestAcd, ConversationId, ConversationId) {
-    let mut floor = TestAcd::with(|plan| {
+    let mut acd = TestAcd::with(|plan| {
         for agent in plan.agents.values_mut() {
             agent.capacity = 25;
         }
     });
-    floor.log_in("ana");
-    let ann = floor.open("ann");
-    floor.accept(ann);
-    let bob = floor.open("bob");
-    (floor, ann, bob)
+    acd.log_in("ana");
+    let ann = acd.open("ann");
+    acd.accept(ann);
+    let bob = acd.open("bob");
+    (acd, ann, bob)
 }
 
 /// Builds a test cell in which agent Ana has an offer for Ann's conversation.
 pub(super) fn cell_with_open_offer() -> (TestAcd, ConversationId) {
-    let mut floor = TestAcd::new();
-    floor.log_in("ana");
-    let ann = floor.open("ann");
-    assert!(matches!(floor.phase(ann), Phase::Offered(_)));
-    (floor, ann)
+    let mut acd = TestAcd::new();
+    acd.log_in("ana");
+    let ann = acd.open("ann");
+    assert!(matches!(acd.phase(ann), Phase::Offered(_)));
+    (acd, ann)
 }

@@ -235,28 +235,28 @@ fn label(command: &Command) -> &'static str {
 mod tests {
     use super::super::InvariantChecker;
     use super::*;
-    use crate::tests::support::*;
+    use crate::testing::*;
 
     #[test]
     fn reports_only_entries_that_affect_the_subject() {
-        let mut floor = TestAcd::new();
-        let mut checker = InvariantChecker::new(floor.state());
-        let open = floor.open_command("ann");
+        let mut acd = TestAcd::new();
+        let mut checker = InvariantChecker::new(acd.state());
+        let open = acd.open_command("ann");
         let commands = [
             Command::Open(open.clone()),
-            Command::Open(floor.open_command("bob")),
+            Command::Open(acd.open_command("bob")),
             Command::tick(),
         ];
         let mut ids = Vec::new();
         for command in commands {
             let entry = Entry {
-                at: CellTime(floor.now_ms),
+                at: CellTime(acd.now_ms),
                 wall_ms: 0,
                 command: command.clone(),
             };
-            let applied = floor.apply(command);
-            checker.check(floor.state(), &entry, &applied).unwrap();
-            ids.push(floor.state().meta.applied);
+            let applied = acd.apply(command);
+            checker.check(acd.state(), &entry, &applied).unwrap();
+            ids.push(acd.state().meta.applied);
         }
         let ann = ConversationId {
             cell: CELL,
@@ -279,8 +279,8 @@ mod tests {
 
     #[test]
     fn reports_at_most_twelve_entries() {
-        let mut floor = TestAcd::new();
-        let ann = floor.open("ann");
+        let mut acd = TestAcd::new();
+        let ann = acd.open("ann");
         let mut recent = EntryHistory::default();
         let event = Event::Unquarantined { conversation: ann };
         let entry = Entry {
@@ -289,7 +289,7 @@ mod tests {
             command: Command::tick(),
         };
         for _ in 0..20 {
-            recent.add(floor.state(), &entry, std::slice::from_ref(&event));
+            recent.add(acd.state(), &entry, std::slice::from_ref(&event));
         }
         assert_eq!(
             recent.describe(&ViolationSubject::Conversation(ann)).len(),

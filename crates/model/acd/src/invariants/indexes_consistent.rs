@@ -332,12 +332,12 @@ mod tests {
     use super::super::fixtures::*;
     use super::*;
     use crate::staffing_index::StaffingIndex;
-    use crate::tests::support::{agent, site};
+    use crate::testing::{agent, site};
     use types::ids::RoutingConfigVersion;
 
     fn violation_after(change: impl FnOnce(&mut State)) -> Option<InvariantKind> {
-        let (floor, ..) = cell_with_busy_agent();
-        let mut state = floor.state().clone();
+        let (acd, ..) = cell_with_busy_agent();
+        let mut state = acd.state().clone();
         assert_eq!(check_state(&IndexesConsistent, &state), Ok(()));
         change(&mut state);
         rule_of(check_state(&IndexesConsistent, &state))
@@ -386,8 +386,8 @@ mod tests {
 
     #[test]
     fn detects_unavailable_agent_indexed_as_available() {
-        let (floor, ..) = cell_with_busy_agent();
-        let mut state = floor.state().clone();
+        let (acd, ..) = cell_with_busy_agent();
+        let mut state = acd.state().clone();
         agent_mut(&mut state, "ana").idle_since = CellTime(0);
         agent_mut(&mut state, "ana").session = None;
         let found = rule_of(check_state(&IndexesConsistent, &state));

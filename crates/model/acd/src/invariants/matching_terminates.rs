@@ -79,15 +79,15 @@ fn max_entries_needed(state: &State) -> u64 {
         true => live.max(1),
         false => 0,
     };
-    let steered = state.queues.values().filter(|queue| {
+    let queue_override = state.queues.values().filter(|queue| {
         let paused = queue
             .supervisor_override
             .as_ref()
-            .is_some_and(|steered| steered.paused);
+            .is_some_and(|queue_override| queue_override.paused);
         // While a queue is partly suspended, the boundary is neither `None` nor the first position.
         paused != queue.parked_from.is_some() || queue.parked_from != queue.target_parked_from()
     });
-    let suspension_batches = steered.map(|queue| {
+    let suspension_batches = queue_override.map(|queue| {
         let queue_request = of_queues.get(&queue.name).copied().unwrap_or(0);
         queue_request.max(1).div_ceil(RECLASS_MAX)
     });
@@ -108,12 +108,12 @@ mod tests {
     use crate::Applied;
     use crate::command::Entry;
     use crate::reply::CommandResult;
-    use crate::tests::support::*;
+    use crate::testing::*;
 
     /// Returns how many `MatchMore` entries the checker accepts from a cell that has deferred work
     /// but makes no progress.
-    fn accepted_entries(floor: &TestAcd) -> usize {
-        let before = floor.state().clone();
+    fn accepted_entries(acd: &TestAcd) -> usize {
+        let before = acd.state().clone();
         let mut state = before.clone();
         state.meta.more_due = true;
         let mut checker = InvariantChecker::new(&before);
@@ -137,23 +137,23 @@ mod tests {
 
     #[test]
     fn detects_matching_that_exceeds_bound() {
-        let mut floor = TestAcd::new();
+        let mut acd = TestAcd::new();
         assert_eq!(
-            accepted_entries(&floor),
+            accepted_entries(&acd),
             0,
             "one entry is enough for an empty queue"
         );
         for n in 0..64 {
-            floor.open(&format!("c{n}"));
+            acd.open(&format!("c{n}"));
         }
         assert_eq!(
-            accepted_entries(&floor),
+            accepted_entries(&acd),
             0,
             "one entry is enough for 64 conversations"
         );
-        floor.open("one more");
+        acd.open("one more");
         assert_eq!(
-            accepted_entries(&floor),
+            accepted_entries(&acd),
             1,
             "the 65th conversation needs a second entry"
         );
@@ -161,9 +161,9 @@ mod tests {
 
     #[test]
     fn new_routing_config_allows_one_extra_entry() {
-        let mut floor = TestAcd::new();
-        floor.open("ann");
-        let mut fixture = EntryFixture::no_op(&floor);
+        let mut acd = TestAcd::new();
+        acd.open("ann");
+        let mut fixture = EntryFixture::no_op(&acd);
         fixture.after.meta.config_version.0 += 1;
         assert_eq!(max_entries_needed(&fixture.before), 1);
         assert_eq!(max_entries_needed(&fixture.after), 2);
@@ -171,8 +171,8 @@ mod tests {
 
     #[test]
     fn empty_ticks_do_not_reset_the_bound() {
-        let (floor, ..) = cell_with_busy_agent();
-        let mut state = floor.state().clone();
+        let (acd, ..) = cell_with_busy_agent();
+        let mut state = acd.state().clone();
         state.meta.more_due = true;
         let mut checker = InvariantChecker::new(&state);
         let applied = Applied {

@@ -116,7 +116,7 @@ fn check(found: &Conversation) -> CheckResult {
     let named = found
         .routing_decisions
         .iter()
-        .map(|receipt| receipt.excluded.len());
+        .map(|decision| decision.excluded.len());
     let most = named.max().unwrap_or(0);
     check_limit(
         found.id,
@@ -127,7 +127,7 @@ fn check(found: &Conversation) -> CheckResult {
     let free = found
         .routing_decisions
         .iter()
-        .map(|receipt| receipt.considered.len());
+        .map(|decision| decision.considered.len());
     let most = free.max().unwrap_or(0);
     check_limit(
         found.id,
@@ -194,12 +194,12 @@ mod tests {
     use super::*;
     use crate::conversation::SkippedAgent;
     use crate::meta::TimerExtension;
-    use crate::tests::support::*;
+    use crate::testing::*;
     use types::ids::CellTime;
 
     fn violation_after(change: impl FnOnce(&mut State)) -> Option<InvariantKind> {
-        let (floor, ..) = cell_with_busy_agent();
-        let mut state = floor.state().clone();
+        let (acd, ..) = cell_with_busy_agent();
+        let mut state = acd.state().clone();
         change(&mut state);
         rule_of(check_state(&MemoryBounded, &state))
     }
@@ -211,8 +211,8 @@ mod tests {
 
     #[test]
     fn detects_oversized_record_incrementally_and_in_full_check() {
-        let (floor, ann, _) = cell_with_busy_agent();
-        let mut fixture = EntryFixture::no_op(&floor);
+        let (acd, ann, _) = cell_with_busy_agent();
+        let mut fixture = EntryFixture::no_op(&acd);
         fixture.touch(ann);
         assert_eq!(fixture.check_with(MemoryBounded), Ok(()));
         let passed = |n| SkippedAgent {
@@ -228,23 +228,18 @@ mod tests {
 
     #[test]
     fn detects_too_many_decisions_requests_or_devices() {
-        let (floor, ann, _) = cell_with_busy_agent();
+        let (acd, ann, _) = cell_with_busy_agent();
         let found = violation_after(|state| {
             let record = conversation_mut(state, ann);
-            let receipt = record
+            let decision = record
                 .routing_decisions
                 .first()
                 .expect("the offer should have a routing decision")
                 .clone();
-            record.routing_decisions = vec![receipt; ROUTING_DECISIONS_MAX + 1];
+            record.routing_decisions = vec![decision; ROUTING_DECISIONS_MAX + 1];
         });
         assert_eq!(found, Some(InvariantKind::MemoryBounded));
-        let row = floor
-            .conversation(ann)
-            .requests
-            .first()
-            .expect("one")
-            .clone();
+        let row = acd.conversation(ann).requests.first().expect("one").clone();
         let found = violation_after(|state| {
             conversation_mut(state, ann).requests = vec![row; ROWS_MAX + 1]
         });

@@ -346,7 +346,7 @@ mod tests {
     use super::*;
     use crate::command::Tick;
     use crate::conversation::CustomerDisconnect;
-    use crate::tests::support::*;
+    use crate::testing::*;
 
     fn violation(fixture: &EntryFixture) -> Option<InvariantKind> {
         rule_of(fixture.check_with(NoOutagePenalty::from_state(&fixture.before)))
@@ -354,14 +354,14 @@ mod tests {
 
     /// Returns the tick in which the first deadline fires, skipping ticks that only reschedule an
     /// extended deadline.
-    fn due(floor: &mut TestAcd) -> EntryFixture {
+    fn due(acd: &mut TestAcd) -> EntryFixture {
         loop {
-            floor.now_ms = floor
+            acd.now_ms = acd
                 .cell
                 .next_deadline()
                 .expect("a deadline should be set")
                 .0;
-            let fixture = EntryFixture::apply(floor, Command::tick());
+            let fixture = EntryFixture::apply(acd, Command::tick());
             let is_reschedule = |event: &Event| matches!(event, Event::DeadlineRescheduled { .. });
             if !fixture.events.iter().all(is_reschedule) {
                 return fixture;
@@ -381,11 +381,11 @@ mod tests {
     }
 
     fn abandoned() -> (EntryFixture, ConversationId) {
-        let mut floor = TestAcd::new();
-        let ann = floor.open("ann");
-        floor.disconnect_customer(ann, false);
-        let fixture = due(&mut floor);
-        assert!(matches!(floor.phase(ann), Phase::Closed(_)));
+        let mut acd = TestAcd::new();
+        let ann = acd.open("ann");
+        acd.disconnect_customer(ann, false);
+        let fixture = due(&mut acd);
+        assert!(matches!(acd.phase(ann), Phase::Closed(_)));
         (fixture, ann)
     }
 
@@ -425,8 +425,8 @@ mod tests {
 
     #[test]
     fn detects_miss_caused_by_outage() {
-        let (mut floor, _) = cell_with_open_offer();
-        let mut fixture = due(&mut floor);
+        let (mut acd, _) = cell_with_open_offer();
+        let mut fixture = due(&mut acd);
         assert_eq!(violation(&fixture), None, "ana did not respond");
         fixture.command = Command::Tick(Tick {
             unreachable: vec![agent("ana")],
@@ -458,11 +458,11 @@ mod tests {
 
     #[test]
     fn offer_shown_late_is_not_a_miss() {
-        let (mut floor, ann) = cell_with_open_offer();
-        floor.now_ms += 19_000;
-        let shown = floor.offer_ref(ann);
-        floor.submit(Command::AckOffer(shown)).unwrap();
-        let mut fixture = due(&mut floor);
+        let (mut acd, ann) = cell_with_open_offer();
+        acd.now_ms += 19_000;
+        let shown = acd.offer_ref(ann);
+        acd.submit(Command::AckOffer(shown)).unwrap();
+        let mut fixture = due(&mut acd);
         assert_eq!(violation(&fixture), None, "no miss is counted");
         fixture.events.push(Event::AgentChanged {
             agent: {
@@ -483,16 +483,16 @@ mod tests {
 
     #[test]
     fn detects_lease_expiry_right_after_leader_change() {
-        let (mut floor, ..) = cell_with_busy_agent();
-        floor.start_leader(0);
-        floor.now_ms += 20_000;
+        let (mut acd, ..) = cell_with_busy_agent();
+        acd.start_leader(0);
+        acd.now_ms += 20_000;
         let lost = crate::command::Lease {
             agent: agent("ana"),
-            session: floor.session("ana"),
+            session: acd.session("ana"),
             state: LeaseState::Suspect,
             our_fault: false,
         };
-        let mut fixture = EntryFixture::apply(&mut floor, Command::Lease(lost));
+        let mut fixture = EntryFixture::apply(&mut acd, Command::Lease(lost));
         assert_eq!(violation(&fixture), None, "after three heartbeats");
         insert_leader_change(&mut fixture);
         assert_eq!(violation(&fixture), Some(InvariantKind::NoOutagePenalty));
@@ -500,23 +500,23 @@ mod tests {
 
     #[test]
     fn detects_work_taken_before_lost_timeout() {
-        let mut floor = TestAcd::with(|plan| {
+        let mut acd = TestAcd::with(|plan| {
             for queue in plan.queues.values_mut() {
                 queue.on_agent_lost = types::routing_config::OnAgentLost::Hold;
             }
         });
-        floor.log_in("ana");
-        let ann = floor.open_and_accept("ann");
-        floor.agent_sends(ann, "hello");
-        floor.now_ms += 100_000;
+        acd.log_in("ana");
+        let ann = acd.open_and_accept("ann");
+        acd.agent_sends(ann, "hello");
+        acd.now_ms += 100_000;
         let lost = crate::command::Lease {
             agent: agent("ana"),
-            session: floor.session("ana"),
+            session: acd.session("ana"),
             state: LeaseState::Lost,
             our_fault: false,
         };
-        let mut fixture = EntryFixture::apply(&mut floor, Command::Lease(lost));
-        assert!(matches!(floor.phase(ann), Phase::OnHold(_)));
+        let mut fixture = EntryFixture::apply(&mut acd, Command::Lease(lost));
+        assert!(matches!(acd.phase(ann), Phase::OnHold(_)));
         assert_eq!(violation(&fixture), None);
         let now = fixture.after.now();
         agent_mut(&mut fixture.after, "ana").silent_since = now;

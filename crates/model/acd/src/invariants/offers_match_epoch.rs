@@ -94,8 +94,8 @@ mod tests {
 
     #[test]
     fn detects_offer_with_stale_epoch() {
-        let (floor, ann) = cell_with_open_offer();
-        let mut fixture = EntryFixture::no_op(&floor);
+        let (acd, ann) = cell_with_open_offer();
+        let mut fixture = EntryFixture::no_op(&acd);
         fixture.touch(ann);
         assert_eq!(fixture.check_all(), Ok(()));
         fixture.after(ann).owner_epoch.0 += 1;
@@ -104,12 +104,12 @@ mod tests {
 
     #[test]
     fn detects_offer_to_absent_agent() {
-        let (floor, ann) = cell_with_open_offer();
-        let mut fixture = EntryFixture::no_op(&floor);
+        let (acd, ann) = cell_with_open_offer();
+        let mut fixture = EntryFixture::no_op(&acd);
         fixture.touch(ann);
         agent_mut(&mut fixture.after, "ana").session = None;
         assert_eq!(fixture.violated_rule(), InvariantKind::OffersMatchEpoch);
-        let mut state = floor.state().clone();
+        let mut state = acd.state().clone();
         assert_eq!(check_state(&OffersMatchEpoch, &state), Ok(()));
         agent_mut(&mut state, "ana").lease = LeaseState::Lost;
         let found = check_state(&OffersMatchEpoch, &state);

@@ -47,12 +47,12 @@ mod tests {
     use super::super::fixtures::*;
     use super::*;
     use crate::conversation::{Active, Phase};
-    use crate::tests::support::agent;
+    use crate::testing::agent;
 
     #[test]
     fn owner_change_requires_new_epoch() {
-        let (floor, ann, _) = cell_with_busy_agent();
-        let mut fixture = EntryFixture::no_op(&floor);
+        let (acd, ann, _) = cell_with_busy_agent();
+        let mut fixture = EntryFixture::no_op(&acd);
         fixture.touch(ann);
         assert_eq!(fixture.check_with(OneOwnerPerEpoch), Ok(()));
         let Phase::Active(active) = fixture.after(ann).phase.clone() else {

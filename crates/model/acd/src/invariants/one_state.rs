@@ -238,12 +238,12 @@ mod tests {
 
     #[test]
     fn detects_second_open_offer() {
-        let (floor, _) = cell_with_open_offer();
-        let offered = floor
+        let (acd, _) = cell_with_open_offer();
+        let offered = acd
             .last_events
             .iter()
             .find(|event| matches!(event, Event::OfferMade(_)));
-        let mut made = EntryFixture::no_op(&floor);
+        let mut made = EntryFixture::no_op(&acd);
         assert_eq!(made.check_all(), Ok(()));
         made.events.extend(offered.cloned());
         let found = made.check_with(OneState);
@@ -252,9 +252,9 @@ mod tests {
 
     #[test]
     fn detects_offer_for_unknown_conversation() {
-        let (floor, ann) = cell_with_open_offer();
-        let mut made = EntryFixture::no_op(&floor);
-        made.events = floor.last_events.clone();
+        let (acd, ann) = cell_with_open_offer();
+        let mut made = EntryFixture::no_op(&acd);
+        made.events = acd.last_events.clone();
         made.events
             .retain(|event| matches!(event, Event::OfferMade(_)));
         made.before.conversations.remove(&ann.index);
@@ -264,24 +264,24 @@ mod tests {
 
     #[test]
     fn detects_wrong_conversation_counts() {
-        let (floor, ann, _) = cell_with_busy_agent();
-        let mut state = floor.state().clone();
+        let (acd, ann, _) = cell_with_busy_agent();
+        let mut state = acd.state().clone();
         assert_eq!(check_state(&OneState, &state), Ok(()));
         state.meta.open += 1;
         assert_eq!(
             rule_of(check_state(&OneState, &state)),
             Some(InvariantKind::OneState)
         );
-        let mut state = floor.state().clone();
+        let mut state = acd.state().clone();
         state.conversations.remove(&ann.index);
-        let found = check_transition(&OneState, floor.state(), &state);
+        let found = check_transition(&OneState, acd.state(), &state);
         assert_eq!(rule_of(found), Some(InvariantKind::OneState));
     }
 
     #[test]
     fn detects_customer_with_two_open_conversations() {
-        let (floor, ann, bob) = cell_with_busy_agent();
-        let mut state = floor.state().clone();
+        let (acd, ann, bob) = cell_with_busy_agent();
+        let mut state = acd.state().clone();
         let customer = conversation_mut(&mut state, ann).customer.clone();
         conversation_mut(&mut state, bob).customer = customer;
         assert_eq!(
@@ -292,13 +292,13 @@ mod tests {
 
     #[test]
     fn detects_queue_index_that_differs_from_records() {
-        let (mut floor, _, bob) = cell_with_busy_agent();
-        floor.open("cem");
-        let mut state = floor.state().clone();
+        let (mut acd, _, bob) = cell_with_busy_agent();
+        acd.open("cem");
+        let mut state = acd.state().clone();
         conversation_mut(&mut state, bob).first_queued_at = CellTime(u64::MAX / 4);
         let found = check_state(&OneState, &state);
         assert_eq!(rule_of(found), Some(InvariantKind::OneState), "wrong order");
-        let mut state = floor.state().clone();
+        let mut state = acd.state().clone();
         conversation_mut(&mut state, bob).quarantined = Some(LogIndex(1));
         let found = check_state(&OneState, &state);
         assert_eq!(

@@ -9,7 +9,7 @@ use super::shadow::ShadowState;
 use crate::agent::Agent;
 use crate::conversation::Conversation;
 use crate::event::Event;
-use crate::routing_decisions::RoutingMethod as HowFound;
+use crate::routing_decisions::RoutingMethod;
 use crate::state::State;
 use types::ids::AgentId;
 
@@ -26,7 +26,7 @@ impl Invariant for OvertakesBounded {
         let Event::OfferMade(made) = event else {
             return Ok(());
         };
-        if made.decision.method == HowFound::Named {
+        if made.decision.method == RoutingMethod::Named {
             return Ok(());
         }
         let held = known.capacity_in_use(&made.agent);
@@ -102,20 +102,20 @@ fn is_paused(state: &State, found: &Conversation) -> bool {
 mod tests {
     use super::super::fixtures::*;
     use super::*;
-    use crate::tests::support::{TestAcd, agent, queue};
+    use crate::testing::{TestAcd, agent, queue};
     use types::ids::ConversationId;
     use types::routing_config::Requirement;
 
     #[test]
     fn detects_overtake_beyond_boost() {
-        let mut floor = TestAcd::new();
-        let ann = floor.open("ann");
-        floor.now_ms += 1_000;
-        let bob = floor.open("bob");
-        let before = floor.state().clone();
-        floor.log_in("ana");
+        let mut acd = TestAcd::new();
+        let ann = acd.open("ann");
+        acd.now_ms += 1_000;
+        let bob = acd.open("bob");
+        let before = acd.state().clone();
+        acd.log_in("ana");
         // Ana was offered both conversations, Ann's first. The reverse order is an overtake.
-        let mut events = floor.last_events.clone();
+        let mut events = acd.last_events.clone();
         let made_at = |events: &[Event], id: ConversationId| {
             let made = events.iter().position(
                 |event| matches!(event, Event::OfferMade(made) if made.conversation == id),
@@ -124,7 +124,7 @@ mod tests {
         };
         let (first, second) = (made_at(&events, ann), made_at(&events, bob));
         assert!(first < second);
-        let mut made = EntryFixture::no_op(&floor);
+        let mut made = EntryFixture::no_op(&acd);
         made.before = before;
         made.events.clone_from(&events);
         assert_eq!(made.check_all(), Ok(()));
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn cached_eligibility_matches_uncached() {
-        let mut floor = TestAcd::with(|plan| {
+        let mut acd = TestAcd::with(|plan| {
             let billing = plan.queues.get_mut(&queue("billing")).unwrap();
             billing.requires = vec![Requirement::Tier(1)];
             for (person, tier) in plan.agents.values_mut().zip(1..) {
@@ -144,12 +144,12 @@ mod tests {
                 person.tier = tier;
             }
         });
-        floor.log_in("ana");
-        floor.log_in("ben");
+        acd.log_in("ana");
+        acd.log_in("ben");
         let queues = ["sales", "billing"].into_iter().cycle();
-        let open = |(number, name): (u32, &str)| floor.open_in(&format!("c{number}"), name);
+        let open = |(number, name): (u32, &str)| acd.open_in(&format!("c{number}"), name);
         let ids: Vec<ConversationId> = (0..10).zip(queues).map(open).collect();
-        let mut state = floor.state().clone();
+        let mut state = acd.state().clone();
         let nothing: &[Requirement] = &[];
         conversation_mut(&mut state, ids[9]).carried_requirements = Some(nothing.into());
         let (held, mut results) = (AgentWorkload::new(), Vec::new());

@@ -6,7 +6,7 @@ use super::InvariantKind;
 use super::framework::{CheckResult, FullState, Invariant, violated};
 use crate::conversation::Phase;
 use crate::queue_stats::QueueRecord;
-use crate::routing_decisions::RoutingMethod as HowFound;
+use crate::routing_decisions::RoutingMethod;
 use crate::state::State;
 
 #[derive(Default)]
@@ -30,7 +30,7 @@ fn check(state: &State, queue: &QueueRecord) -> CheckResult {
     let paused = queue
         .supervisor_override
         .as_ref()
-        .filter(|steered| steered.paused);
+        .filter(|queue_override| queue_override.paused);
     if !state.meta.more_due && paused.is_some() != queue.parked_from.is_some() {
         return fail();
     }
@@ -45,7 +45,7 @@ fn check(state: &State, queue: &QueueRecord) -> CheckResult {
             let named = conversation
                 .routing_decisions
                 .last()
-                .is_some_and(|receipt| receipt.method == HowFound::Named);
+                .is_some_and(|decision| decision.method == RoutingMethod::Named);
             if offer.made_at > paused.at && !named {
                 return fail();
             }
@@ -59,7 +59,7 @@ mod tests {
     use super::super::fixtures::*;
     use super::*;
     use crate::queue_stats::QueueOverride;
-    use crate::tests::support::*;
+    use crate::testing::*;
     use types::ids::CellTime;
 
     fn paused_at(state: &mut State, at: CellTime) {
@@ -76,9 +76,9 @@ mod tests {
 
     #[test]
     fn detects_offer_made_while_paused() {
-        let (floor, _) = cell_with_open_offer();
-        let mut state = floor.state().clone();
-        paused_at(&mut state, floor.state().now());
+        let (acd, _) = cell_with_open_offer();
+        let mut state = acd.state().clone();
+        paused_at(&mut state, acd.state().now());
         assert_eq!(check_state(&PausedOffersNothing, &state), Ok(()));
         paused_at(&mut state, CellTime(0));
         let found = check_state(&PausedOffersNothing, &state);
@@ -87,9 +87,9 @@ mod tests {
 
     #[test]
     fn detects_paused_queue_that_was_not_suspended() {
-        let (floor, ..) = cell_with_busy_agent();
-        let mut state = floor.state().clone();
-        paused_at(&mut state, floor.state().now());
+        let (acd, ..) = cell_with_busy_agent();
+        let mut state = acd.state().clone();
+        paused_at(&mut state, acd.state().now());
         state.queue_mut(&queue("sales")).unwrap().parked_from = None;
         let found = check_state(&PausedOffersNothing, &state);
         assert_eq!(rule_of(found), Some(InvariantKind::PausedOffersNothing));

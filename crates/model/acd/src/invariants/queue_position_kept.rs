@@ -71,8 +71,8 @@ mod tests {
 
     #[test]
     fn detects_position_that_moves_back() {
-        let (floor, _, bob) = cell_with_busy_agent();
-        let mut fixture = EntryFixture::no_op(&floor);
+        let (acd, _, bob) = cell_with_busy_agent();
+        let mut fixture = EntryFixture::no_op(&acd);
         fixture.touch(bob);
         assert_eq!(fixture.check_all(), Ok(()));
         fixture.after(bob).first_queued_at.0 += 1;
@@ -83,8 +83,8 @@ mod tests {
 
     #[test]
     fn detects_age_reset_of_owned_conversation() {
-        let (floor, ann, _) = cell_with_busy_agent();
-        let mut fixture = EntryFixture::no_op(&floor);
+        let (acd, ann, _) = cell_with_busy_agent();
+        let mut fixture = EntryFixture::no_op(&acd);
         fixture.touch(ann);
         fixture.after(ann).first_queued_at.0 += 1;
         assert_eq!(fixture.violated_rule(), InvariantKind::QueuePositionKept);
@@ -92,8 +92,8 @@ mod tests {
 
     #[test]
     fn allows_position_that_moves_forward() {
-        let (floor, _, bob) = cell_with_busy_agent();
-        let mut fixture = EntryFixture::no_op(&floor);
+        let (acd, _, bob) = cell_with_busy_agent();
+        let mut fixture = EntryFixture::no_op(&acd);
         fixture.touch(bob);
         fixture.after(bob).boost_ms += 10;
         assert_eq!(fixture.check_with(QueuePositionKept), Ok(()));

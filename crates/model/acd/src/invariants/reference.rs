@@ -16,13 +16,13 @@ use types::ids::{AgentId, CellTime, ChannelId, LogIndex, RoutingConfigVersion};
 use types::routing_config::{Priority, QueueConfig, Requirement, Residency, Strategy};
 
 /// The capacity that an agent has in use: the channel and units of each conversation.
-pub(crate) type AgentWorkload = Vec<(ChannelId, u32)>;
+pub type AgentWorkload = Vec<(ChannelId, u32)>;
 
 /// Returns the capacity in use by every agent who has work.
 ///
 /// Units are reserved at the offer, kept through wrap-up and freed on hold. Reservations for other
 /// cells count until they are released.
-pub(crate) fn work(state: &State) -> BTreeMap<AgentId, AgentWorkload> {
+pub fn work(state: &State) -> BTreeMap<AgentId, AgentWorkload> {
     let mut all = BTreeMap::<AgentId, AgentWorkload>::new();
     for conversation in state.conversations() {
         let mut take = |agent: &AgentId, units: u32| {
@@ -58,7 +58,7 @@ pub(crate) fn units(work: &AgentWorkload) -> u64 {
 ///
 /// Custom conditions from the routing configuration use the state machine's evaluator, because
 /// there is no second implementation.
-pub(crate) fn meets_requirements(agent: &Agent, requires: &[Requirement]) -> bool {
+pub fn meets_requirements(agent: &Agent, requires: &[Requirement]) -> bool {
     let profile = &agent.profile;
     for requirement in requires {
         let has = match requirement {
@@ -82,7 +82,7 @@ pub(crate) fn meets_requirements(agent: &Agent, requires: &[Requirement]) -> boo
 
 /// Returns the agent requirements for a conversation: those carried over from an earlier routing
 /// configuration, if any, or else those of its current overflow step.
-pub(crate) fn requires<'s>(
+pub fn requires<'s>(
     rules: Option<&'s QueueConfig>,
     conversation: &'s Conversation,
 ) -> &'s [Requirement] {
@@ -115,7 +115,7 @@ pub(crate) fn is_ready(agent: &Agent) -> bool {
 
 /// Returns true if an agent is available on a channel: ready, with a live lease and free capacity,
 /// and not in backoff. Per-conversation exclusions are ignored.
-pub(crate) fn is_available(
+pub fn is_available(
     state: &State,
     agent: &Agent,
     work: &AgentWorkload,
@@ -147,7 +147,7 @@ pub(crate) fn remaining_capacity(
 }
 
 /// Returns true if the conversation is expected to end within the agent's shift.
-pub(crate) fn fits_in_shift(agent: &Agent, conversation: &Conversation) -> bool {
+pub fn fits_in_shift(agent: &Agent, conversation: &Conversation) -> bool {
     !agent.no_time_queues.contains(&conversation.queue)
 }
 
@@ -157,7 +157,7 @@ fn has_capacity(state: &State, agent: &Agent, work: &AgentWorkload, channel: &Ch
     let exclusive = |name: &ChannelId| {
         let known = state
             .routing_config()
-            .and_then(|floor| floor.channels.get(name));
+            .and_then(|acd| acd.channels.get(name));
         known.is_some_and(|channel| channel.exclusive)
     };
     let alone = if plan.exclusive {
@@ -180,7 +180,7 @@ fn has_capacity(state: &State, agent: &Agent, work: &AgentWorkload, channel: &Ch
 
 /// Returns the rules of the conversation's queue in a routing configuration version, or the queue's
 /// last rules if that version omits it.
-pub(crate) fn rules<'s>(
+pub fn rules<'s>(
     state: &'s State,
     version: RoutingConfigVersion,
     conversation: &Conversation,
@@ -192,7 +192,7 @@ pub(crate) fn rules<'s>(
 }
 
 /// Returns true if a routing configuration version pauses the conversation's queue.
-pub(crate) fn is_paused_by_config(
+pub fn is_paused_by_config(
     state: &State,
     version: RoutingConfigVersion,
     conversation: &Conversation,
@@ -203,14 +203,14 @@ pub(crate) fn is_paused_by_config(
 }
 
 /// Returns true if a supervisor has paused the conversation's queue.
-pub(crate) fn is_paused_by_supervisor(state: &State, conversation: &Conversation) -> bool {
+pub fn is_paused_by_supervisor(state: &State, conversation: &Conversation) -> bool {
     let queue = state.queues.get(&conversation.queue);
-    let steered = queue.and_then(|queue| queue.supervisor_override.as_ref());
-    steered.is_some_and(|steered| steered.paused)
+    let queue_override = queue.and_then(|queue| queue.supervisor_override.as_ref());
+    queue_override.is_some_and(|queue_override| queue_override.paused)
 }
 
 /// Returns true if the conversation is suspended from matching, according to its queue's record.
-pub(crate) fn is_suspended(state: &State, conversation: &Conversation) -> bool {
+pub fn is_suspended(state: &State, conversation: &Conversation) -> bool {
     let queue = state.queues.get(&conversation.queue);
     queue
         .and_then(|queue| queue.parked_from)
@@ -222,7 +222,7 @@ pub(crate) fn is_suspended(state: &State, conversation: &Conversation) -> bool {
 
 /// Returns the sort key of a conversation's queue position: priority, boosted arrival time and log
 /// index.
-pub(crate) fn queue_position(conversation: &Conversation) -> (u8, i128, LogIndex) {
+pub fn queue_position(conversation: &Conversation) -> (u8, i128, LogIndex) {
     let aged_from = i128::from(conversation.first_queued_at.0);
     let boost_ms = i128::from(conversation.boost_ms);
     let rank = aged_from - boost_ms;
@@ -261,7 +261,7 @@ pub(crate) fn residency<'s>(
 
 /// Returns true if a routing configuration version allows the agent's site to serve the
 /// conversation.
-pub(crate) fn satisfies_residency(
+pub fn satisfies_residency(
     state: &State,
     version: RoutingConfigVersion,
     (agent, found): (&Agent, &Conversation),

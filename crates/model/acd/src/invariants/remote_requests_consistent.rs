@@ -167,15 +167,15 @@ mod tests {
     use super::super::fixtures::*;
     use super::*;
     use crate::cross_cell::{RemoteAgent, RemoteAgentRequest, ReservationOutcome};
-    use crate::tests::support::agent;
+    use crate::testing::agent;
     use types::ids::{CellId, CellTime, Session};
 
     const REMOTE_CELL: CellId = CellId(2);
 
     /// Builds a state in which a remote agent owns Ann's conversation.
     fn state_with_remote_agent() -> State {
-        let (floor, ann, _) = cell_with_busy_agent();
-        let mut state = floor.state().clone();
+        let (acd, ann, _) = cell_with_busy_agent();
+        let mut state = acd.state().clone();
         let agent = state.conversation(ann).unwrap().phase.holder().unwrap();
         let guest = RemoteAgent {
             cell: REMOTE_CELL,

@@ -133,7 +133,7 @@ fn check_recorded_once(
 mod tests {
     use super::super::fixtures::*;
     use super::*;
-    use crate::tests::support::rid;
+    use crate::testing::rid;
     use types::ids::ConversationId;
 
     fn record_accept_again(fixture: &mut EntryFixture, id: ConversationId) -> IdempotencyRecord {
@@ -152,8 +152,8 @@ mod tests {
 
     #[test]
     fn detects_result_recorded_twice() {
-        let (floor, ann, _) = cell_with_busy_agent();
-        let mut fixture = EntryFixture::no_op(&floor);
+        let (acd, ann, _) = cell_with_busy_agent();
+        let mut fixture = EntryFixture::no_op(&acd);
         let row = record_accept_again(&mut fixture, ann);
         assert_eq!(fixture.check_all(), Ok(()), "once");
         fixture.after(ann).requests.push(row);
@@ -162,8 +162,8 @@ mod tests {
 
     #[test]
     fn detects_message_stored_twice() {
-        let (floor, ann, _) = cell_with_busy_agent();
-        let mut state = floor.state().clone();
+        let (acd, ann, _) = cell_with_busy_agent();
+        let mut state = acd.state().clone();
         assert_eq!(check_state(&RequestsIdempotent, &state), Ok(()));
         let found = conversation_mut(&mut state, ann);
         let stored = found.items.iter().find(|item| item.message().is_some());
@@ -174,8 +174,8 @@ mod tests {
 
     #[test]
     fn detects_oversized_idempotency_table() {
-        let (floor, ann, _) = cell_with_busy_agent();
-        let mut state = floor.state().clone();
+        let (acd, ann, _) = cell_with_busy_agent();
+        let mut state = acd.state().clone();
         let found = conversation_mut(&mut state, ann);
         let row = found
             .requests

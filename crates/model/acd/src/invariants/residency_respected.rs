@@ -45,16 +45,16 @@ impl Invariant for ResidencyRespected {
 mod tests {
     use super::super::fixtures::*;
     use super::*;
-    use crate::tests::support::{TestAcd, site};
+    use crate::testing::{TestAcd, site};
     use types::routing_config::Residency;
 
     #[test]
     fn detects_offer_that_violates_residency() {
-        let mut floor = TestAcd::new();
-        floor.open("ann");
-        floor.log_in("ana");
-        let mut fixture = EntryFixture::no_op(&floor);
-        fixture.events.clone_from(&floor.last_events);
+        let mut acd = TestAcd::new();
+        acd.open("ann");
+        acd.log_in("ana");
+        let mut fixture = EntryFixture::no_op(&acd);
+        fixture.events.clone_from(&acd.last_events);
         assert_eq!(fixture.check_with(ResidencyRespected), Ok(()));
         for plan in fixture.after.routing_configs.values_mut() {
             for account in std::sync::Arc::make_mut(plan).channel_accounts.values_mut() {

@@ -65,24 +65,24 @@ mod tests {
     use super::super::fixtures::*;
     use super::*;
     use crate::command::Command;
-    use crate::tests::support::*;
+    use crate::testing::*;
     use types::ids::ConversationId;
 
     /// Builds a test cell in which Ann's conversation has ended and been sealed.
     fn sealed() -> (TestAcd, ConversationId) {
-        let mut floor = TestAcd::new();
-        let ann = floor.open("ann");
-        floor.close_by(ann, supervisor()).unwrap();
-        floor.wait_ms(crate::idempotency::IDEMPOTENCY_TTL_MS * 2);
-        assert!(floor.conversation(ann).is_sealed());
-        (floor, ann)
+        let mut acd = TestAcd::new();
+        let ann = acd.open("ann");
+        acd.close_by(ann, supervisor()).unwrap();
+        acd.wait_ms(crate::idempotency::IDEMPOTENCY_TTL_MS * 2);
+        assert!(acd.conversation(ann).is_sealed());
+        (acd, ann)
     }
 
     #[test]
     fn allows_removal_after_archiving() {
-        let (mut floor, _) = sealed();
-        let command = Command::ArchivedUpto(floor.archived_command());
-        let fixture = EntryFixture::apply(&mut floor, command);
+        let (mut acd, _) = sealed();
+        let command = Command::ArchivedUpto(acd.archived_command());
+        let fixture = EntryFixture::apply(&mut acd, command);
         assert_eq!(fixture.check_all(), Ok(()));
         assert_eq!(
             check_transition(&SealedImmutable, &fixture.before, &fixture.after),
@@ -93,30 +93,30 @@ mod tests {
 
     #[test]
     fn detects_removal_without_archiving() {
-        let (floor, ann) = sealed();
-        let mut after = floor.state().clone();
+        let (acd, ann) = sealed();
+        let mut after = acd.state().clone();
         after.conversations.remove(&ann.index);
-        let found = check_transition(&SealedImmutable, floor.state(), &after);
+        let found = check_transition(&SealedImmutable, acd.state(), &after);
         assert_eq!(rule_of(found), Some(InvariantKind::SealedImmutable));
     }
 
     #[test]
     fn detects_change_to_sealed_conversation() {
-        let (floor, ann) = sealed();
-        let mut after = floor.state().clone();
+        let (acd, ann) = sealed();
+        let mut after = acd.state().clone();
         conversation_mut(&mut after, ann).handled_ms += 1;
-        let found = check_transition(&SealedImmutable, floor.state(), &after);
+        let found = check_transition(&SealedImmutable, acd.state(), &after);
         assert_eq!(rule_of(found), Some(InvariantKind::SealedImmutable));
     }
 
     #[test]
     fn detects_archived_conversation_left_in_state() {
-        let (mut floor, _) = sealed();
-        let command = Command::ArchivedUpto(floor.archived_command());
-        let before = floor.state().clone();
-        floor.submit(command).unwrap();
+        let (mut acd, _) = sealed();
+        let command = Command::ArchivedUpto(acd.archived_command());
+        let before = acd.state().clone();
+        acd.submit(command).unwrap();
         let mut state = before;
-        state.meta.archive = floor.state().meta.archive.clone();
+        state.meta.archive = acd.state().meta.archive.clone();
         let found = check_state(&SealedImmutable, &state);
         assert_eq!(rule_of(found), Some(InvariantKind::SealedImmutable));
     }

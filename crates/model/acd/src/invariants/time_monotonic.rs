@@ -35,17 +35,17 @@ mod tests {
 
     #[test]
     fn allows_equal_or_later_time() {
-        let (floor, ..) = cell_with_busy_agent();
-        let mut fixture = EntryFixture::no_op(&floor);
+        let (acd, ..) = cell_with_busy_agent();
+        let mut fixture = EntryFixture::no_op(&acd);
         assert_eq!(fixture.check_all(), Ok(()));
-        fixture.after.meta.now = floor.state().now().plus_ms(5);
+        fixture.after.meta.now = acd.state().now().plus_ms(5);
         assert_eq!(fixture.check_all(), Ok(()));
     }
 
     #[test]
     fn detects_decreasing_time() {
-        let (floor, ..) = cell_with_busy_agent();
-        let mut fixture = EntryFixture::no_op(&floor);
+        let (acd, ..) = cell_with_busy_agent();
+        let mut fixture = EntryFixture::no_op(&acd);
         fixture.after.meta.now = CellTime(1);
         assert_eq!(fixture.violated_rule(), InvariantKind::TimeMonotonic);
         let found = check_transition(&TimeMonotonic, &fixture.before, &fixture.after);

@@ -205,12 +205,12 @@ mod tests {
 
     #[test]
     fn earliest_timer_matches_state_machine_deadline() {
-        let (mut floor, ann, bob) = cell_with_busy_agent();
-        floor.disconnect_customer(bob, false);
-        let state = floor.state();
+        let (mut acd, ann, bob) = cell_with_busy_agent();
+        acd.disconnect_customer(bob, false);
+        let state = acd.state();
         let leaders = LeaderHistory::from_state(state);
         for id in [ann, bob] {
-            let found = floor.conversation(id);
+            let found = acd.conversation(id);
             let all = armed(state, &leaders, found);
             let first = all.iter().map(|armed| (armed.due, armed.timer)).min();
             assert!(first.is_some());

@@ -90,10 +90,10 @@ mod tests {
 
     #[test]
     fn allows_appending_to_transcript() {
-        let (mut floor, ann, _) = cell_with_busy_agent();
-        let before = floor.state().clone();
-        floor.agent_sends(ann, "hello");
-        let mut fixture = EntryFixture::no_op(&floor);
+        let (mut acd, ann, _) = cell_with_busy_agent();
+        let before = acd.state().clone();
+        acd.agent_sends(ann, "hello");
+        let mut fixture = EntryFixture::no_op(&acd);
         fixture.before = before;
         fixture.touch(ann);
         assert_eq!(fixture.check_with(TranscriptsGapless), Ok(()));
@@ -106,15 +106,15 @@ mod tests {
 
     #[test]
     fn detects_lost_or_out_of_sequence_items() {
-        let (floor, ann, _) = cell_with_busy_agent();
-        let mut fixture = EntryFixture::no_op(&floor);
+        let (acd, ann, _) = cell_with_busy_agent();
+        let mut fixture = EntryFixture::no_op(&acd);
         fixture.touch(ann);
         let found = fixture.after(ann);
         found.items = found.items.iter().take(found.items.len() - 1).collect();
         assert_eq!(fixture.violated_rule(), InvariantKind::TranscriptsGapless);
         let found = check_transition(&TranscriptsGapless, &fixture.before, &fixture.after);
         assert_eq!(rule_of(found), Some(InvariantKind::TranscriptsGapless));
-        let mut fixture = EntryFixture::no_op(&floor);
+        let mut fixture = EntryFixture::no_op(&acd);
         fixture.touch(ann);
         let last = fixture.after(ann).items.last().unwrap();
         fixture.after(ann).items.push(&last);
@@ -127,11 +127,11 @@ mod tests {
 
     #[test]
     fn detects_counters_that_differ_from_items() {
-        let (floor, ann, _) = cell_with_busy_agent();
-        let mut state = floor.state().clone();
+        let (acd, ann, _) = cell_with_busy_agent();
+        let mut state = acd.state().clone();
         conversation_mut(&mut state, ann).messages += 1;
         assert_eq!(violated_rule(&state), InvariantKind::TranscriptsGapless);
-        let mut state = floor.state().clone();
+        let mut state = acd.state().clone();
         conversation_mut(&mut state, ann).message_bytes += 1;
         assert_eq!(violated_rule(&state), InvariantKind::TranscriptsGapless);
     }

@@ -138,13 +138,13 @@ mod tests {
     use super::super::fixtures::*;
     use super::*;
     use crate::conversation::Active;
-    use crate::tests::support::agent;
+    use crate::testing::agent;
     use types::ids::OwnerEpoch;
 
     /// Builds an entry in which agent Ana, who has the given capacity, takes Ann's conversation.
     fn accept_with_capacity(capacity: u32) -> EntryFixture {
-        let (floor, ann, _) = cell_with_busy_agent();
-        let mut fixture = EntryFixture::no_op(&floor);
+        let (acd, ann, _) = cell_with_busy_agent();
+        let mut fixture = EntryFixture::no_op(&acd);
         let phase = fixture.after(ann).phase.clone();
         let owner_epoch = fixture.after(ann).owner_epoch;
         conversation_mut(&mut fixture.before, ann).phase = Phase::Bot;
@@ -186,8 +186,8 @@ mod tests {
 
     #[test]
     fn detects_units_that_differ_from_channel_cost_or_change() {
-        let (floor, ann, _) = cell_with_busy_agent();
-        let found = floor.state().conversation(ann).unwrap();
+        let (acd, ann, _) = cell_with_busy_agent();
+        let found = acd.state().conversation(ann).unwrap();
         let Phase::Active(active) = &found.phase else {
             panic!("ana should own the conversation")
         };
@@ -200,14 +200,14 @@ mod tests {
             }),
             owner_epoch: found.owner_epoch,
         };
-        let mut fixture = EntryFixture::no_op(&floor);
+        let mut fixture = EntryFixture::no_op(&acd);
         fixture.events = vec![changed(active.agent.clone(), 0)];
         assert_eq!(
             fixture.violated_rule(),
             InvariantKind::WithinCapacity,
             "ana had more units reserved"
         );
-        let mut fixture = EntryFixture::no_op(&floor);
+        let mut fixture = EntryFixture::no_op(&acd);
         fixture.events = vec![changed(agent("ben"), 1)];
         assert_eq!(
             fixture.violated_rule(),

@@ -122,23 +122,23 @@ mod tests {
     use super::super::fixtures::*;
     use super::*;
     use crate::command::Command;
-    use crate::tests::support::*;
+    use crate::testing::*;
 
     /// Builds an entry in which Ana has one conversation and Ben is offered another, under a
     /// contract limit of `allowed`.
     fn offer_second_conversation(allowed: u32) -> EntryFixture {
-        let mut floor = TestAcd::with(|plan| {
+        let mut acd = TestAcd::with(|plan| {
             for name in ["ana", "ben"] {
                 let profile = plan.agents.get_mut(&agent(name)).unwrap();
                 profile.pool = Pool::Outsourcer;
                 profile.capacity = 25;
             }
         });
-        floor.log_in("ana");
-        floor.open_and_accept("ann");
-        floor.log_in("ben");
-        let open = floor.open_command("bob");
-        let mut fixture = EntryFixture::apply(&mut floor, Command::Open(open));
+        acd.log_in("ana");
+        acd.open_and_accept("ann");
+        acd.log_in("ben");
+        let open = acd.open_command("bob");
+        let mut fixture = EntryFixture::apply(&mut acd, Command::Open(open));
         let active_version = fixture.after.meta.config_version;
         let plan = fixture
             .after

@@ -178,8 +178,8 @@ mod tests {
 
     #[test]
     fn detects_idle_agent_unless_matching_is_in_progress() {
-        let (floor, ann, bob) = cell_with_busy_agent();
-        let mut fixture = EntryFixture::no_op(&floor);
+        let (acd, ann, bob) = cell_with_busy_agent();
+        let mut fixture = EntryFixture::no_op(&acd);
         fixture.touch(bob);
         assert_eq!(fixture.check_all(), Ok(()), "ana is busy");
         // Remove Ana's work without running matching again.
@@ -194,8 +194,8 @@ mod tests {
 
     #[test]
     fn detects_idle_agent_in_full_check() {
-        let (floor, ann, _) = cell_with_busy_agent();
-        let mut state = floor.state().clone();
+        let (acd, ann, _) = cell_with_busy_agent();
+        let mut state = acd.state().clone();
         assert_eq!(check_state(&WorkConserving, &state), Ok(()));
         conversation_mut(&mut state, ann).phase = Phase::Bot;
         assert_eq!(

@@ -35,7 +35,7 @@ use crate::routing_config::from_wire::priority;
 use crate::routing_config::to_wire::priority as priority_to_wire;
 use crate::routing_config::{residency, residency_to_wire};
 use crate::snapshot::cell_from_wire::queue_sort_key;
-use crate::snapshot::cell_to_wire::queue_sort_key as line_place_to_wire;
+use crate::snapshot::cell_to_wire::queue_sort_key as queue_sort_key_to_wire;
 
 type DecodeResult<T> = Result<T, CodecError>;
 
@@ -448,7 +448,7 @@ pub(super) fn queued_request_to_wire(
             .iter()
             .map(ToString::to_string)
             .collect(),
-        sort_key: Some(line_place_to_wire(position.key)),
+        sort_key: Some(queue_sort_key_to_wire(position.key)),
         refreshed_at_ms: position.refreshed_at.0,
         residency: residency_to_wire(&position.residency),
         only_agent: position.only_agent.as_ref().map(ToString::to_string),

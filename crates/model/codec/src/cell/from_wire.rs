@@ -187,7 +187,10 @@ pub(crate) fn owned_buckets(stored: &pb::OwnedBuckets) -> DecodeResult<OwnedBuck
 pub(crate) fn versioned_routing_config(
     stored: &pb::AdoptRoutingConfig,
 ) -> DecodeResult<VersionedRoutingConfig> {
-    let plan = crate::routing_config::plan_from_wire(required(stored.config.as_ref(), "config")?)?;
+    let plan = crate::routing_config::routing_config_from_wire(required(
+        stored.config.as_ref(),
+        "config",
+    )?)?;
     Ok(VersionedRoutingConfig {
         version: RoutingConfigVersion(stored.version),
         plan: Arc::new(plan),

@@ -26,7 +26,7 @@ use prost::Message as _;
 use serde::Serialize;
 use types::ids::LogIndex;
 
-use crate::routing_config::plan_to_wire;
+use crate::routing_config::routing_config_to_wire;
 
 /// Maximum buffer capacity retained between entries, in bytes. Most entries need less than 1 KiB,
 /// and one that moves 1,000 conversations needs about 16 KiB.
@@ -55,7 +55,7 @@ impl HashChainApplier {
         self.append(&(before, index, reply, &applied.events));
         for event in &applied.events {
             if let Event::RoutingConfigActivated { config } = event {
-                let content = plan_to_wire(&config.plan).encode_to_vec();
+                let content = routing_config_to_wire(&config.plan).encode_to_vec();
                 self.append(&(config.version, truncated_hash(&content)));
             }
         }

@@ -298,7 +298,7 @@ fn apply_routing_config(stored: &pb::ApplyRoutingConfig) -> DecodeResult<ApplyRo
         request_id: request_id(stored.request_id.as_ref())?,
         by: name(&stored.by, "by")?,
         expected: RoutingConfigVersion(stored.expected_version),
-        plan: Arc::new(crate::routing_config::plan_from_wire(required(
+        plan: Arc::new(crate::routing_config::routing_config_from_wire(required(
             stored.config.as_ref(),
             "config",
         )?)?),

@@ -283,6 +283,6 @@ fn apply_routing_config(apply: &ApplyRoutingConfig) -> pb::ApplyRoutingConfig {
         request_id: Some(request_id_to_wire(&apply.request_id)),
         by: apply.by.to_string(),
         expected_version: apply.expected.0,
-        config: Some(crate::routing_config::plan_to_wire(&apply.plan)),
+        config: Some(crate::routing_config::routing_config_to_wire(&apply.plan)),
     }
 }

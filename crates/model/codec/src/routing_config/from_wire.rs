@@ -406,12 +406,12 @@ fn timers(stored: &pb::Timers) -> QueueTimers {
 fn service_level(stored: &pb::ServiceLevel) -> DecodeResult<ServiceLevel> {
     use pb::ServiceLevelDefinition as Stored;
     let definition = match stored.definition() {
-        Stored::EarlyAbandonsPositive => ServiceLevelDefinition::AbandonedInCount,
+        Stored::EarlyAbandonsPositive => ServiceLevelDefinition::EarlyAbandonsPositive,
         Stored::AnsweredOnly => ServiceLevelDefinition::AnsweredOnly,
-        Stored::AllAbandonsNegative => ServiceLevelDefinition::AllAbandonedAgainst,
-        Stored::LateAbandonsNegative => ServiceLevelDefinition::LateAbandonedAgainst,
-        Stored::ShortAbandonsPositive => ServiceLevelDefinition::ShortAbandonedFor,
-        Stored::ShortAbandonsExcluded => ServiceLevelDefinition::ShortAbandonedOut,
+        Stored::AllAbandonsNegative => ServiceLevelDefinition::AllAbandonsNegative,
+        Stored::LateAbandonsNegative => ServiceLevelDefinition::LateAbandonsNegative,
+        Stored::ShortAbandonsPositive => ServiceLevelDefinition::ShortAbandonsPositive,
+        Stored::ShortAbandonsExcluded => ServiceLevelDefinition::ShortAbandonsExcluded,
         Stored::Unspecified => {
             return Err(bad_enum(
                 "queue.service_level.definition",

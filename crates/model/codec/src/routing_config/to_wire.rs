@@ -316,12 +316,12 @@ fn timers(timers: &QueueTimers) -> pb::Timers {
 fn service_level(level: &ServiceLevel) -> pb::ServiceLevel {
     use pb::ServiceLevelDefinition as Stored;
     let definition = match level.definition {
-        ServiceLevelDefinition::AbandonedInCount => Stored::EarlyAbandonsPositive,
+        ServiceLevelDefinition::EarlyAbandonsPositive => Stored::EarlyAbandonsPositive,
         ServiceLevelDefinition::AnsweredOnly => Stored::AnsweredOnly,
-        ServiceLevelDefinition::AllAbandonedAgainst => Stored::AllAbandonsNegative,
-        ServiceLevelDefinition::LateAbandonedAgainst => Stored::LateAbandonsNegative,
-        ServiceLevelDefinition::ShortAbandonedFor => Stored::ShortAbandonsPositive,
-        ServiceLevelDefinition::ShortAbandonedOut => Stored::ShortAbandonsExcluded,
+        ServiceLevelDefinition::AllAbandonsNegative => Stored::AllAbandonsNegative,
+        ServiceLevelDefinition::LateAbandonsNegative => Stored::LateAbandonsNegative,
+        ServiceLevelDefinition::ShortAbandonsPositive => Stored::ShortAbandonsPositive,
+        ServiceLevelDefinition::ShortAbandonsExcluded => Stored::ShortAbandonsExcluded,
     };
     pb::ServiceLevel {
         threshold_ms: level.threshold_ms,

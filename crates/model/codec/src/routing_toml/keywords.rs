@@ -56,24 +56,24 @@ pub(super) const WRAP_UP: &[(&str, WrapUpMode)] = &[
 pub(super) const SERVICE_LEVEL_DEFINITION: &[(&str, ServiceLevelDefinition)] = &[
     (
         "early-abandons-positive",
-        ServiceLevelDefinition::AbandonedInCount,
+        ServiceLevelDefinition::EarlyAbandonsPositive,
     ),
     ("answered-only", ServiceLevelDefinition::AnsweredOnly),
     (
         "all-abandons-negative",
-        ServiceLevelDefinition::AllAbandonedAgainst,
+        ServiceLevelDefinition::AllAbandonsNegative,
     ),
     (
         "late-abandons-negative",
-        ServiceLevelDefinition::LateAbandonedAgainst,
+        ServiceLevelDefinition::LateAbandonsNegative,
     ),
     (
         "short-abandons-positive",
-        ServiceLevelDefinition::ShortAbandonedFor,
+        ServiceLevelDefinition::ShortAbandonsPositive,
     ),
     (
         "short-abandons-excluded",
-        ServiceLevelDefinition::ShortAbandonedOut,
+        ServiceLevelDefinition::ShortAbandonsExcluded,
     ),
 ];
 

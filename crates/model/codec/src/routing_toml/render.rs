@@ -181,8 +181,8 @@ fn rule(builder: &mut TomlBuilder, rule: &IntakeRule) {
     }
     builder.text("queue", rule.queue.as_str());
     builder.duration("boost", rule.boost_ms);
-    if let Some(urgency) = &rule.priority {
-        builder.text("priority", keyword_for(PRIORITY, urgency));
+    if let Some(priority) = &rule.priority {
+        builder.text("priority", keyword_for(PRIORITY, priority));
     }
 }
 

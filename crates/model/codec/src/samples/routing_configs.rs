@@ -140,12 +140,12 @@ fn timers() -> impl Strategy<Value = QueueTimers> {
 fn service_levels() -> impl Strategy<Value = ServiceLevel> {
     use ServiceLevelDefinition as Definition;
     let definitions = prop_oneof![
-        Just(Definition::AbandonedInCount),
+        Just(Definition::EarlyAbandonsPositive),
         Just(Definition::AnsweredOnly),
-        Just(Definition::AllAbandonedAgainst),
-        Just(Definition::LateAbandonedAgainst),
-        Just(Definition::ShortAbandonedFor),
-        Just(Definition::ShortAbandonedOut),
+        Just(Definition::AllAbandonsNegative),
+        Just(Definition::LateAbandonsNegative),
+        Just(Definition::ShortAbandonsPositive),
+        Just(Definition::ShortAbandonsExcluded),
     ];
     (milliseconds(), 0_u32..2_000, definitions).prop_map(
         |(threshold_ms, target_permille, definition)| ServiceLevel {

@@ -84,8 +84,8 @@ fn snapshot_record(record: &Body) -> DecodeResult<SnapshotRecord> {
         Body::Agent(stored) => SnapshotRecord::Agent(Arc::new(agent(stored)?)),
         Body::EndedOffer(stored) => SnapshotRecord::EndedOffer(ended_offer(stored)?),
         Body::RemoteRequests(stored) => {
-            let (cell, claims) = outbound_requests(stored)?;
-            SnapshotRecord::RemoteRequests(cell, claims)
+            let (cell, remote_requests) = outbound_requests(stored)?;
+            SnapshotRecord::RemoteRequests(cell, remote_requests)
         }
         Body::Reservations(stored) => {
             let (cell, slots) = inbound_reservations(stored)?;
@@ -181,11 +181,11 @@ fn retained_residency(
 ) -> DecodeResult<BTreeMap<RoutingConfigVersion, BTreeMap<AccountId, Residency>>> {
     let mut retained_residency = BTreeMap::<_, BTreeMap<_, _>>::new();
     for retained in stored {
-        let of_plan = retained_residency
+        let by_account = retained_residency
             .entry(RoutingConfigVersion(retained.config_version))
             .or_default();
         let account = name(&retained.account, "retained_residency.account")?;
-        of_plan.insert(account, residency(&retained.residency)?);
+        by_account.insert(account, residency(&retained.residency)?);
     }
     Ok(retained_residency)
 }

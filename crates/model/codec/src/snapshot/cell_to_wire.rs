@@ -39,8 +39,8 @@ pub(super) fn record(part: &SnapshotRecord) -> pb::CellRecord {
         SnapshotRecord::Queue(value) => Body::Queue(queue(value)),
         SnapshotRecord::Agent(value) => Body::Agent(agent(value)),
         SnapshotRecord::EndedOffer(ended) => Body::EndedOffer(ended_offer(ended)),
-        SnapshotRecord::RemoteRequests(cell, claims) => {
-            Body::RemoteRequests(outbound_requests_to_wire(*cell, claims))
+        SnapshotRecord::RemoteRequests(cell, remote_requests) => {
+            Body::RemoteRequests(outbound_requests_to_wire(*cell, remote_requests))
         }
         SnapshotRecord::Reservations(cell, slots) => {
             Body::Reservations(inbound_reservations_to_wire(*cell, slots))

@@ -62,7 +62,7 @@ pub(super) fn records(state: &ControlState) -> Vec<Record> {
             version: stored.version.0,
             wall_ms: stored.wall_ms,
             by: stored.by.to_string(),
-            config: Some(crate::routing_config::plan_to_wire(&stored.plan)),
+            config: Some(crate::routing_config::routing_config_to_wire(&stored.plan)),
         })
     });
     let layouts = &state.layouts;

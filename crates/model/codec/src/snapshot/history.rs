@@ -125,11 +125,11 @@ impl History {
     /// from this cell.
     fn cross_cell_command(&self, agent: &str, pick: u64) -> Option<Command> {
         let state = self.cell.state();
-        let claims = state.cross_cell().all_remote_requests(CellId(1));
-        let claims: Vec<_> = claims
-            .map(|(offer, claim)| (offer, claim.stage.clone()))
+        let requests = state.cross_cell().all_remote_requests(CellId(1));
+        let requests: Vec<_> = requests
+            .map(|(offer, remote_request)| (offer, remote_request.stage.clone()))
             .collect();
-        let cross_cell_event = claims.get(pick as usize % claims.len().max(1));
+        let cross_cell_event = requests.get(pick as usize % requests.len().max(1));
         match (pick % 5, cross_cell_event) {
             (0, Some((offer, RemoteRequestStage::Releasing(_)))) => {
                 Some(Command::RemoteRequestReleased(*offer))

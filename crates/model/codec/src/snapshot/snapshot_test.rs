@@ -151,11 +151,11 @@ fn random_histories_reach_every_phase() {
             .wrapping_add(1_442_695_040_888_963_407);
         history.step(number >> 11);
         let across = history.cell.state().cross_cell();
-        let claims = across.all_remote_requests(CellId(1));
-        for (_, claim) in claims {
-            shared[0] |= matches!(claim.stage, RemoteRequestStage::Pending { .. });
-            shared[1] |= claim.stage == RemoteRequestStage::Reserved;
-            shared[2] |= matches!(claim.stage, RemoteRequestStage::Releasing(_));
+        let requests = across.all_remote_requests(CellId(1));
+        for (_, remote_request) in requests {
+            shared[0] |= matches!(remote_request.stage, RemoteRequestStage::Pending { .. });
+            shared[1] |= remote_request.stage == RemoteRequestStage::Reserved;
+            shared[2] |= matches!(remote_request.stage, RemoteRequestStage::Releasing(_));
         }
         shared[3] |= across
             .reservations

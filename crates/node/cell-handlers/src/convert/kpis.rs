@@ -36,7 +36,7 @@ impl KpiTotals {
         let over_all = ServiceLevel {
             threshold_ms: 0,
             target_permille: 0,
-            definition: ServiceLevelDefinition::LateAbandonedAgainst,
+            definition: ServiceLevelDefinition::LateAbandonsNegative,
         };
         Kpis {
             longest_wait_ms: self.longest_wait_ms,

@@ -590,8 +590,11 @@ mod tests {
             };
             past_service_level(&row, &objective).basis_points
         };
-        assert_eq!(level(30_000, Definition::ShortAbandonedOut), Some(8_190));
-        assert_eq!(level(30_000, Definition::LateAbandonedAgainst), Some(8_269));
-        assert_eq!(level(45_000, Definition::ShortAbandonedOut), None);
+        assert_eq!(
+            level(30_000, Definition::ShortAbandonsExcluded),
+            Some(8_190)
+        );
+        assert_eq!(level(30_000, Definition::LateAbandonsNegative), Some(8_269));
+        assert_eq!(level(45_000, Definition::ShortAbandonsExcluded), None);
     }
 }

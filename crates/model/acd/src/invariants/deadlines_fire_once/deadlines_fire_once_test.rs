@@ -5,7 +5,7 @@ use super::*;
 use crate::command::Tick;
 use crate::conversation::{Phase, Waiting};
 use crate::reply::Ticked;
-use crate::tests::support::*;
+use crate::testing::*;
 
 fn violation(fixture: &EntryFixture) -> Option<InvariantKind> {
     rule_of(fixture.check_with(DeadlinesFireOnce::from_state(&fixture.before)))
@@ -13,14 +13,14 @@ fn violation(fixture: &EntryFixture) -> Option<InvariantKind> {
 
 /// Returns the tick in which the first deadline fires, skipping ticks that only reschedule an
 /// extended deadline.
-fn tick_to_first_deadline(floor: &mut TestAcd) -> EntryFixture {
+fn tick_to_first_deadline(acd: &mut TestAcd) -> EntryFixture {
     loop {
-        floor.now_ms = floor
+        acd.now_ms = acd
             .cell
             .next_deadline()
             .expect("a deadline should be set")
             .0;
-        let fixture = EntryFixture::apply(floor, Command::Tick(Tick::default()));
+        let fixture = EntryFixture::apply(acd, Command::Tick(Tick::default()));
         let is_reschedule = |event: &Event| matches!(event, Event::DeadlineRescheduled { .. });
         if !fixture.events.iter().all(is_reschedule) {
             return fixture;
@@ -30,8 +30,8 @@ fn tick_to_first_deadline(floor: &mut TestAcd) -> EntryFixture {
 
 #[test]
 fn detects_offer_that_expires_twice_or_early() {
-    let (mut floor, _) = cell_with_open_offer();
-    let fixture = tick_to_first_deadline(&mut floor);
+    let (mut acd, _) = cell_with_open_offer();
+    let fixture = tick_to_first_deadline(&mut acd);
     assert_eq!(violation(&fixture), None, "on time");
     let ended = |event: &&Event| matches!(event, Event::OfferEnded { .. });
     let ended = fixture
@@ -59,8 +59,8 @@ fn detects_offer_that_expires_twice_or_early() {
 
 #[test]
 fn detects_overdue_deadline() {
-    let (floor, _) = cell_with_open_offer();
-    let mut fixture = EntryFixture::no_op(&floor);
+    let (acd, _) = cell_with_open_offer();
+    let mut fixture = EntryFixture::no_op(&acd);
     let ticked = |more_due| Ok(CommandResult::Ticked(Ticked { fired: 0, more_due }));
     fixture.reply = ticked(false);
     assert_eq!(violation(&fixture), None, "not due yet");
@@ -72,9 +72,9 @@ fn detects_overdue_deadline() {
 
 #[test]
 fn detects_deadline_still_set_after_firing() {
-    let (mut floor, ..) = cell_with_busy_agent();
+    let (mut acd, ..) = cell_with_busy_agent();
     // Ana has not sent Ann a first reply, so she gets a warning.
-    let fixture = tick_to_first_deadline(&mut floor);
+    let fixture = tick_to_first_deadline(&mut acd);
     assert_eq!(violation(&fixture), None);
     let warned = |event: &Event| matches!(event, Event::Warned { .. });
     assert!(fixture.events.iter().any(warned), "{:?}", fixture.events);
@@ -88,9 +88,9 @@ fn detects_deadline_still_set_after_firing() {
 
 #[test]
 fn detects_deadline_removed_without_cause() {
-    let (mut floor, _, bob) = cell_with_busy_agent();
-    floor.disconnect_customer(bob, false);
-    let mut fixture = EntryFixture::no_op(&floor);
+    let (mut acd, _, bob) = cell_with_busy_agent();
+    acd.disconnect_customer(bob, false);
+    let mut fixture = EntryFixture::no_op(&acd);
     let passes = Event::SkipsExpired {
         conversation: bob,
         upto: CellTime(0),
@@ -110,8 +110,8 @@ fn detects_deadline_removed_without_cause() {
 
 #[test]
 fn detects_change_in_tick_without_deadline() {
-    let (floor, ann, _) = cell_with_busy_agent();
-    let mut fixture = EntryFixture::no_op(&floor);
+    let (acd, ann, _) = cell_with_busy_agent();
+    let mut fixture = EntryFixture::no_op(&acd);
     let owner_epoch = fixture.after(ann).owner_epoch;
     fixture.events = vec![Event::PhaseChanged {
         conversation: ann,
@@ -132,14 +132,14 @@ fn detects_change_in_tick_without_deadline() {
 
 #[test]
 fn detects_backoff_that_ends_early_or_never() {
-    let (mut floor, _) = cell_with_open_offer();
-    tick_to_first_deadline(&mut floor);
-    let paused = floor.state().agent(&agent("ana")).unwrap().backoffs.clone();
+    let (mut acd, _) = cell_with_open_offer();
+    tick_to_first_deadline(&mut acd);
+    let paused = acd.state().agent(&agent("ana")).unwrap().backoffs.clone();
     let until = paused
         .first()
         .expect("ana should have missed an offer")
         .until;
-    let mut fixture = EntryFixture::no_op(&floor);
+    let mut fixture = EntryFixture::no_op(&acd);
     agent_mut(&mut fixture.after, "ana").backoffs[0].until = CellTime(0);
     let ana = fixture.after.agent(&agent("ana")).unwrap().clone();
     fixture.events = vec![Event::AgentChanged { agent: ana }];
@@ -150,7 +150,7 @@ fn detects_backoff_that_ends_early_or_never() {
     );
     fixture.after.meta.now = until;
     assert_eq!(violation(&fixture), None, "on time");
-    let mut never = EntryFixture::no_op(&floor);
+    let mut never = EntryFixture::no_op(&acd);
     never.after.meta.now = until;
     never.reply = Ok(CommandResult::Ticked(Ticked {
         fired: 0,

@@ -1,0 +1,54 @@
+//! Tests for the ACD state machine, with one file for each area of its rules.
+//!
+//! Each test is named for the behavior that it checks. Tests are deterministic: they never read a
+//! clock, and the property tests use fixed seeds. Replication and streams are tested in other
+//! crates. The harness is `acd::testing`.
+
+mod fired_deadlines;
+mod overtakes;
+mod pair;
+mod random_configs;
+mod retries;
+mod supervisor_actions;
+
+mod agent_test;
+mod archive_test;
+mod assignment_test;
+mod bounds_test;
+mod bucket_ownership_test;
+mod capacity_test;
+mod classify_test;
+mod contracts_test;
+mod conversation_test;
+mod costs_test;
+mod counters_test;
+mod cross_cell_random_test;
+mod cross_cell_test;
+mod dedup_test;
+mod defect_test;
+mod eligibility_test;
+mod explain_test;
+mod intake_test;
+mod leader_test;
+mod lease_test;
+mod matching_test;
+mod next_status_test;
+mod offer_test;
+mod overflow_test;
+mod pause_test;
+mod property_test;
+mod reconcile_test;
+mod remote_presence_test;
+mod remote_queue_test;
+mod remote_routing_test;
+mod residency_test;
+mod returning_test;
+mod routing_config_test;
+mod shift_test;
+mod simultaneous_offers_test;
+mod snapshot_test;
+mod supervisor_cross_cell_test;
+mod supervisor_test;
+mod timers_test;
+mod transfer_test;
+mod version_test;

@@ -1,0 +1,88 @@
+//! Generates routing configurations for the property tests.
+//!
+//! Each bit of the input number selects one feature. `property_test` decides when they are
+//! activated.
+
+use acd::testing::*;
+use types::expression::Expression;
+use types::routing_config::*;
+
+pub(super) fn random_config(n: u16) -> RoutingConfig {
+    let mut plan = test_config();
+    plan.agents.insert(agent("dea"), agent_config("dea", 50));
+    for (at, (_, profile)) in plan.agents.iter_mut().enumerate() {
+        if at.is_multiple_of(2) {
+            profile
+                .skills
+                .insert(skill("law"), Level(1 + (n % 3) as u8));
+        }
+        profile.capacity = match n & 2_052 {
+            4 => 50,
+            2_052 => 25,
+            _ => 100,
+        };
+    }
+    if n & 8 != 0 {
+        plan.agents.remove(&agent("dea"));
+    }
+    if n & 16 != 0 {
+        plan.queues.remove(&queue("billing"));
+    }
+    if let Some(billing) = plan.queues.get_mut(&queue("billing")) {
+        billing.requires = vec![Requirement::Skill(skill("law"), Level(2))];
+        billing.strategy = Strategy::LeastLoad;
+        billing.simultaneous_offers = 2;
+        billing.on_agent_lost = OnAgentLost::Hold;
+        billing.paused = n & 256 != 0;
+        billing.boost_max_ms = 5_000;
+        // This is longer than the timeout of `sales`, so an agent with work in both queues can lose
+        // one conversation and keep the other.
+        billing.timers.agent_lost_ms = 90_000;
+    }
+    let sales = plan.queues.get_mut(&queue("sales")).unwrap();
+    sales.paused = n & 32 != 0;
+    sales.wrap_up = if n & 64 != 0 {
+        WrapUpMode::Mandatory
+    } else {
+        WrapUpMode::Optional
+    };
+    sales.simultaneous_offers = if n & 512 != 0 { 3 } else { 1 };
+    if n & 128 != 0 {
+        plan.policy.login_ramp_up_ms = 5_000;
+        sales.sticky = Some(StickyRouting {
+            within_ms: 86_400_000,
+            wait_ms: 10_000,
+            only_if: StickyCondition::Ready,
+        });
+    }
+    if n & 4_096 != 0 {
+        sales.requires = vec![Requirement::Skill(skill("law"), Level(1))];
+        sales.overflow = vec![OverflowStep {
+            after_ms: 20_000,
+            trigger: OverflowTrigger::default(),
+            requires: Vec::new(),
+        }];
+    }
+    if n & 16_384 != 0 {
+        sales.costs = vec![lawyers_cost()];
+    }
+    if n & 8_192 != 0 {
+        plan.agents.get_mut(&agent("ben")).unwrap().site = site("muc");
+        let accounts = plan.channel_accounts.values_mut().take(2);
+        accounts
+            .for_each(|account| account.residency = Residency::restricted_to([site("fra")].into()));
+    }
+    if n & 512 != 0 && n & 1024 != 0 {
+        plan.queues.remove(&queue("sales"));
+    }
+    plan
+}
+
+/// Returns the extra cost for other cells of using an agent with the law skill at level 2 or
+/// higher.
+fn lawyers_cost() -> AgentCost {
+    AgentCost {
+        agents: Expression::compile("skill.law >= 2").unwrap(),
+        ms: 5_000,
+    }
+}
