@@ -331,7 +331,7 @@ async fn agent_sees_supervisor_status_change(
         "a supervisor cannot override an agent's own not-ready status"
     );
     let shown = tester.json("agent show ana").await?;
-    assert_eq!(shown["agent"]["intent"]["reason"], "Mittag");
+    assert_eq!(shown["agent"]["status"]["reason"], "Mittag");
     assert_eq!(shown["agent"]["setBy"], "");
     Ok(())
 }

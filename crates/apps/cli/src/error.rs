@@ -223,7 +223,7 @@ fn hint_from_metadata(error: &CallError) -> Option<String> {
     }
     match error.reason {
         ErrorReason::QueuePaused | ErrorReason::QueueNotPaused
-            if metadata("byPlan").is_some_and(|by_config| by_config == "true") =>
+            if metadata("byRoutingConfig").is_some_and(|by_config| by_config == "true") =>
         {
             Some("antiphon routing show".to_owned())
         }
@@ -415,7 +415,7 @@ mod tests {
         let next = |error: CallError| CliError::from(error).hint;
         let resume = "antiphon queue resume sales --reason TEXT";
         assert_eq!(next(paused.clone()).as_deref(), Some(resume));
-        paused.metadata.insert("byPlan".into(), "true".into());
+        paused.metadata.insert("byRoutingConfig".into(), "true".into());
         assert_eq!(next(paused).as_deref(), Some("antiphon routing show"));
         let mut busy = error(ErrorReason::AgentAtCapacity, CallErrorKind::Refused);
         busy.metadata.insert("agent".into(), "ana".into());

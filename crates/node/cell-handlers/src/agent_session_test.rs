@@ -362,7 +362,7 @@ async fn not_owner_and_not_allowed_are_distinct_reasons() {
         .await
         .expect_err("a second rating is refused");
     assert_eq!(refused.reason(), ErrorReason::NotAllowed);
-    assert_eq!(refused.metadata["act"], "rate twice");
+    assert_eq!(refused.metadata["action"], "rate twice");
 }
 
 #[tokio::test(start_paused = true)]

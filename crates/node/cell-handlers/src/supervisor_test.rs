@@ -302,7 +302,7 @@ async fn paused_queue_reports_supervisor_and_reason_everywhere() {
         .await
         .expect_err("the queue is not paused");
     assert_eq!(again.reason(), ErrorReason::QueueNotPaused);
-    assert_eq!(again.metadata["byPlan"], "false");
+    assert_eq!(again.metadata["byRoutingConfig"], "false");
 }
 
 #[tokio::test(start_paused = true)]

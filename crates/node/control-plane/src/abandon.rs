@@ -29,7 +29,7 @@ impl ControlHandler {
             request_id: RequestId::new(&request.request_id)
                 .map_err(convert::invalid_field("request_id"))?,
             by: StaffId::new(author_or_default(&request.requested_by))
-                .map_err(convert::invalid_field("staff"))?,
+                .map_err(convert::invalid_field("requested_by"))?,
             cell: id,
         }))
         .await?;

@@ -23,7 +23,7 @@ impl ControlHandler {
             request_id: RequestId::new(&request.request_id)
                 .map_err(convert::invalid_field("request_id"))?,
             by: StaffId::new(author_or_default(&request.requested_by))
-                .map_err(convert::invalid_field("staff"))?,
+                .map_err(convert::invalid_field("requested_by"))?,
             target,
             reason: request.reason.clone(),
             spread_ms: request.spread_ms,
@@ -38,7 +38,7 @@ impl ControlHandler {
             request_id: RequestId::new(&request.request_id)
                 .map_err(convert::invalid_field("request_id"))?,
             by: StaffId::new(author_or_default(&request.requested_by))
-                .map_err(convert::invalid_field("staff"))?,
+                .map_err(convert::invalid_field("requested_by"))?,
             target,
         }))
         .await?;
@@ -59,7 +59,7 @@ impl ControlHandler {
             Some(api::drain_target::Target::Site(name)) => {
                 site(&parts, name).map(DrainTarget::Site)
             }
-            None => Err(field_invalid("place", "must name a node or a site")),
+            None => Err(field_invalid("target", "must name a node or a site")),
         }
     }
 

@@ -142,7 +142,7 @@ fn declare_membership(handlers: &mut Handlers<ControlHandler>) {
 /// Validates the fields that every change has, and targets the control group.
 fn route_change(request_id: &str, requested_by: &str) -> Result<Target, Refusal> {
     validate::request_id(request_id)?;
-    validate::name_or_empty("staff", requested_by)?;
+    validate::name_or_empty("requested_by", requested_by)?;
     Ok(Target::Control)
 }
 
@@ -279,7 +279,7 @@ impl ControlHandler {
         let command = ControlCommand::ApplyPlan(ApplyRoutingConfig {
             request_id: RequestId::new(&request.request_id)
                 .map_err(convert::invalid_field("request_id"))?,
-            by: StaffId::new(by).map_err(convert::invalid_field("staff"))?,
+            by: StaffId::new(by).map_err(convert::invalid_field("requested_by"))?,
             expected: RoutingConfigVersion(request.expected_version),
             plan: Arc::new(plan),
         });

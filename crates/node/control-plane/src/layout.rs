@@ -66,7 +66,7 @@ impl ControlHandler {
             request_id: RequestId::new(&request.request_id)
                 .map_err(convert::invalid_field("request_id"))?,
             by: StaffId::new(author_or_default(&request.requested_by))
-                .map_err(convert::invalid_field("staff"))?,
+                .map_err(convert::invalid_field("requested_by"))?,
             change,
         });
         match self.submit(stage).await? {
@@ -83,7 +83,7 @@ impl ControlHandler {
             request_id: RequestId::new(&request.request_id)
                 .map_err(convert::invalid_field("request_id"))?,
             by: StaffId::new(author_or_default(&request.requested_by))
-                .map_err(convert::invalid_field("staff"))?,
+                .map_err(convert::invalid_field("requested_by"))?,
             version: request.version,
         }))
         .await?;

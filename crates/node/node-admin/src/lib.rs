@@ -115,14 +115,14 @@ fn declare(handlers: &mut Handlers<LocalNodeAdmin>) {
     );
     handlers.routed::<SetLogLevelRequest>(
         |request| {
-            validate::name_or_empty("staff", &request.requested_by)?;
+            validate::name_or_empty("requested_by", &request.requested_by)?;
             Target::node(&request.node)
         },
         |admin, request, _| Box::pin(async move { admin.set_log_level(request) }),
     );
     handlers.routed::<ReloadConfigRequest>(
         |request| {
-            validate::name_or_empty("staff", &request.requested_by)?;
+            validate::name_or_empty("requested_by", &request.requested_by)?;
             Target::node(&request.node)
         },
         |admin, request, _| Box::pin(async move { admin.reload_config(&request.requested_by) }),
@@ -142,7 +142,7 @@ fn declare(handlers: &mut Handlers<LocalNodeAdmin>) {
             validate::name("message_id", &request.message_id)?;
             validate::name("account", &request.account)?;
             validate::name("customer", &request.customer)?;
-            validate::name_or_empty("staff", &request.requested_by)?;
+            validate::name_or_empty("requested_by", &request.requested_by)?;
             Target::node(&request.node)
         },
         |admin, request, _| {
@@ -228,7 +228,7 @@ impl LocalNodeAdmin {
         tracing::warn!(
             at_node = node,
             by,
-            for_ms = request.duration_ms,
+            duration_ms = request.duration_ms,
             "starting a drill: this node will be isolated"
         );
         let (deps, started) = (Arc::clone(&self.0), Instant::now());
@@ -390,8 +390,8 @@ impl LocalNodeAdmin {
     }
 }
 
-fn duration(for_ms: u64) -> Result<Duration, proto_api::v1::Refusal> {
-    let duration = match for_ms {
+fn duration(duration_ms: u64) -> Result<Duration, proto_api::v1::Refusal> {
+    let duration = match duration_ms {
         0 => DEFAULT_OVERRIDE_DURATION,
         ms => Duration::from_millis(ms),
     };
@@ -399,7 +399,7 @@ fn duration(for_ms: u64) -> Result<Duration, proto_api::v1::Refusal> {
     if !range.contains(&duration) {
         let problem =
             "must be between 1 s and 24 h; for a longer change, set log.level in the configuration";
-        return Err(field_invalid("for_ms", problem));
+        return Err(field_invalid("duration_ms", problem));
     }
     Ok(duration)
 }
@@ -416,7 +416,7 @@ mod tests {
         for ms in [1, 999, 86_400_001, u64::MAX] {
             let refused = duration(ms).unwrap_err();
             assert_eq!(refused.reason(), ErrorReason::FieldInvalid);
-            assert!(refused.message.starts_with("for_ms must be between"));
+            assert!(refused.message.starts_with("duration_ms must be between"));
         }
     }
 }

@@ -320,7 +320,7 @@ mod tests {
         assert_eq!(
             summarize(Some(&boosted(0, 90_000)), &boosted(30_000, 120_000)),
             [
-                "account web: boost \"0s\" -> \"30s\"",
+                "channel_account web: boost \"0s\" -> \"30s\"",
                 "intake 1: boost \"90s\" -> \"2m\""
             ]
         );

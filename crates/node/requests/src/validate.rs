@@ -94,7 +94,7 @@ pub fn name_or_empty(field: &'static str, text: &str) -> Result<(), Refusal> {
 pub fn report(request: &GetReportRequest) -> Result<(), Refusal> {
     let by = ReportDimension::try_from(request.group_by);
     let by =
-        by.map_err(|_| field_invalid("by", "is not a report grouping that this node supports"))?;
+        by.map_err(|_| field_invalid("group_by", "is not a report grouping that this node supports"))?;
     match by {
         ReportDimension::Topic | ReportDimension::Attribute => {
             max_bytes("name", &request.name, TOPIC_BYTES_MAX)

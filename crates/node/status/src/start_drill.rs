@@ -30,7 +30,7 @@ impl StatusAggregator {
         request: &StartDrillRequest,
     ) -> Result<StartDrillResponse, Refusal> {
         if !DURATION_RANGE_MS.contains(&request.duration_ms) {
-            return Err(field_invalid("for_ms", "must be between 10 s and 8 min"));
+            return Err(field_invalid("duration_ms", "must be between 10 s and 8 min"));
         }
         let status = self.status().await;
         let nodes = site_nodes(&status, &request.site)?;

@@ -92,7 +92,7 @@ impl VerifyJobs {
             index,
             progress: progress.clone(),
         };
-        let running = sources.env.edge.spawn("proof", task.run());
+        let running = sources.env.edge.spawn("verification", task.run());
         let first = progress.lock().clone();
         *job = Some(VerifyJob {
             id: id.to_owned(),

@@ -74,7 +74,7 @@ impl Edge {
         request: &VerifyCellRequest,
     ) -> Result<VerifyCellResponse, Refusal> {
         validate::name("cell", &request.cell)?;
-        validate::name("proof", &request.verification_id)?;
+        validate::name("verification_id", &request.verification_id)?;
         self.cluster_admin().verify_cell(request.clone()).await
     }
 
@@ -83,19 +83,19 @@ impl Edge {
         request: &StartDrillRequest,
     ) -> Result<StartDrillResponse, Refusal> {
         validate::name("site", &request.site)?;
-        validate::name_or_empty("staff", &request.requested_by)?;
+        validate::name_or_empty("requested_by", &request.requested_by)?;
         self.cluster_admin().start_drill(request.clone()).await
     }
 
     async fn end_drill(&self, request: &EndDrillRequest) -> Result<EndDrillResponse, Refusal> {
         validate::name("site", &request.site)?;
-        validate::name_or_empty("staff", &request.requested_by)?;
+        validate::name_or_empty("requested_by", &request.requested_by)?;
         self.cluster_admin().end_drill(request.clone()).await
     }
 
     async fn skip_entry(&self, request: &SkipEntryRequest) -> Result<SkipEntryResponse, Refusal> {
         validate::name("cell", &request.cell)?;
-        validate::name("staff", &request.requested_by)?;
+        validate::name("requested_by", &request.requested_by)?;
         validate::supervisor::audit_reason(&request.reason)?;
         self.cluster_admin().skip_entry(request.clone()).await
     }

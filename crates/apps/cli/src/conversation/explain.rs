@@ -384,14 +384,14 @@ pub fn describe_decision(receipt: &api::RoutingDecision) -> String {
         ("preferred", _) => format!("offered to {agent}: {rule} ({at})"),
         ("transferred", "") | ("assigned", _) => format!("{} to {agent} ({at})", receipt.decision),
         ("transferred", queue) => format!("transferred to queue {queue} ({at})"),
-        ("kept", _) => format!("placed in {agent}'s personal queue ({at})"),
-        ("sorted", "") => {
+        ("personal_queue", _) => format!("placed in {agent}'s personal queue ({at})"),
+        ("classified", "") => {
             format!("kept in its queue despite the classification of its first message ({at})")
         }
-        ("sorted", queue) => {
+        ("classified", queue) => {
             format!("moved to queue {queue} by the classification of its first message ({at})")
         }
-        ("taken", _) => format!("accepted {rule} ({at})"),
+        ("accepted", _) => format!("accepted {rule} ({at})"),
         (decision, _) => format!("{decision} ({at})"),
     };
     let by = match receipt.by.as_ref() {

@@ -359,6 +359,6 @@ mod tests {
         };
         let text = render(&status, Terminal::plain());
         assert!(text.contains("STATE    OK - healthy"));
-        assert!(!text.contains("\nNEXT\n"), "{text}");
+        assert!(!text.contains("NEXT STEPS"), "{text}");
     }
 }

@@ -125,7 +125,7 @@ pub fn end(request: EndConversationRequest) -> Result<Command, Refusal> {
         conversation: validate::conversation(&request.conversation_id)?,
         request_id: validate::parse_request_id(&request.request_id)?,
         by: Actor::Supervisor {
-            supervisor: parse_field::<StaffId>("staff", &request.supervisor)?,
+            supervisor: parse_field::<StaffId>("supervisor", &request.supervisor)?,
         },
         reason: request.reason,
         wrap_up: false,

@@ -182,12 +182,12 @@ fn decision_name(found: RoutingMethod) -> &'static str {
         RoutingMethod::Preferred => "preferred",
         RoutingMethod::Named | RoutingMethod::ToQueue => "transferred",
         RoutingMethod::Assigned => "assigned",
-        RoutingMethod::ToPersonalQueue => "kept",
+        RoutingMethod::ToPersonalQueue => "personal_queue",
         RoutingMethod::Requeued => "requeued",
         RoutingMethod::Unquarantined => "released",
         RoutingMethod::Ended => "ended",
-        RoutingMethod::ByFirstMessage => "sorted",
-        RoutingMethod::UnknownDetailsDropped => "taken",
+        RoutingMethod::ByFirstMessage => "classified",
+        RoutingMethod::UnknownDetailsDropped => "accepted",
     }
 }
 

@@ -21,7 +21,7 @@ use types::routing_config::Level;
 use super::commands::{agent_name, agent_status, parse_field};
 
 fn supervisor_id(text: &str) -> Result<StaffId, Refusal> {
-    parse_field("staff", text)
+    parse_field("supervisor", text)
 }
 
 /// Builds the command that transfers a conversation to an agent or queue.

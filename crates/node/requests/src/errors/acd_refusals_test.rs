@@ -96,7 +96,7 @@ fn first_cases() -> Vec<Case> {
                 by_config: true,
             },
             R::QueuePaused,
-            &["byPlan", "queue", "text"],
+            &["byRoutingConfig", "queue", "text"],
         ),
     ]
 }
@@ -311,7 +311,7 @@ fn fifth_cases() -> Vec<Case> {
                 action: "transfer",
             },
             R::NotAllowed,
-            &["act", "actor"],
+            &["action", "actor"],
         ),
     ]
 }
@@ -374,7 +374,7 @@ fn sixth_cases() -> Vec<Case> {
                 by_config: true,
             },
             R::QueueNotPaused,
-            &["byPlan", "queue"],
+            &["byRoutingConfig", "queue"],
         ),
     ]
 }

@@ -93,7 +93,7 @@ pub fn acd_refusal(refused: &Domain) -> Refusal {
             .with("remainingMs", remaining_ms),
         Domain::NotAllowed { actor, action } => not_allowed(refused)
             .with("actor", actor)
-            .with("act", action),
+            .with("action", action),
         Domain::TooManyRequests { .. }
         | Domain::MachineDefect { .. }
         | Domain::RoutingConfigBehind { .. }
@@ -144,7 +144,7 @@ fn queue(refused: &Domain) -> Refusal {
         } => build(R::QueuePaused)
             .with("queue", queue)
             .with("text", text)
-            .with("byPlan", by_config),
+            .with("byRoutingConfig", by_config),
         Domain::QueueClosed {
             queue,
             opens_wall_ms,
@@ -177,7 +177,7 @@ fn queue(refused: &Domain) -> Refusal {
             };
             refusal(R::QueueNotPaused, build)
                 .with("queue", queue)
-                .with("byPlan", by_config)
+                .with("byRoutingConfig", by_config)
         }
         Domain::QueueFull {
             queue,

@@ -105,7 +105,7 @@ pub fn action(request: &Request) -> Result<(), Refusal> {
         }
         Request::SetStatus(action) => match &action.status {
             Some(intent) => agent_status(intent),
-            None => Err(field_invalid("intent", "is required")),
+            None => Err(field_invalid("status", "is required")),
         },
         Request::SetNextStatus(action) => action.status.as_ref().map_or(Ok(()), agent_status),
         Request::LogOut(action) => name_or_empty("device_id", &action.device_id),

@@ -20,7 +20,7 @@ use crate::limits;
 /// Validates the fields that every supervisor action has: request ID, supervisor and reason.
 fn common_fields(id: &str, staff: &str, reason: &str) -> Result<(), Refusal> {
     request_id(id)?;
-    name("staff", staff)?;
+    name("supervisor", staff)?;
     audit_reason(reason)
 }
 
@@ -77,8 +77,8 @@ pub fn unquarantine(request: &UnquarantineConversationRequest) -> Result<Convers
 pub fn set_agent_status(request: &SetAgentStatusRequest) -> Result<(), Refusal> {
     name("agent", &request.agent)?;
     let intent = request.status.as_ref();
-    let intent = intent.ok_or_else(|| field_invalid("intent", IdError::Empty))?;
-    max_bytes("intent.reason", &intent.reason, limits::SHORT_BYTES_MAX)?;
+    let intent = intent.ok_or_else(|| field_invalid("status", IdError::Empty))?;
+    max_bytes("status.reason", &intent.reason, limits::SHORT_BYTES_MAX)?;
     common_fields(&request.request_id, &request.supervisor, &request.reason)
 }
 

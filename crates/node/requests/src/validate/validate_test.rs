@@ -160,7 +160,7 @@ fn supervisor_action_requires_supervisor_name() {
     };
     assert_eq!(
         refused(supervisor::pause(&anonymous)),
-        (FieldInvalid, "staff".into())
+        (FieldInvalid, "supervisor".into())
     );
 }
 
@@ -341,7 +341,7 @@ fn set_status_requires_status_and_transfer_requires_target() {
     };
     assert_eq!(
         refused(supervisor::set_agent_status(&set)),
-        (FieldInvalid, "intent".into())
+        (FieldInvalid, "status".into())
     );
     let not_ready = |reason: &str| SetAgentStatusRequest {
         status: Some(AgentStatus {
@@ -354,7 +354,7 @@ fn set_status_requires_status_and_transfer_requires_target() {
     let long = not_ready(&"x".repeat(129));
     assert_eq!(
         refused(supervisor::set_agent_status(&long)),
-        (FieldInvalid, "intent.reason".into())
+        (FieldInvalid, "status.reason".into())
     );
     let transfer = SupervisorServiceTransferConversationRequest {
         conversation_id: "c1-7".into(),

@@ -146,7 +146,7 @@ async fn closing_refusals(node: &mut Stubs, observed: &mut ObservedReasons) {
     observed.expect_refusal(R::ConversationClosed, send(node, &id, "one more").await);
     rate(node, &id, 5).await.unwrap();
     let metadata = observed.expect_refusal(R::NotAllowed, rate(node, &id, 4).await);
-    assert_eq!(metadata["act"], "rate twice");
+    assert_eq!(metadata["action"], "rate twice");
 }
 
 async fn rate_limit_refusals(node: &mut Stubs, observed: &mut ObservedReasons) {

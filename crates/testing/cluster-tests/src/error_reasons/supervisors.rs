@@ -42,7 +42,7 @@ async fn queues(node: &mut Stubs, observed: &mut ObservedReasons) {
         R::QueueNotPaused,
         node.supervisor.resume_queue(request).await,
     );
-    assert_eq!(metadata["byPlan"], "false");
+    assert_eq!(metadata["byRoutingConfig"], "false");
     let request = pause(node.id(), "mia");
     node.supervisor.pause_queue(request).await.unwrap();
     let request = pause(node.id(), "lin");

@@ -208,7 +208,7 @@ fn history_is_chronological() {
             "              runner-up cem: idle for 20 s",
             "              skipped ben: not ready",
             " 2 min ago  requeued: by a supervisor",
-            " 2 min ago  requeued (log index 99, routing v4), by staff mia: too slow",
+            " 2 min ago  requeued (log index 99, routing v4), by supervisor mia: too slow",
         ]
     );
 }
@@ -251,7 +251,7 @@ fn decision_names_unknown_customer_attribute() {
     let decision = api::RoutingDecision {
         log_index: 90,
         routing_config_version: 4,
-        decision: "taken".into(),
+        decision: "accepted".into(),
         rule: "without values unknown to the routing configuration".into(),
         reason: "level = golden".into(),
         ..Default::default()
