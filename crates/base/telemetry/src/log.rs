@@ -2,19 +2,23 @@
 //!
 //! Every line identifies its site and node, even when one process runs several nodes. At no level
 //! does a line contain text written by customers or agents.
+//!
+//! A JSON line has the keys `timestamp`, `level`, `target` and `fields`, which includes `message`.
+//! `site` and `node` are top-level keys if the process runs one node. Otherwise they are in `spans`,
+//! which also holds the `trace_id` of a traced request.
 
-mod json;
 pub mod level;
 mod ring;
 
-use platform::trace::LOG_CONTEXT_TARGET;
-use tracing::{Span, Subscriber};
-use tracing_subscriber::fmt::MakeWriter;
-use tracing_subscriber::fmt::format::JsonFields;
-use tracing_subscriber::layer::SubscriberExt;
-use tracing_subscriber::{Layer, Registry};
+use std::fmt;
 
-use self::json::JsonLines;
+use platform::trace::LOG_CONTEXT_TARGET;
+use tracing::{Event, Span, Subscriber};
+use tracing_subscriber::fmt::format::{Format, Json, JsonFields, Writer};
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, MakeWriter};
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::registry::LookupSpan;
+use tracing_subscriber::{Layer, Registry};
 
 pub use level::{LogFilter, LogFilterStatus};
 pub use ring::LogRing;
@@ -71,6 +75,33 @@ impl LogContext {
     }
 }
 
+/// Adds the site and node to each JSON line. A span could carry them, but every task would pay for
+/// entering it on each poll, and threads that libraries start would not have it.
+struct JsonWithContext {
+    json: Format<Json>,
+    context: LogContext,
+}
+
+impl<S: Subscriber + for<'l> LookupSpan<'l>> FormatEvent<S, JsonFields> for JsonWithContext {
+    fn format_event(
+        &self,
+        spans: &FmtContext<'_, S, JsonFields>,
+        mut out: Writer<'_>,
+        event: &Event<'_>,
+    ) -> fmt::Result {
+        let LogContext { site, node } = &self.context;
+        if node.is_empty() {
+            return self.json.format_event(spans, out, event);
+        }
+        let mut line = String::new();
+        self.json
+            .format_event(spans, Writer::new(&mut line), event)?;
+        let object = line.strip_suffix("}\n").ok_or(fmt::Error)?;
+        let (site, node) = (serde_json::json!(site), serde_json::json!(node));
+        writeln!(out, r#"{object},"site":{site},"node":{node}}}"#)
+    }
+}
+
 /// What is logged, and in which format.
 #[derive(Debug, Clone)]
 pub struct LogOptions {
@@ -113,10 +144,10 @@ where
     let ring = LogRing::default();
     let base = tracing_subscriber::fmt::layer().with_writer(out);
     let layer = if options.json {
-        base.fmt_fields(JsonFields::new())
-            .event_format(JsonLines {
-                context: options.context,
-            })
+        let context = options.context;
+        base.json()
+            .with_current_span(false)
+            .map_event_format(|json| JsonWithContext { json, context })
             .boxed()
     } else {
         base.with_ansi(options.color).with_target(false).boxed()
@@ -186,19 +217,18 @@ mod tests {
         let [line] = &lines[..] else {
             panic!("{lines:?}")
         };
-        assert!(line["ts"].as_str().unwrap().ends_with('Z'), "{line}");
+        assert!(line["timestamp"].as_str().unwrap().ends_with('Z'), "{line}");
         for (key, value) in [
             ("level", "INFO"),
             ("target", module_path!()),
-            ("message", "hello"),
             ("site", "fra"),
             ("node", "fra-n1"),
-            ("what", "a \"b\"\n"),
         ] {
             assert_eq!(line[key], value, "{key}");
         }
-        assert_eq!(line["count"], 3);
-        assert_eq!(line.as_object().unwrap().len(), 8, "{line}");
+        let fields = serde_json::json!({"message": "hello", "count": 3, "what": "a \"b\"\n"});
+        assert_eq!(line["fields"], fields);
+        assert_eq!(line.as_object().unwrap().len(), 6, "{line}");
     }
 
     #[test]
@@ -228,9 +258,9 @@ mod tests {
                 context(node).span().in_scope(|| tracing::error!("broken"));
             }
         });
-        let nodes: Vec<_> = lines.iter().map(|line| &line["node"]).collect();
+        let nodes: Vec<_> = lines.iter().map(|line| &line["spans"][0]["node"]).collect();
         assert_eq!(nodes, ["fra-n1", "fra-n2"]);
-        assert!(lines.iter().all(|line| line["site"] == "fra"));
+        assert!(lines.iter().all(|line| line["spans"][0]["site"] == "fra"));
     }
 
     #[test]
@@ -239,23 +269,19 @@ mod tests {
         let lines = capture_lines("error", context("fra-n1"), || {
             trace.log_span().in_scope(|| tracing::error!("broken"));
         });
-        assert_eq!(lines[0]["trace_id"], format!("{:032x}", 0xab));
+        assert_eq!(lines[0]["spans"][0]["trace_id"], format!("{:032x}", 0xab));
         assert_eq!(lines[0]["node"], "fra-n1");
     }
 
     #[test]
-    fn group_field_becomes_cell_and_reserved_keys_are_prefixed() {
+    fn event_fields_do_not_replace_common_keys() {
         let lines = capture_lines("info", context("fra-n1"), || {
-            tracing::info!(group = "main", node = 7, level = "low", "one");
-            tracing::info!(group = "control", "other");
+            tracing::info!(node = 7, level = "low", "one");
         });
-        assert_eq!(lines[0]["cell"], "main");
         assert_eq!(lines[0]["node"], "fra-n1");
-        assert_eq!(lines[0]["about_node"], 7);
+        assert_eq!(lines[0]["fields"]["node"], 7);
         assert_eq!(lines[0]["level"], "INFO");
-        assert_eq!(lines[0]["about_level"], "low");
-        assert_eq!(lines[1]["group"], "control");
-        assert!(lines[1].get("cell").is_none());
+        assert_eq!(lines[0]["fields"]["level"], "low");
     }
 
     #[test]

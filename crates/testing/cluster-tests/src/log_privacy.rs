@@ -279,17 +279,20 @@ async fn log_lines_identify_their_node() {
     let dev = formed(&env, false).await;
     dev.shutdown().await;
     let log_text = memory.text();
+    let parsed = log_text.lines().map(serde_json::from_str);
+    let lines: Vec<serde_json::Value> = parsed.map(Result::unwrap).collect();
     for node in dev.nodes() {
         let identity = node.identity();
-        let ours = format!(
-            "\"message\":\"the node is ready\",\"site\":\"{}\",\"node\":\"{}\"",
-            identity.site, identity.node_name
-        );
-        assert_eq!(log_text.matches(&ours).count(), 1, "{ours}\n{log_text}");
+        let ready = lines.iter().filter(|line| {
+            line["fields"]["message"] == "the node is ready"
+                && line["spans"][0]["site"] == identity.site
+                && line["spans"][0]["node"] == identity.node_name
+        });
+        assert_eq!(ready.count(), 1, "{}\n{log_text}", identity.node_name);
     }
-    let cells = log_text
-        .lines()
-        .filter(|line| line.contains("\"cell\":\"main\""));
+    let cells = lines
+        .iter()
+        .filter(|line| line["fields"]["group"] == "main" || line["fields"]["cell"] == "main");
     assert!(
         cells.count() >= 3,
         "each replica logs a line that names its cell"
