@@ -1,31 +1,37 @@
 //! Distributed tracing: records the path of a request through the cluster as spans.
 //!
 //! An untraced request costs one header lookup, plus one random number where a trace could start.
-//! Recording never blocks on the exporter: spans that do not fit in its queue are dropped and
-//! counted. Callers choose the span names, and the node's `telemetry` module exports the spans.
+//! Spans are OpenTelemetry spans, created through the node's [`Tracer`] and timed by the node's
+//! clock. The `telemetry` crate supplies the SDK that records and exports them.
+//!
+//! They are not `tracing` spans, which cannot be backdated and would share one exporter among all
+//! the nodes of a process. Log events are therefore never attached to a span.
 
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 
+use opentelemetry::global::{BoxedSpan, BoxedTracer};
+use opentelemetry::trace::{
+    Link, Span as _, SpanBuilder, SpanContext, Status, TraceContextExt as _, TraceFlags,
+    TraceState, Tracer as _,
+};
+use opentelemetry::{Context, KeyValue};
 use tokio::time::Instant;
 
-use crate::mailbox::{self, Receiver, Sender};
-use crate::metrics::Counter;
 use crate::{Env, Random};
+
+pub use opentelemetry::trace::SpanKind;
 
 /// The W3C Trace Context header name, also used for the message field that carries a trace.
 pub const TRACEPARENT: &str = "traceparent";
 /// The `tracing` target for spans that add context (site, node, trace ID) to log lines. It is
 /// enabled at every log level.
 pub const LOG_CONTEXT_TARGET: &str = "log_context";
-/// Maximum number of spans queued for export. Additional spans are dropped. At 20,000 messages per
-/// second and four spans each, this covers 0.1 s when all are traced, or 2 s at the default 5%
-/// sample ratio.
-const SPANS_MAX: usize = 8_192;
 /// Maximum age of a log entry that gets an `apply` span. Older entries are being replayed and were
 /// already traced when first applied.
-const APPLY_SPAN_MAX_AGE_MS: u64 = 60_000;
+pub const APPLY_SPAN_MAX_AGE_MS: u64 = 60_000;
 
 /// The trace ID and span ID that are propagated with a request. Only sampled requests have one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -102,49 +108,11 @@ impl TraceContext {
         let trace_id = format!("{:032x}", self.id);
         tracing::error_span!(target: LOG_CONTEXT_TARGET, "traced", trace_id)
     }
-}
 
-/// The OpenTelemetry span kind, which describes how a span relates to its parent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SpanKind {
-    /// Handles an incoming call.
-    Server,
-    /// Sends a message without waiting for it to be processed.
-    Producer,
-    /// Processes a message from a producer.
-    Consumer,
-}
-
-/// A finished span, ready for export.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Span {
-    /// The trace ID and this span's ID.
-    pub trace: TraceContext,
-    /// The ID of the parent span, or 0 for a root span.
-    pub parent: u64,
-    /// A link to the span in another trace that caused this one.
-    pub link: Option<TraceContext>,
-    /// A low-cardinality name, such as an API method or a processing stage.
-    pub name: String,
-    /// How the span relates to its parent.
-    pub kind: SpanKind,
-    /// The start time in nanoseconds since the Unix epoch, by this node's clock.
-    pub start_ns: u64,
-    /// The end time in nanoseconds since the Unix epoch, by this node's clock.
-    pub end_ns: u64,
-    /// The span attributes. They never contain text written by customers or agents.
-    pub attributes: Vec<(&'static str, AttributeValue)>,
-    /// A fixed string that identifies the error, if the operation failed.
-    pub error: Option<&'static str>,
-}
-
-/// The value of a span attribute.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum AttributeValue {
-    /// A string, such as a name or an ID.
-    Text(String),
-    /// An integer.
-    Number(i64),
+    fn span_context(self) -> SpanContext {
+        let (flags, state) = (TraceFlags::SAMPLED, TraceState::NONE);
+        SpanContext::new(self.id.into(), self.span.into(), flags, true, state)
+    }
 }
 
 /// Creates spans for one node. Cheap to clone. The default tracer is disabled and does nothing.
@@ -155,10 +123,9 @@ struct TracerInner {
     random: Random,
     /// A new trace starts when a random `u64` is below this threshold.
     sample_threshold: u64,
-    spans: Sender<Span>,
-    dropped: Counter,
+    tracer: BoxedTracer,
     created_at: Instant,
-    created_ns: u64,
+    created_ms: u64,
 }
 
 impl fmt::Debug for Tracer {
@@ -172,30 +139,23 @@ impl fmt::Debug for Tracer {
 }
 
 impl Tracer {
-    /// Creates a tracer and the receiver from which the exporter reads finished spans. Of the
-    /// requests that have no `traceparent`, the tracer samples `millionths` per million.
-    pub fn new(env: &Env, millionths: u32) -> (Self, Receiver<Span>) {
-        let (spans, finished) = mailbox::bounded("spans", SPANS_MAX);
+    /// Wraps an OpenTelemetry tracer, which must record every span that it is asked to start. Of the
+    /// requests that have no `traceparent`, `millionths` per million are sampled.
+    pub fn new(env: &Env, tracer: BoxedTracer, millionths: u32) -> Self {
         let share = u128::from(millionths.min(1_000_000)) << 64;
         let shared = TracerInner {
             random: env.random.fork(),
             sample_threshold: u64::try_from(share / 1_000_000).unwrap_or(u64::MAX),
-            spans,
-            dropped: Counter::default(),
+            tracer,
             created_at: Instant::now(),
-            created_ns: env.clock.now_ms().saturating_mul(1_000_000),
+            created_ms: env.clock.now_ms(),
         };
-        (Self(Some(Arc::new(shared))), finished)
+        Self(Some(Arc::new(shared)))
     }
 
     /// Returns true if tracing is enabled.
     pub fn is_enabled(&self) -> bool {
         self.0.is_some()
-    }
-
-    /// Returns the number of spans dropped because the export queue was full.
-    pub fn dropped(&self) -> u64 {
-        self.0.as_ref().map_or(0, |shared| shared.dropped.get())
     }
 
     /// Starts a span for an incoming request. Follows the sampling decision in its `traceparent`,
@@ -251,132 +211,87 @@ impl Tracer {
         wall_ms: u64,
     ) -> Option<ActiveSpan> {
         let shared = self.0.as_ref()?;
-        let now_ms = shared.unix_ns_at(started_at) / 1_000_000;
-        if wall_ms.saturating_add(APPLY_SPAN_MAX_AGE_MS) < now_ms {
+        let now_ms = shared.unix_time_at(started_at).as_millis();
+        if u128::from(wall_ms.saturating_add(APPLY_SPAN_MAX_AGE_MS)) < now_ms {
             return None;
         }
-        let mut span = shared.root(started_at, "apply", SpanKind::Consumer);
-        span.0.link = Some(cause);
-        Some(span)
+        let span = SpanBuilder::from_name("apply")
+            .with_kind(SpanKind::Consumer)
+            .with_links(vec![Link::with_context(cause.span_context())]);
+        Some(shared.start(span, started_at, &Context::new()))
     }
 }
 
 impl TracerInner {
     fn root(self: &Arc<Self>, started_at: Instant, name: &str, kind: SpanKind) -> ActiveSpan {
-        let high = u128::from(self.random_id());
-        let trace = TraceContext {
-            id: high << 64 | u128::from(self.random.next_u64()),
-            span: 0,
-        };
-        self.open(trace, started_at, (name, kind))
+        let span = SpanBuilder::from_name(name.to_owned()).with_kind(kind);
+        self.start(span, started_at, &Context::new())
     }
 
-    fn child(self: &Arc<Self>, after: TraceContext, name: &str, kind: SpanKind) -> ActiveSpan {
-        self.open(after, Instant::now(), (name, kind))
+    fn child(self: &Arc<Self>, parent: TraceContext, name: &str, kind: SpanKind) -> ActiveSpan {
+        let span = SpanBuilder::from_name(name.to_owned()).with_kind(kind);
+        let parent = Context::new().with_remote_span_context(parent.span_context());
+        self.start(span, Instant::now(), &parent)
     }
 
-    fn open(
-        self: &Arc<Self>,
-        after: TraceContext,
-        started_at: Instant,
-        (name, kind): (&str, SpanKind),
-    ) -> ActiveSpan {
-        ActiveSpan(Box::new(ActiveSpanInner {
+    fn start(self: &Arc<Self>, span: SpanBuilder, at: Instant, parent: &Context) -> ActiveSpan {
+        let span = span.with_start_time(UNIX_EPOCH + self.unix_time_at(at));
+        ActiveSpan {
+            span: self.tracer.build_with_context(span, parent),
             shared: self.clone(),
-            trace: TraceContext {
-                id: after.id,
-                span: self.random_id(),
-            },
-            parent: after.span,
-            link: None,
-            name: name.to_owned(),
-            kind,
-            started_at,
-            attributes: Vec::new(),
-            error: None,
-        }))
+        }
     }
 
-    /// Returns a random nonzero ID.
-    fn random_id(&self) -> u64 {
-        self.random.next_u64().max(1)
-    }
-
-    fn unix_ns_at(&self, at: Instant) -> u64 {
-        let since = at.saturating_duration_since(self.created_at);
-        let since = u64::try_from(since.as_nanos()).unwrap_or(u64::MAX);
-        self.created_ns.saturating_add(since)
+    fn unix_time_at(&self, at: Instant) -> Duration {
+        Duration::from_millis(self.created_ms) + at.saturating_duration_since(self.created_at)
     }
 }
 
-/// A span in progress, which ends when dropped. It is boxed because most calls and actions hold an
-/// `Option` of it that is `None`.
+/// A span in progress, which ends when dropped.
 #[must_use = "a span ends when it is dropped"]
-pub struct ActiveSpan(Box<ActiveSpanInner>);
-
-struct ActiveSpanInner {
+pub struct ActiveSpan {
+    span: BoxedSpan,
     shared: Arc<TracerInner>,
-    trace: TraceContext,
-    parent: u64,
-    link: Option<TraceContext>,
-    name: String,
-    kind: SpanKind,
-    started_at: Instant,
-    attributes: Vec<(&'static str, AttributeValue)>,
-    error: Option<&'static str>,
 }
 
 impl fmt::Debug for ActiveSpan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} in trace {}", self.0.name, self.0.trace)
+        write!(f, "span {}", self.trace())
     }
 }
 
 impl ActiveSpan {
     /// Returns the context to propagate to child spans.
     pub fn trace(&self) -> TraceContext {
-        self.0.trace
+        let context = self.span.span_context();
+        TraceContext {
+            id: u128::from_be_bytes(context.trace_id().to_bytes()),
+            span: u64::from_be_bytes(context.span_id().to_bytes()),
+        }
     }
 
     /// Adds a string attribute. Use it for names and IDs, never for text written by customers or
     /// agents.
     pub fn set_text(&mut self, key: &'static str, text: impl Into<String>) {
-        self.0
-            .attributes
-            .push((key, AttributeValue::Text(text.into())));
+        self.span.set_attribute(KeyValue::new(key, text.into()));
     }
 
     /// Adds an integer attribute.
     pub fn set_number(&mut self, key: &'static str, number: u64) {
         let number = i64::try_from(number).unwrap_or(i64::MAX);
-        self.0
-            .attributes
-            .push((key, AttributeValue::Number(number)));
+        self.span.set_attribute(KeyValue::new(key, number));
     }
 
     /// Marks the span as failed.
     pub fn set_error(&mut self, error: &'static str) {
-        self.0.error = Some(error);
+        self.span.set_status(Status::error(error));
     }
 }
 
-impl Drop for ActiveSpanInner {
+impl Drop for ActiveSpan {
     fn drop(&mut self) {
-        let shared = &self.shared;
-        let span = Span {
-            trace: self.trace,
-            parent: self.parent,
-            link: self.link,
-            name: std::mem::take(&mut self.name),
-            kind: self.kind,
-            start_ns: shared.unix_ns_at(self.started_at),
-            end_ns: shared.unix_ns_at(Instant::now()),
-            attributes: std::mem::take(&mut self.attributes),
-            error: self.error,
-        };
-        if shared.spans.try_send(span).is_err() {
-            shared.dropped.increment();
-        }
+        let now = self.shared.unix_time_at(Instant::now());
+        self.span.end_with_timestamp(UNIX_EPOCH + now);
     }
 }
 

@@ -1,29 +1,44 @@
 //! Exports a node's traces to an OpenTelemetry collector.
 //!
 //! Request handling never waits for the collector. Spans that it does not accept in time are
-//! dropped and counted, and the cause is logged once per outage. Spans are created by
-//! `platform::trace` and encoded by `otlp`. The `outbound` module opens the connection.
-
-mod otlp;
+//! dropped and counted, and the cause is logged once per outage. Each node has its own
+//! tracer provider, which exists only if a collector is configured.
+//!
+//! The SDK's batch processors are not used, because they block a thread at shutdown and do not
+//! report how many spans they drop. The export task here runs on the node's executor and network,
+//! and IDs come from the node's generator, so a traced node is as reproducible as an untraced one.
 
 #[cfg(test)]
 mod tls_test;
+#[cfg(test)]
+mod tracer_test;
 
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
-use opentelemetry_proto::tonic::collector::trace::v1::trace_service_client::TraceServiceClient;
-use opentelemetry_proto::tonic::resource::v1::Resource;
-use platform::Env;
-use platform::mailbox::Receiver;
+use opentelemetry::global::BoxedTracer;
+use opentelemetry::trace::{SpanId, TraceId, TracerProvider as _};
+use opentelemetry::{Context, InstrumentationScope, KeyValue};
+use opentelemetry_otlp::{RetryPolicy, SpanExporter, WithTonicConfig as _};
+use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::error::OTelSdkResult;
+use opentelemetry_sdk::trace::{
+    IdGenerator, Sampler, SdkTracerProvider, Span, SpanData, SpanExporter as _, SpanProcessor,
+};
+use platform::mailbox::{self, Receiver, Sender};
 use platform::metrics::{Counter, MetricDesc, MetricKind};
-use platform::trace::{Span, Tracer};
+use platform::outbound::ExternalService;
+use platform::{Env, Random, Tracer};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
-use tonic::transport::Channel;
 
-use platform::outbound::{ExternalService, root_cause_of};
-
+/// The release version, which identifies the service to the collector.
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+/// Maximum number of spans queued for export. Additional spans are dropped. At 20,000 messages per
+/// second and four spans each, this covers 0.1 s when all are traced, or 2 s at the default 5%
+/// sample ratio.
+const SPANS_MAX: usize = 8_192;
 /// Maximum number of spans per export. At 300 bytes each, a batch is 150 KiB, far below the 4 MiB
 /// receive limit of collectors.
 const BATCH_MAX: usize = 512;
@@ -31,7 +46,7 @@ const BATCH_MAX: usize = 512;
 pub const BATCH_WAIT: Duration = Duration::from_secs(1);
 /// Timeout for one export call.
 pub const EXPORT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Delay after a failed export. New spans queue in the meantime, up to the tracer's limit.
+/// Delay after a failed export. New spans queue in the meantime, up to [`SPANS_MAX`].
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Timeout for the final export at shutdown.
 const FINAL_EXPORT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -66,14 +81,13 @@ pub struct TraceOptions {
     pub node: String,
 }
 
-/// A handle to a node's tracer and export counters. Cheap to clone.
+/// A handle to a node's trace export counters. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Telemetry {
-    tracer: Tracer,
     counters: Arc<ExportCounters>,
 }
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct ExportCounters {
     sent: Counter,
     dropped: Counter,
@@ -90,7 +104,7 @@ impl Telemetry {
         options: &TraceOptions,
         mut env: Env,
         stop: CancellationToken,
-    ) -> Result<(Self, Env), std::io::Error> {
+    ) -> io::Result<(Self, Env)> {
         if options.collector.is_empty() {
             return Ok((Self::default(), env));
         }
@@ -101,14 +115,23 @@ impl Telemetry {
             connect_timeout: EXPORT_TIMEOUT,
         };
         let endpoint = collector.connector(&env).await?;
-        let (tracer, spans) = Tracer::new(&env, options.sample_millionths);
-        let telemetry = Self {
-            tracer: tracer.clone(),
-            counters: Arc::default(),
-        };
+        let mut client = SpanExporter::builder()
+            .with_tonic()
+            .with_channel(endpoint.connection())
+            .with_retry_policy(RetryPolicy::disabled())
+            .build()
+            .map_err(io::Error::other)?;
+        let resource = Resource::builder_empty().with_attributes([
+            KeyValue::new("service.name", "antiphon"),
+            KeyValue::new("service.version", VERSION),
+            KeyValue::new("service.instance.id", options.node.clone()),
+            KeyValue::new("antiphon.site", options.site.clone()),
+        ]);
+        client.set_resource(&resource.build());
+        let telemetry = Self::default();
+        let (tracer, spans) = telemetry.tracer(&env, options.sample_millionths);
         let export = Exporter {
-            client: TraceServiceClient::new(endpoint.connection()),
-            resource: otlp::resource(options),
+            client,
             spans,
             counters: telemetry.counters.clone(),
             failure_hint: match collector.is_encrypted() {
@@ -124,8 +147,66 @@ impl Telemetry {
 
     /// Returns the number of spans that the collector accepted and the number that were dropped.
     pub fn counts(&self) -> (u64, u64) {
-        let dropped = self.counters.dropped.get() + self.tracer.dropped();
-        (self.counters.sent.get(), dropped)
+        (self.counters.sent.get(), self.counters.dropped.get())
+    }
+
+    /// Creates a tracer and the queue that receives its finished spans.
+    fn tracer(&self, env: &Env, sample_millionths: u32) -> (Tracer, Receiver<SpanData>) {
+        let (spans, finished) = mailbox::bounded("spans", SPANS_MAX);
+        let counters = self.counters.clone();
+        let provider = SdkTracerProvider::builder()
+            // `Tracer` samples first, so that an untraced request allocates nothing.
+            .with_sampler(Sampler::AlwaysOn)
+            .with_id_generator(SeededIds(env.random.fork()))
+            .with_span_processor(ExportQueue { spans, counters })
+            .build();
+        let scope = InstrumentationScope::builder("antiphon").with_version(VERSION);
+        let tracer = BoxedTracer::new(Box::new(provider.tracer_with_scope(scope.build())));
+        (Tracer::new(env, tracer, sample_millionths), finished)
+    }
+}
+
+/// Draws nonzero trace and span IDs from the node's generator.
+struct SeededIds(Random);
+
+impl fmt::Debug for SeededIds {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("SeededIds")
+    }
+}
+
+impl IdGenerator for SeededIds {
+    fn new_trace_id(&self) -> TraceId {
+        (u128::from(self.0.next_u64().max(1)) << 64 | u128::from(self.0.next_u64())).into()
+    }
+
+    fn new_span_id(&self) -> SpanId {
+        self.0.next_u64().max(1).into()
+    }
+}
+
+/// Passes finished spans to the export task without blocking.
+#[derive(Debug)]
+struct ExportQueue {
+    spans: Sender<SpanData>,
+    counters: Arc<ExportCounters>,
+}
+
+impl SpanProcessor for ExportQueue {
+    fn on_start(&self, _: &mut Span, _: &Context) {}
+
+    fn on_end(&self, span: SpanData) {
+        if self.spans.try_send(span).is_err() {
+            self.counters.dropped.increment();
+        }
+    }
+
+    fn force_flush(&self) -> OTelSdkResult {
+        Ok(())
+    }
+
+    fn shutdown_with_timeout(&self, _: Duration) -> OTelSdkResult {
+        Ok(())
     }
 }
 
@@ -137,9 +218,8 @@ const TLS_FAILURE_HINT: &str = "check that a collector is listening with TLS at 
 
 /// The task that batches spans and sends them to the collector.
 struct Exporter {
-    client: TraceServiceClient<Channel>,
-    resource: Resource,
-    spans: Receiver<Span>,
+    client: SpanExporter,
+    spans: Receiver<SpanData>,
     counters: Arc<ExportCounters>,
     /// The advice to log when an export fails.
     failure_hint: &'static str,
@@ -180,7 +260,7 @@ impl Exporter {
 
     /// Collects a batch that starts with `first`, until it is full, its deadline passes or the node
     /// stops.
-    async fn collect_batch(&mut self, first: Span, stop: &CancellationToken) -> Vec<Span> {
+    async fn collect_batch(&mut self, first: SpanData, stop: &CancellationToken) -> Vec<SpanData> {
         let deadline = Instant::now() + BATCH_WAIT;
         let mut batch = vec![first];
         while batch.len() < BATCH_MAX {
@@ -198,18 +278,17 @@ impl Exporter {
     }
 
     /// Sends a batch. Returns true if the collector accepted it.
-    async fn export(&mut self, batch: Vec<Span>, within: Duration) -> bool {
+    async fn export(&mut self, batch: Vec<SpanData>, within: Duration) -> bool {
         let count = batch.len();
-        let request = otlp::request(&self.resource, batch);
-        let reason = match timeout(within, self.client.export(request)).await {
-            Ok(Ok(_)) => {
+        let reason = match timeout(within, self.client.export(batch)).await {
+            Ok(Ok(())) => {
                 (0..count).for_each(|_| self.counters.sent.increment());
                 if std::mem::take(&mut self.failure_logged) {
                     tracing::info!("trace export has recovered");
                 }
                 return true;
             }
-            Ok(Err(status)) => root_cause_of(&status),
+            Ok(Err(error)) => error.to_string(),
             Err(_) => format!("no response within {within:?}"),
         };
         if !std::mem::replace(&mut self.failure_logged, true) {
