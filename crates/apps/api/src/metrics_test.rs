@@ -27,8 +27,8 @@ fn recorded(metrics: &RpcMetrics, method: &str) -> (Vec<(&'static str, u64)>, u6
     let found = found.expect("a method of the schema");
     let timed = found
         .latency
-        .as_ref()
-        .map_or(0, |took| took.snapshot().count());
+        .get()
+        .map_or(0, |latency| latency.get_sample_count());
     (found.completed().collect(), timed)
 }
 

@@ -1,4 +1,4 @@
-//! Prints the metrics reference that is checked in as `deploy/metrics.md`.
+//! Prints the metrics reference that is checked in as `docs/reference/metrics.md`.
 //!
 //! A test compares that file with this output. The metrics are defined in the `metrics` module.
 

@@ -465,8 +465,7 @@ fn serve_admin(
     let identity = &storage.identity;
     let metrics = MetricsCollector {
         status: node_status.clone(),
-        rpc,
-        telemetry,
+        registry: status::metrics::registry(node_status, &rpc, &telemetry),
         quorum_probe,
         dir: storage.dir.clone(),
         labels: NodeLabels {

@@ -5,7 +5,7 @@
 //! `memory` provides deterministic in-memory ones.
 //!
 //! The crate also contains small utilities that the other crates share, such as bounded mailboxes,
-//! metrics and tracing. Protocols and file formats are in `grpc`, `raft` and
+//! throttles and tracing. Protocols and file formats are in `grpc`, `raft` and
 //! `storage`.
 
 mod clock;
@@ -15,7 +15,6 @@ mod disk;
 mod executor;
 pub mod index;
 pub mod mailbox;
-pub mod metrics;
 mod network;
 pub mod outbound;
 pub mod panics;

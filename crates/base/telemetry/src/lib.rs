@@ -1,6 +1,7 @@
-//! Observability for a node: logs, traces and the admin HTTP port.
+//! Observability for a node: logs, metrics, traces and the admin HTTP port.
 //!
 //! - [`log`] builds the `tracing` subscriber that the binary installs.
+//! - [`metrics`] declares Prometheus metrics and builds the metrics page.
 //! - [`traces`] exports spans to an OpenTelemetry collector.
 //! - [`http_admin`] serves the metrics page and the health checks.
 //!
@@ -8,4 +9,5 @@
 
 pub mod http_admin;
 pub mod log;
+pub mod metrics;
 pub mod traces;

@@ -13,7 +13,6 @@ mod tls_test;
 #[cfg(test)]
 mod tracer_test;
 
-use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -27,11 +26,12 @@ use opentelemetry_sdk::trace::{
     IdGenerator, Sampler, SdkTracerProvider, Span, SpanData, SpanExporter as _, SpanProcessor,
 };
 use platform::mailbox::{self, Receiver, Sender};
-use platform::metrics::{Counter, MetricDesc, MetricKind};
 use platform::outbound::ExternalService;
 use platform::{Env, Random, Tracer};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
+
+use crate::metrics::{IntCounter, MetricDesc, MetricKind, Registry, register};
 
 /// The release version, which identifies the service to the collector.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -82,15 +82,19 @@ pub struct TraceOptions {
 }
 
 /// A handle to a node's trace export counters. Cheap to clone.
-#[derive(Clone, Default)]
+#[derive(Debug, Clone)]
 pub struct Telemetry {
-    counters: Arc<ExportCounters>,
+    sent: IntCounter,
+    dropped: IntCounter,
 }
 
-#[derive(Debug, Default)]
-struct ExportCounters {
-    sent: Counter,
-    dropped: Counter,
+impl Default for Telemetry {
+    fn default() -> Self {
+        Self {
+            sent: SPANS_SENT.counter(),
+            dropped: SPANS_DROPPED.counter(),
+        }
+    }
 }
 
 impl Telemetry {
@@ -133,7 +137,7 @@ impl Telemetry {
         let export = Exporter {
             client,
             spans,
-            counters: telemetry.counters.clone(),
+            counters: telemetry.clone(),
             failure_hint: match collector.is_encrypted() {
                 true => TLS_FAILURE_HINT,
                 false => FAILURE_HINT,
@@ -147,13 +151,19 @@ impl Telemetry {
 
     /// Returns the number of spans that the collector accepted and the number that were dropped.
     pub fn counts(&self) -> (u64, u64) {
-        (self.counters.sent.get(), self.counters.dropped.get())
+        (self.sent.get(), self.dropped.get())
+    }
+
+    /// Adds the export counters to a node's registry.
+    pub fn register(&self, registry: &Registry) {
+        register(registry, &self.sent);
+        register(registry, &self.dropped);
     }
 
     /// Creates a tracer and the queue that receives its finished spans.
     fn tracer(&self, env: &Env, sample_millionths: u32) -> (Tracer, Receiver<SpanData>) {
         let (spans, finished) = mailbox::bounded("spans", SPANS_MAX);
-        let counters = self.counters.clone();
+        let counters = self.clone();
         let provider = SdkTracerProvider::builder()
             // `Tracer` samples first, so that an untraced request allocates nothing.
             .with_sampler(Sampler::AlwaysOn)
@@ -189,7 +199,7 @@ impl IdGenerator for SeededIds {
 #[derive(Debug)]
 struct ExportQueue {
     spans: Sender<SpanData>,
-    counters: Arc<ExportCounters>,
+    counters: Telemetry,
 }
 
 impl SpanProcessor for ExportQueue {
@@ -197,7 +207,7 @@ impl SpanProcessor for ExportQueue {
 
     fn on_end(&self, span: SpanData) {
         if self.spans.try_send(span).is_err() {
-            self.counters.dropped.increment();
+            self.counters.dropped.inc();
         }
     }
 
@@ -220,7 +230,7 @@ const TLS_FAILURE_HINT: &str = "check that a collector is listening with TLS at 
 struct Exporter {
     client: SpanExporter,
     spans: Receiver<SpanData>,
-    counters: Arc<ExportCounters>,
+    counters: Telemetry,
     /// The advice to log when an export fails.
     failure_hint: &'static str,
     /// True if a failure was logged and no export has succeeded since.
@@ -237,9 +247,9 @@ impl Exporter {
             };
             let Some(first) = first else { return };
             let batch = self.collect_batch(first, &stop).await;
-            let count = batch.len();
+            let count = batch.len() as u64;
             if !self.export(batch, EXPORT_TIMEOUT).await {
-                (0..count).for_each(|_| self.counters.dropped.increment());
+                self.counters.dropped.inc_by(count);
                 tokio::select! {
                     biased;
                     () = stop.cancelled() => break,
@@ -279,10 +289,10 @@ impl Exporter {
 
     /// Sends a batch. Returns true if the collector accepted it.
     async fn export(&mut self, batch: Vec<SpanData>, within: Duration) -> bool {
-        let count = batch.len();
+        let count = batch.len() as u64;
         let reason = match timeout(within, self.client.export(batch)).await {
             Ok(Ok(())) => {
-                (0..count).for_each(|_| self.counters.sent.increment());
+                self.counters.sent.inc_by(count);
                 if std::mem::take(&mut self.failure_logged) {
                     tracing::info!("trace export has recovered");
                 }

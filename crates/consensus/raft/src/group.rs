@@ -488,7 +488,10 @@ impl Group<AnyReply> for RunningGroup {
         match receiver.await {
             Ok(Ok(written)) => match written.data {
                 Some(reply) => {
-                    self.shared.metrics.append.observe(started_at.elapsed());
+                    self.shared
+                        .metrics
+                        .append
+                        .observe(started_at.elapsed().as_secs_f64());
                     Ok(Committed {
                         index: written.log_id.index,
                         reply,

@@ -72,11 +72,14 @@ pub(crate) async fn publish_leadership(
         let leader = observed.leader.map(|leader| (observed.term, leader));
         if leader.is_some() && leader != elected {
             elected = leader;
-            shared.metrics.elections.increment();
+            shared.metrics.elections.inc();
         }
         let last_contact = *shared.last_leader_contact.lock();
         if let Some(last) = failovers.step(observed.is_self, last_contact) {
-            shared.metrics.failover.observe(last.elapsed());
+            shared
+                .metrics
+                .failover
+                .observe(last.elapsed().as_secs_f64());
         }
         leadership_tx
             .send_if_modified(|published| std::mem::replace(published, observed) != observed);

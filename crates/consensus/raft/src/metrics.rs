@@ -3,7 +3,7 @@
 //! Each group on a node has its own set. Values that can be derived from `ports::GroupStatus` are
 //! not tracked separately. The node's metrics endpoint renders them.
 
-use platform::metrics::{CALL_BOUNDS_US, Counter, Histogram, MetricDesc, MetricKind};
+use telemetry::metrics::{CALL_BUCKETS, Histogram, IntCounter, MetricDesc, MetricKind};
 
 /// Gauge of the current Raft term.
 pub const TERM: MetricDesc = gauge(
@@ -94,7 +94,7 @@ pub struct Metrics {
     /// The values of [`APPEND_SECONDS`].
     pub append: Histogram,
     /// The value of [`ELECTIONS`].
-    pub elections: Counter,
+    pub elections: IntCounter,
     /// The values of [`FAILOVER_SECONDS`].
     pub failover: Histogram,
 }
@@ -102,9 +102,9 @@ pub struct Metrics {
 impl Default for Metrics {
     fn default() -> Self {
         Self {
-            append: Histogram::new(CALL_BOUNDS_US),
-            elections: Counter::default(),
-            failover: Histogram::new(CALL_BOUNDS_US),
+            append: APPEND_SECONDS.histogram(CALL_BUCKETS),
+            elections: ELECTIONS.counter(),
+            failover: FAILOVER_SECONDS.histogram(CALL_BUCKETS),
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A node has one log and therefore one set of these metrics. The `server` crate exports them.
 
-use platform::metrics::{DISK_BOUNDS_US, Histogram, MetricDesc, MetricKind};
+use telemetry::metrics::{DISK_BUCKETS, Histogram, MetricDesc, MetricKind};
 
 /// Latency of writing and syncing one batch of the write-ahead log.
 pub const FSYNC_SECONDS: MetricDesc = MetricDesc {
@@ -46,7 +46,7 @@ pub struct WalMetrics {
 impl Default for WalMetrics {
     fn default() -> Self {
         Self {
-            fsync: Histogram::new(DISK_BOUNDS_US),
+            fsync: FSYNC_SECONDS.histogram(DISK_BUCKETS),
         }
     }
 }

@@ -10,10 +10,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use acd::State;
 use acd::conversation::{Closed, Conversation, Ending, Exclusivity, Phase};
-use platform::metrics::{Counter, MetricDesc, MetricKind};
 use proto_api::v1::WaitEstimate;
 use router::ewt::QueueRates;
 use router::ewt_estimator::{EwtEstimator, met};
+use telemetry::metrics::{IntCounter, MetricDesc, MetricKind};
 use types::ids::{CellTime, ConversationId, LogIndex, QueueId};
 
 use crate::convert::StateAt;
@@ -31,12 +31,21 @@ pub const EWT_PREDICTIONS: MetricDesc = MetricDesc {
 };
 
 /// Counts how often the first wait estimate given to a customer was accurate.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct EwtAccuracy {
     /// Waits that ended within the estimated 80th percentile.
-    pub within_p80: Counter,
+    pub within_p80: IntCounter,
     /// Waits that exceeded the estimated 80th percentile.
-    pub beyond_p80: Counter,
+    pub beyond_p80: IntCounter,
+}
+
+impl Default for EwtAccuracy {
+    fn default() -> Self {
+        Self {
+            within_p80: EWT_PREDICTIONS.counter(),
+            beyond_p80: EWT_PREDICTIONS.counter(),
+        }
+    }
 }
 
 /// The cached positions and wait estimates of all queues in a cell.
@@ -303,7 +312,7 @@ impl EwtAccuracy {
         } else {
             &self.beyond_p80
         };
-        counter.increment();
+        counter.inc();
         Some(kept)
     }
 }

@@ -10,11 +10,11 @@ use std::time::Duration;
 use config::IntakeConfig;
 use grpc::hook::v1::intake_service_client::IntakeServiceClient;
 use parking_lot::Mutex;
-use platform::metrics::{Counter, MetricDesc, MetricKind};
 use platform::outbound::{ExternalService, ServiceConnector, root_cause_of};
 use platform::{Env, Throttle};
 use ports::IntakeHook;
 use proto_api::hook::v1::{DecideRequest, DecideResponse};
+use telemetry::metrics::{IntCounterVec, MetricDesc, MetricKind};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tonic::transport::Channel;
@@ -33,6 +33,8 @@ pub const MAX_CONSECUTIVE_TIMEOUTS: u32 = 8;
 /// Minimum interval between failure log messages.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
+/// The values of the `outcome` label.
+const OUTCOMES: [&str; 5] = ["answered", "rejected", "timeout", "failed", "busy"];
 /// Counts intake hook calls by outcome.
 pub const INTAKE_HOOK_CALLS: MetricDesc = MetricDesc {
     name: "antiphon_intake_hook_total",
@@ -49,7 +51,8 @@ pub struct IntakeHookClient {
     connection: Mutex<HookConnection>,
     call_timeout: Duration,
     permits: Semaphore,
-    counters: HookCounters,
+    /// The values of [`INTAKE_HOOK_CALLS`].
+    pub calls: IntCounterVec,
     log_throttle: Throttle,
 }
 
@@ -70,15 +73,6 @@ impl HookConnection {
     }
 }
 
-#[derive(Default)]
-struct HookCounters {
-    answered: Counter,
-    rejected: Counter,
-    late: Counter,
-    failed: Counter,
-    busy: Counter,
-}
-
 impl IntakeHookClient {
     /// Creates a client for the configured hook, or returns `None` if there is none. The client
     /// connects on first use.
@@ -97,26 +91,24 @@ impl IntakeHookClient {
             connect_timeout: CONNECT_TIMEOUT,
         };
         let connector = service.connector(env).await?;
+        let calls = INTAKE_HOOK_CALLS.counter_vec();
+        // Start every series at zero, so that a rate includes its first increase.
+        for outcome in OUTCOMES {
+            calls.with_label_values(&[outcome]);
+        }
         Ok(Some(Arc::new(Self {
             connection: Mutex::new(HookConnection::open(&connector)),
             connector,
             call_timeout,
             permits: Semaphore::new(MAX_CONCURRENT_CALLS),
-            counters: HookCounters::default(),
+            calls,
             log_throttle: Throttle::default(),
         })))
     }
 
     /// Returns the number of hook calls for each outcome.
     pub fn counts(&self) -> [(&'static str, u64); 5] {
-        let counters = &self.counters;
-        [
-            ("answered", counters.answered.get()),
-            ("rejected", counters.rejected.get()),
-            ("timeout", counters.late.get()),
-            ("failed", counters.failed.get()),
-            ("busy", counters.busy.get()),
-        ]
+        OUTCOMES.map(|outcome| (outcome, self.calls.with_label_values(&[outcome]).get()))
     }
 
     fn record_timeout(&self) {
@@ -143,7 +135,7 @@ impl IntakeHookClient {
 impl IntakeHook for IntakeHookClient {
     async fn decide(&self, decide_request: DecideRequest) -> Option<DecideResponse> {
         let Ok(_permit) = self.permits.try_acquire() else {
-            self.counters.busy.increment();
+            self.calls.with_label_values(&["busy"]).inc();
             self.log_failure("too many concurrent hook calls");
             return None;
         };
@@ -153,7 +145,7 @@ impl IntakeHook for IntakeHookClient {
         let mut client = self.connection.lock().client.clone();
         let failure = match timeout(self.call_timeout, client.decide(request)).await {
             Ok(Ok(answer)) => {
-                self.counters.answered.increment();
+                self.calls.with_label_values(&["answered"]).inc();
                 self.connection.lock().consecutive_timeouts = 0;
                 return Some(answer.into_inner());
             }
@@ -162,11 +154,11 @@ impl IntakeHook for IntakeHookClient {
         };
         match failure {
             Some(reason) => {
-                self.counters.failed.increment();
+                self.calls.with_label_values(&["failed"]).inc();
                 self.log_failure(&reason);
             }
             None => {
-                self.counters.late.increment();
+                self.calls.with_label_values(&["timeout"]).inc();
                 self.record_timeout();
                 self.log_failure(&format!("no response within {:?}", self.call_timeout));
             }
@@ -175,7 +167,7 @@ impl IntakeHook for IntakeHookClient {
     }
 
     fn reject(&self, why: &str) {
-        self.counters.rejected.increment();
+        self.calls.with_label_values(&["rejected"]).inc();
         self.log_failure(why);
     }
 }

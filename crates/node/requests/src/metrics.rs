@@ -14,10 +14,13 @@ use std::task::{Context, Poll};
 use futures::TryFutureExt;
 use futures::future::MapOk;
 use platform::Tracer;
-use platform::metrics::{CALL_BOUNDS_US, Counter, Histogram, MetricDesc, MetricKind};
 use platform::trace::{ActiveSpan, SpanKind, TRACEPARENT, TraceParent};
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
+use telemetry::metrics::{
+    CALL_BUCKETS, Histogram, HistogramVec, IntCounter, IntCounterVec, MetricDesc, MetricKind,
+    Registry, register,
+};
 use tokio::time::Instant;
 use tonic::codegen::http::{HeaderMap, HeaderValue, Request, Response};
 use tonic::{Code, Status};
@@ -76,9 +79,11 @@ pub struct MethodMetrics {
     /// The method name, such as `Send`.
     pub method: String,
     path: String,
-    completed: [Counter; CODES.len()],
-    /// The latency histogram, or `None` for a streaming method.
-    pub latency: Option<Histogram>,
+    is_unary: bool,
+    /// The series are created on first use, so that the page has no lines for unused methods.
+    completed: [OnceLock<IntCounter>; CODES.len()],
+    /// The latency histogram. Empty until a unary call completes.
+    pub latency: OnceLock<Histogram>,
 }
 
 impl MethodMetrics {
@@ -88,14 +93,18 @@ impl MethodMetrics {
             method: method.to_owned(),
             path: format!("/{service}/{method}"),
             completed: Default::default(),
-            latency: is_unary.then(|| Histogram::new(CALL_BOUNDS_US)),
+            is_unary,
+            latency: OnceLock::new(),
         }
     }
 
     /// Returns the number of completed calls per status code name, omitting codes with a count of
     /// zero.
     pub fn completed(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
-        let counts = self.completed.iter().map(Counter::get);
+        let counts = self
+            .completed
+            .iter()
+            .map(|count| count.get().map_or(0, IntCounter::get));
         CODES
             .into_iter()
             .zip(counts)
@@ -109,6 +118,8 @@ pub struct RpcMetrics {
     /// Sorted by request path.
     methods: Vec<MethodMetrics>,
     other: MethodMetrics,
+    requests: IntCounterVec,
+    durations: HistogramVec,
 }
 
 impl RpcMetrics {
@@ -137,7 +148,15 @@ impl RpcMetrics {
         Ok(Self {
             methods,
             other: MethodMetrics::new(OTHER, OTHER, false),
+            requests: REQUESTS.counter_vec(),
+            durations: DURATION.histogram_vec(CALL_BUCKETS),
         })
+    }
+
+    /// Adds the call counts and latencies to a node's registry.
+    pub fn register(&self, registry: &Registry) {
+        register(registry, &self.requests);
+        register(registry, &self.durations);
     }
 
     /// Returns the metrics of every method, followed by the entry for unknown paths.
@@ -147,10 +166,13 @@ impl RpcMetrics {
 
     /// Counts a call that was refused before it reached a service.
     pub fn count_refused(&self, path: &str, code: Code) {
-        let method = self.at(self.find(path));
-        if let Some(count) = method.completed.get(code as usize) {
-            count.increment();
-        }
+        self.count(self.at(self.find(path)), code);
+    }
+
+    fn count(&self, method: &MethodMetrics, code: Code) {
+        let labels = [&*method.service, &method.method, CODES[code as usize]];
+        let series = || self.requests.with_label_values(&labels);
+        method.completed[code as usize].get_or_init(series).inc();
     }
 
     /// Returns the index in `methods` for a request path.
@@ -280,7 +302,7 @@ impl CallTracker {
             status_override: None,
             span: None,
         };
-        if layer.tracer.is_enabled() && layer.metrics.at(method).latency.is_some() {
+        if layer.tracer.is_enabled() && layer.metrics.at(method).is_unary {
             let asked = trace_parent(headers);
             call.has_trace_parent = asked.is_some();
             call.span = layer.tracer.start_span(asked, path, SpanKind::Server);
@@ -301,9 +323,7 @@ impl CallTracker {
         }
         let metrics = self.layer.metrics.clone();
         let method = metrics.at(self.method);
-        if let Some(count) = method.completed.get(code as usize) {
-            count.increment();
-        }
+        metrics.count(method, code);
         let duration = self.started_at.elapsed();
         tracing::debug!(
             path = method.path,
@@ -311,8 +331,11 @@ impl CallTracker {
             took_ms = duration.as_secs_f64() * 1_000.0,
             "call completed"
         );
-        if let Some(latency) = &method.latency {
-            latency.observe(duration);
+        if method.is_unary {
+            let labels = [&method.service, &method.method];
+            let series = || metrics.durations.with_label_values(&labels);
+            let latency = method.latency.get_or_init(series);
+            latency.observe(duration.as_secs_f64());
             self.end_span(code, method);
         }
     }
@@ -320,7 +343,7 @@ impl CallTracker {
     /// Ends the call's span. A call that failed because of a server error gets a span even if it
     /// was not sampled.
     fn end_span(&mut self, code: Code, method: &MethodMetrics) {
-        let is_in_test_trace = matches!(
+        let is_server_error = matches!(
             code,
             Code::Unknown
                 | Code::DeadlineExceeded
@@ -330,13 +353,13 @@ impl CallTracker {
         );
         let tracer = &self.layer.tracer;
         let mut span = self.span.take();
-        if span.is_none() && is_in_test_trace && !self.has_trace_parent {
+        if span.is_none() && is_server_error && !self.has_trace_parent {
             span = tracer.start_backdated_span(self.started_at, &method.path, SpanKind::Server);
         }
         if let Some(span) = &mut span {
             let name = CODES.get(code as usize).copied().unwrap_or(OTHER);
             span.set_text("rpc.response.status_code", name);
-            if is_in_test_trace {
+            if is_server_error {
                 span.set_error(name);
             }
         }

@@ -6,7 +6,6 @@
 //! Each component records its own metrics, and `http_admin` serves the page.
 
 mod contact_center;
-mod page;
 mod process;
 mod reference;
 
@@ -22,22 +21,21 @@ use std::time::Duration;
 use archive::ArchiveBacklog;
 use cells::LocalCell;
 use cells::group_view::REACHABLE_MS;
-use cells::intake_hook::{self, IntakeHookClient};
+use cells::intake_hook;
 use cells::quorum_probe::QuorumProbe;
 use control_plane::sites;
 use control_state::CONTROL_NAME;
-use platform::metrics::{MetricDesc, MetricKind};
 use ports::{Group, GroupStatus, StateMachine};
 use proto_api::v1::SiteState;
 use raft::GroupHandle;
 use requests::metrics::RpcMetrics;
+use telemetry::metrics::{Histogram, MetricDesc, MetricKind, MetricsPage, Registry, register};
 use telemetry::traces::{self, Telemetry};
 use tokio::time::timeout;
 use topology::state::ControlState;
 use types::ids::NodeId;
 
 use self::contact_center::CellMetrics;
-use self::page::MetricsPage;
 use crate::NodeStatus;
 
 pub use reference::reference_markdown;
@@ -216,14 +214,24 @@ pub fn table() -> Vec<MetricDesc> {
     table
 }
 
+/// Creates a node's registry.
+pub fn registry(status: &NodeStatus, rpc: &RpcMetrics, telemetry: &Telemetry) -> Registry {
+    let registry = Registry::new();
+    rpc.register(&registry);
+    telemetry.register(&registry);
+    register(&registry, &status.wal.metrics().fsync);
+    if let Some(hook) = status.cells.hook() {
+        register(&registry, &hook.calls);
+    }
+    registry
+}
+
 /// The sources from which the metrics page is rendered.
 pub struct MetricsCollector {
     /// The components whose state is reported.
     pub status: Arc<NodeStatus>,
-    /// The request counts and latencies of the client API.
-    pub rpc: Arc<RpcMetrics>,
-    /// The trace exporter, which counts sent and dropped spans.
-    pub telemetry: Telemetry,
+    /// The instruments that live as long as the node.
+    pub registry: Registry,
     /// Reports whether this node can reach a majority.
     pub quorum_probe: QuorumProbe,
     /// The node's data directory.
@@ -245,8 +253,12 @@ pub struct NodeLabels {
 impl MetricsCollector {
     /// Renders all metrics with their current values.
     pub async fn render(&self, is_ready: bool) -> String {
-        let account = &self.status;
-        let mut page = MetricsPage::default();
+        let status = &self.status;
+        let mut page = MetricsPage::gather(&self.registry);
+        // A registry omits labeled metrics until their first sample.
+        page.metric(&requests::metrics::REQUESTS);
+        page.metric(&requests::metrics::DURATION);
+        page.metric(&intake_hook::INTAKE_HOOK_CALLS);
         let NodeLabels {
             cluster,
             site,
@@ -255,39 +267,34 @@ impl MetricsCollector {
         page.metric(&BUILD_INFO)
             .sample(&[control_state::VERSION, cluster, site, node], 1);
         page.single(&READY, u8::from(is_ready));
-        page.single(&UPTIME_SECONDS, account.started.elapsed().as_secs());
+        page.single(&UPTIME_SECONDS, status.started.elapsed().as_secs());
         let mut offset = page.metric(&CLOCK_OFFSET);
-        if let Some(ms) = account.observations.clock_ahead_ms() {
+        if let Some(ms) = status.observations.clock_ahead_ms() {
             offset.sample(&[], ms as f64 / 1_000.0);
         }
         // Omit the sample if the disk does not respond. A missing value is better than a stale one.
-        let free = account.env.disk.free_space(&self.dir);
+        let free = status.env.disk.free_space(&self.dir);
         let mut disk = page.metric(&DISK_FREE);
         if let Ok(Ok(bytes)) = timeout(DISK_TIMEOUT, free).await {
             disk.sample(&[], bytes);
         }
-        let is_leader = account.group.leadership().borrow().is_self;
-        let pending_migrations = is_leader.then(|| account.control.latest());
+        let is_leader = status.group.leadership().borrow().is_self;
+        let pending_migrations = is_leader.then(|| status.control.latest());
         write_region_migration(&mut page, pending_migrations.as_deref());
-        let has_quorum = is_leader && account.group.has_quorum();
+        let has_quorum = is_leader && status.group.has_quorum();
         let declared = pending_migrations.as_deref().filter(|_| has_quorum);
         let isolated = (!self.quorum_probe.reaches_any_quorum()).then_some(&*self.labels.site);
         write_site_states(&mut page, declared, isolated);
         self.write_storage(&mut page);
-        self.write_rpcs(&mut page);
+        page.single(
+            &requests::metrics::OPEN_STREAMS,
+            (self.status.open_streams)(),
+        );
         self.write_raft_groups(&mut page);
         self.write_actors(&mut page);
         self.write_archive(&mut page);
         contact_center::write(&mut page, &self.cell_metrics());
-        let (sent, dropped) = self.telemetry.counts();
-        page.single(&traces::SPANS_SENT, sent);
-        page.single(&traces::SPANS_DROPPED, dropped);
-        let mut answers = page.metric(&intake_hook::INTAKE_HOOK_CALLS);
-        let counts = account.cells.hook().map(IntakeHookClient::counts);
-        for (outcome, count) in counts.into_iter().flatten() {
-            answers.sample(&[outcome], count);
-        }
-        process::write(&mut page, &*account.env.usage);
+        process::write(&mut page, &*status.env.usage);
         page.into_text()
     }
 
@@ -296,8 +303,6 @@ impl MetricsCollector {
         let failed = matches!(&*wal.health().borrow(), storage::WalHealth::Failed { .. });
         page.single(&LOG_FAILED, u8::from(failed));
         page.single(&SPOOL_MESSAGES, self.status.spool.pending_count());
-        page.metric(&storage::metrics::FSYNC_SECONDS)
-            .histogram(&[], &wal.metrics().fsync.snapshot());
         page.single(&storage::metrics::LOG_SEGMENTS, wal.segments());
         let journal = wal
             .journal()
@@ -305,25 +310,6 @@ impl MetricsCollector {
             .unwrap_or_default();
         page.single(&storage::metrics::JOURNAL_SEGMENTS, journal.segments);
         page.single(&storage::metrics::JOURNAL_BYTES, journal.bytes);
-    }
-
-    fn write_rpcs(&self, page: &mut MetricsPage) {
-        let mut requests = page.metric(&requests::metrics::REQUESTS);
-        for method in self.rpc.methods() {
-            for (code, count) in method.completed() {
-                requests.sample(&[&method.service, &method.method, code], count);
-            }
-        }
-        let mut duration = page.metric(&requests::metrics::DURATION);
-        for method in self.rpc.methods() {
-            let latency = method.latency.as_ref().map(|latency| latency.snapshot());
-            // Skip methods that were never called. Each would add fifteen lines of zeros.
-            if let Some(latency) = latency.filter(|latency| latency.count() > 0) {
-                duration.histogram(&[&method.service, &method.method], &latency);
-            }
-        }
-        let streams = (self.status.open_streams)();
-        page.single(&requests::metrics::OPEN_STREAMS, streams);
     }
 
     fn write_raft_groups(&self, page: &mut MetricsPage) {
@@ -375,7 +361,10 @@ impl MetricsCollector {
             Some(group.elections)
         });
         let mut failover = page.metric(&raft::metrics::FAILOVER_SECONDS);
-        for group in groups.iter().filter(|group| group.failover.count() > 0) {
+        for group in groups
+            .iter()
+            .filter(|group| group.failover.get_sample_count() > 0)
+        {
             failover.histogram(&[&group.name], &group.failover);
         }
         each(page, &REPLICA_HALTED, |group| Some(group.halted.into()));
@@ -508,9 +497,9 @@ struct ReplicaMetrics {
     status: GroupStatus,
     is_leader: bool,
     halted: bool,
-    append: platform::metrics::HistogramSnapshot,
+    append: Histogram,
     elections: u64,
-    failover: platform::metrics::HistogramSnapshot,
+    failover: Histogram,
 }
 
 impl ReplicaMetrics {
@@ -520,9 +509,9 @@ impl ReplicaMetrics {
             status: group.status(),
             is_leader: group.leadership().borrow().is_self,
             halted: group.halted().borrow().is_some(),
-            append: group.replica_metrics().append.snapshot(),
+            append: group.replica_metrics().append.clone(),
             elections: group.replica_metrics().elections.get(),
-            failover: group.replica_metrics().failover.snapshot(),
+            failover: group.replica_metrics().failover.clone(),
         }
     }
 

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use acd::event::{Alarm, Event};
 use acd::routing_decisions::RoutingMethod;
-use platform::metrics::Counter;
+use telemetry::metrics::IntCounter;
 use types::ids::CellId;
 
 /// The alarm kinds, as they appear in the metric's `kind` label.
@@ -25,11 +25,20 @@ const KINDS: [&str; 6] = [
 const CUSTOMER_TRIGGERED_KIND: usize = 5;
 
 /// Alarm counters for one cell on this node.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Alarms {
     /// The most recent term in which this node was the leader, or 0 if it never was.
     term: AtomicU64,
-    counts: [Counter; KINDS.len()],
+    counts: [IntCounter; KINDS.len()],
+}
+
+impl Default for Alarms {
+    fn default() -> Self {
+        Self {
+            term: AtomicU64::new(0),
+            counts: KINDS.map(|_| crate::metrics::ALARMS.counter()),
+        }
+    }
 }
 
 /// The log message for an alarm.
@@ -55,7 +64,7 @@ impl Alarms {
         }
         for said in events.iter().filter_map(alarm_message) {
             let count = &self.counts[said.kind];
-            count.increment();
+            count.inc();
             if said.kind == CUSTOMER_TRIGGERED_KIND && !count.get().is_power_of_two() {
                 continue;
             }
@@ -66,7 +75,9 @@ impl Alarms {
 
     /// Returns the alarm counts by kind since startup.
     pub(crate) fn counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        KINDS.into_iter().zip(self.counts.iter().map(Counter::get))
+        KINDS
+            .into_iter()
+            .zip(self.counts.iter().map(IntCounter::get))
     }
 }
 

@@ -3,7 +3,7 @@
 //! Values are read at scrape time, so they add no cost to message handling. The `server` crate
 //! serves the metrics endpoint, and `acd` derives the contact center statistics from the log.
 
-use platform::metrics::{MetricDesc, MetricKind};
+use telemetry::metrics::{MetricDesc, MetricKind};
 
 /// The number of running actors.
 pub const ACTORS: MetricDesc = MetricDesc {

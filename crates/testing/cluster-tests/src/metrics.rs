@@ -51,10 +51,11 @@ async fn page_has_each_declared_metric_exactly_once() {
     assert_eq!(status, 200);
     let types = page.lines().filter_map(|line| line.strip_prefix("# TYPE "));
     let shown: Vec<String> = types.map(str::to_owned).collect();
-    let declared: Vec<String> = table()
+    let mut declared: Vec<String> = table()
         .iter()
         .map(|series| format!("{} {}", series.name, series.kind))
         .collect();
+    declared.sort();
     assert_eq!(shown, declared);
     let helps = page.lines().filter(|line| line.starts_with("# HELP "));
     assert_eq!(helps.count(), declared.len());
@@ -80,8 +81,8 @@ async fn only_leader_reports_queue_metrics_and_each_node_reports_its_rpcs() {
     send_and_close(&customers, &message(&ends, "the-message", "bye")).await;
     let edge = dev.api_addresses().iter().position(|at| *at == order[0]);
     let offered = "antiphon_conversations_offered_total{";
-    let calls = "antiphon_rpc_requests_total{service=\"antiphon.api.v1.ConversationService\",\
-                 method=\"Open\",code=\"OK\"}";
+    let calls = "antiphon_rpc_requests_total{code=\"OK\",method=\"Open\",\
+                 service=\"antiphon.api.v1.ConversationService\"}";
     for (at, node) in dev.nodes().iter().enumerate() {
         let address = node.addresses().admin.unwrap().to_string();
         let (_, page) = http_get(&env, &address, "/metrics").await;

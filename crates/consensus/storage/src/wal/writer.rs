@@ -250,7 +250,10 @@ impl WalWriter {
         {
             return Err(WriteFailure { error, operations });
         }
-        self.core.metrics.fsync.observe(started.elapsed());
+        self.core
+            .metrics
+            .fsync
+            .observe(started.elapsed().as_secs_f64());
         self.offset += bytes + MARKER_BYTES as u64;
         self.batch += 1;
         for (group, first, locations) in std::mem::take(&mut self.relocated) {

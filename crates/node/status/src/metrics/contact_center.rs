@@ -13,18 +13,16 @@ use acd::queue_stats::Totals;
 use acd::service_level::service_level_bp;
 use acd::staffing::QueueStaffing;
 use actors::ReplicaView;
-use platform::metrics::{MetricDesc, MetricKind};
+use telemetry::metrics::{MetricDesc, MetricKind, MetricsPage};
 use types::ids::{CellId, CellTime};
 use types::routing_config::ServiceLevelDefinition;
-
-use super::page::MetricsPage;
 
 /// Milliseconds per second.
 const SECOND_MS: f64 = 1_000.0;
 /// Basis points in a ratio of 1.
 const ONE_BP: f64 = 10_000.0;
 
-macro_rules! floor_series {
+macro_rules! cell_metrics {
     ($($name:ident, $text:literal, $kind:ident, [$($label:literal),*], $help:literal;)*) => {
         $(const $name: MetricDesc = MetricDesc {
             name: $text,
@@ -37,7 +35,7 @@ macro_rules! floor_series {
     };
 }
 
-floor_series! {
+cell_metrics! {
     OPEN, "antiphon_conversations_open", Gauge, ["cell"],
         "Conversations that are still open for the customer.";
     OFFERED, "antiphon_conversations_offered_total", Counter, ["cell", "queue", "site"],
@@ -71,7 +69,7 @@ floor_series! {
         "Conversations waiting in the queue, by the customer's site.";
     OLDEST, "antiphon_queue_oldest_seconds", Gauge, ["cell", "queue"],
         "Wait time of the longest-waiting conversation in the queue, or 0 if the queue is empty.";
-    CREW, "antiphon_queue_agents", Gauge, ["cell", "queue", "state"],
+    QUEUE_AGENTS, "antiphon_queue_agents", Gauge, ["cell", "queue", "state"],
         "Signed-in agents of this cell who can serve the queue at any overflow step, by state. \
          Sum the ready state over all cells to get the agents available to the queue. The other \
          states show why agents are unavailable.";
@@ -86,9 +84,9 @@ floor_series! {
          (AHT).";
     CSAT, "antiphon_csat_score", Summary, ["cell", "queue", "site"],
         "Sum and count of customer satisfaction (CSAT) ratings, on a scale of 1 to 5.";
-    CONCURRENT_CHATS, "antiphon_remote_reservations", Gauge, ["cell", "remote_cell"],
+    REMOTE_RESERVATIONS, "antiphon_remote_reservations", Gauge, ["cell", "remote_cell"],
         "Reservations that conversations in another cell hold on this cell's agents.";
-    SILENT, "antiphon_cell_unreachable_seconds", Gauge, ["cell", "remote_cell"],
+    UNREACHABLE, "antiphon_cell_unreachable_seconds", Gauge, ["cell", "remote_cell"],
         "How long another cell that shares work with this one has been unresponsive. Absent \
          while it responds.";
     AGENTS, "antiphon_agents", Gauge, ["cell", "site", "state"],
@@ -109,7 +107,7 @@ const AGENT_STATES: [&str; 5] = [
 
 /// A snapshot of one cell's contact center metrics.
 pub(super) struct CellMetrics {
-    cell: String,
+    name: String,
     open: u64,
     queues: Vec<QueueMetrics>,
     /// The number of reservations, by the remote cell that holds them.
@@ -139,7 +137,7 @@ impl CellMetrics {
         let silent = view.unreachable_cells().into_iter();
         let unreachable_ms = silent.map(|(cell, ms)| (name(cell), ms)).collect();
         view.with(|state, _| Self {
-            cell: cell.to_owned(),
+            name: cell.to_owned(),
             open: state.state().meta().open,
             queues: queues(state, now),
             reservations: reservations(state, &name),
@@ -222,8 +220,8 @@ fn agents(cell: &Cell) -> BTreeMap<String, [u64; AGENT_STATES.len()]> {
 /// Writes the contact center metrics for the cells that this node leads.
 pub(super) fn write(page: &mut MetricsPage, cells: &[CellMetrics]) {
     let mut open = page.metric(&OPEN);
-    for floor in cells {
-        open.sample(&[&floor.cell], floor.open);
+    for cell in cells {
+        open.sample(&[&cell.name], cell.open);
     }
     write_by_site(page, &OFFERED, cells, |totals| totals.entered);
     write_by_site(page, &ANSWERED, cells, |totals| totals.answered);
@@ -284,9 +282,9 @@ pub(super) fn write(page: &mut MetricsPage, cells: &[CellMetrics]) {
 
 /// Writes the agent counts of each queue, by state.
 fn write_staffing(page: &mut MetricsPage, cells: &[CellMetrics]) {
-    let mut write_staffing = page.metric(&CREW);
-    for floor in cells {
-        for queue in &floor.queues {
+    let mut agents = page.metric(&QUEUE_AGENTS);
+    for cell in cells {
+        for queue in &cell.queues {
             let QueueStaffing {
                 ready,
                 not_ready,
@@ -297,7 +295,7 @@ fn write_staffing(page: &mut MetricsPage, cells: &[CellMetrics]) {
             } = queue.staffing;
             let counts = [ready, not_ready, unreachable, not_responding, off_shift];
             for (state, count) in AGENT_STATES.iter().zip(counts) {
-                write_staffing.sample(&[&floor.cell, &queue.name, state], count);
+                agents.sample(&[&cell.name, &queue.name, state], count);
             }
         }
     }
@@ -305,23 +303,23 @@ fn write_staffing(page: &mut MetricsPage, cells: &[CellMetrics]) {
 
 /// Writes the per-cell metrics: remote reservations, unreachable cells and agent counts.
 fn write_cell_metrics(page: &mut MetricsPage, cells: &[CellMetrics]) {
-    let mut reservations = page.metric(&CONCURRENT_CHATS);
-    for floor in cells {
-        for (remote_cell, count) in &floor.reservations {
-            reservations.sample(&[&floor.cell, remote_cell], count);
+    let mut reservations = page.metric(&REMOTE_RESERVATIONS);
+    for cell in cells {
+        for (remote_cell, count) in &cell.reservations {
+            reservations.sample(&[&cell.name, remote_cell], *count);
         }
     }
-    let mut silent = page.metric(&SILENT);
-    for floor in cells {
-        for (other, ms) in &floor.unreachable_ms {
-            silent.sample(&[&floor.cell, other], *ms as f64 / SECOND_MS);
+    let mut silent = page.metric(&UNREACHABLE);
+    for cell in cells {
+        for (other, ms) in &cell.unreachable_ms {
+            silent.sample(&[&cell.name, other], *ms as f64 / SECOND_MS);
         }
     }
     let mut agents = page.metric(&AGENTS);
-    for floor in cells {
-        for (site, counts) in &floor.agents {
+    for cell in cells {
+        for (site, counts) in &cell.agents {
             for (state, count) in AGENT_STATES.iter().zip(counts) {
-                agents.sample(&[&floor.cell, site, state], count);
+                agents.sample(&[&cell.name, site, state], *count);
             }
         }
     }
@@ -330,10 +328,10 @@ fn write_cell_metrics(page: &mut MetricsPage, cells: &[CellMetrics]) {
 /// Calls the closure with the `cell`, `queue` and `site` label values and the counters for each
 /// combination.
 fn for_each_site(cells: &[CellMetrics], mut visit: impl FnMut([&str; 3], &(Totals, Gauges))) {
-    for floor in cells {
-        for queue in &floor.queues {
+    for cell in cells {
+        for queue in &cell.queues {
             for (site, numbers) in &queue.sites {
-                visit([&floor.cell, &queue.name, site], numbers);
+                visit([&cell.name, &queue.name, site], numbers);
             }
         }
     }
@@ -374,10 +372,10 @@ fn write_by_queue(
     number: fn(&QueueMetrics) -> Option<f64>,
 ) {
     let mut samples = page.metric(series);
-    for floor in cells {
-        for queue in &floor.queues {
+    for cell in cells {
+        for queue in &cell.queues {
             if let Some(number) = number(queue) {
-                samples.sample(&[&floor.cell, &queue.name], number);
+                samples.sample(&[&cell.name, &queue.name], number);
             }
         }
     }

@@ -25,11 +25,12 @@ fn samples(page: &str) -> BTreeMap<&str, f64> {
 
 #[test]
 fn metrics_reference_is_up_to_date() {
-    let checked_in = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../deploy/metrics.md");
+    let checked_in =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference/metrics.md");
     let checked_in = std::fs::read_to_string(checked_in).unwrap();
     assert!(
         checked_in == reference_markdown(),
-        "deploy/metrics.md is stale: cargo run -p node --example metrics_reference > deploy/metrics.md"
+        "docs/reference/metrics.md is stale: cargo run -p server --example metrics_reference > docs/reference/metrics.md"
     );
 }
 

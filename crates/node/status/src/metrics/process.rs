@@ -4,9 +4,7 @@
 //! report the same values.
 
 use platform::ResourceUsage;
-use platform::metrics::{MetricDesc, MetricKind};
-
-use super::page::MetricsPage;
+use telemetry::metrics::{MetricDesc, MetricKind, MetricsPage};
 
 const CPU: MetricDesc = MetricDesc {
     name: "process_cpu_seconds_total",
