@@ -59,7 +59,7 @@ impl ClientRuntime {
         })
     }
 
-    /// Returns the platform environment for clients on this runtime.
+    /// Returns the platform services, such as the clock and network, for clients on this runtime.
     pub fn env(&self) -> &Env {
         &self.env
     }

@@ -47,8 +47,8 @@ pub fn truncate(data: &Path, kind: DataFile) -> anyhow::Result<()> {
 /// Returns the text that a node logs when it detects corruption in a file of this kind, whether or
 /// not it can repair the file.
 ///
-/// A single keyword would not be specific enough, because every new node also logs that it is
-/// repairing missing or corrupt data.
+/// Searching the log for one keyword would give false matches, because a new node also logs that it
+/// is repairing missing or corrupt data.
 pub fn corruption_log_message(kind: DataFile) -> &'static str {
     match kind {
         DataFile::Log => "write-ahead log is damaged",

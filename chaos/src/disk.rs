@@ -26,7 +26,8 @@ const EAGER_INIT_OPTIONS: &str = "lazy_itable_init=0,lazy_journal_init=0";
 /// The two files that fill a disk. The first is preallocated, and the second is written until the
 /// disk is full.
 const FILLERS: [&str; 2] = ["filler", "filler-rest"];
-/// Free space that is filled by writing instead of by preallocation.
+/// The last part of the free space, which a disk-full fault fills by writing instead of by
+/// preallocation.
 const REST_BYTES: u64 = 1024 * 1024;
 /// The buffer that is written repeatedly to fill the remaining space.
 static FILL_CHUNK: [u8; 64 * 1024] = [0; 64 * 1024];

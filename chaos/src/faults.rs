@@ -22,7 +22,8 @@ const PERCENT_PPM: f64 = 10_000.0;
 /// Number of trailing log lines that are reported as the reason for a crash.
 const LAST_LINES: usize = 4;
 
-/// The node index for each role that a scenario can name.
+/// The node index for each role, such as "leader", by which a scenario selects the target of a
+/// fault. Roles refer to the cell under test.
 #[derive(Debug, Clone, Copy)]
 pub struct Roles {
     /// The leader of the cell at the start of the round.
@@ -31,7 +32,8 @@ pub struct Roles {
     pub follower: usize,
     /// The node after `follower`, in index order.
     pub other: usize,
-    /// The current leader of the cell.
+    /// The node that leads the cell under test when the fault is applied, which may differ from
+    /// `leader`.
     pub current_leader: usize,
 }
 
@@ -289,7 +291,7 @@ impl<'g> FaultInjector<'g> {
         }
     }
 
-    /// Describes a fault and its target nodes for the timeline.
+    /// Describes a fault and its target nodes for the run's printed list of events.
     pub fn describe(&self, action: &FaultAction, roles: Roles) -> String {
         let names = |selector: &NodeSelector| {
             let nodes = self.nodes(selector, roles);
@@ -437,7 +439,7 @@ impl<'g> FaultInjector<'g> {
         Ok(())
     }
 
-    /// Reconnects the links of a node that was powered off.
+    /// Reconnects the simulated network links of a node after a simulated power loss.
     fn power_on(&mut self, at: usize) {
         if self.powered_off.remove(&at) {
             self.network.reconnect(at);

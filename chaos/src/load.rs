@@ -30,7 +30,8 @@ pub use script::{Dialogues, read};
 
 /// Time allowed for opening hundreds of conversations over slow links on a busy machine.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(120);
-/// Time allowed for in-flight calls to finish at the end: the 15 s call budget plus a margin.
+/// Time allowed for in-flight calls to finish when the load stops: the 15 s for which a client
+/// retries a call, plus a margin.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(25);
 /// Interval between progress checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -42,7 +43,8 @@ const OFFER_S: u64 = 60;
 #[derive(Clone)]
 struct LoadSignals {
     scripts: Arc<Scripts>,
-    /// Incremented on each fault.
+    /// A counter that is incremented on each injected fault, to wake the customers so that they
+    /// call immediately.
     faults: watch::Receiver<u64>,
     /// Set when the load stops.
     stop: watch::Receiver<bool>,
@@ -92,7 +94,8 @@ impl LoadGenerator {
         }
     }
 
-    /// Returns the state that all clients share, for use by the final readers.
+    /// Returns the state that all simulated clients share, for reading every conversation back at
+    /// the end of the run.
     pub fn shared(&self) -> &WorkloadState {
         &self.shared
     }
@@ -100,8 +103,8 @@ impl LoadGenerator {
     /// Ramps up the load: agents sign in, active customers open conversations and are accepted, and
     /// then the remaining customers queue.
     ///
-    /// `addresses` lists the nodes for each site, nearest first. `leader` is the only address that
-    /// the `sticky` customers know.
+    /// `addresses` lists the nodes for each site, nearest first. `leader` is the address of the
+    /// cell's leader. The scenario's `sticky` customers know only that address.
     ///
     /// # Errors
     /// Fails if the clients are not all connected in time.
@@ -207,7 +210,8 @@ impl LoadGenerator {
         }
     }
 
-    /// Signals a fault, so that every customer calls immediately.
+    /// Tells the simulated customers that a fault was injected. Each then calls immediately, so
+    /// that the whole outage is measured.
     pub fn signal_fault(&self) {
         self.signal_fault.send_modify(|count| *count += 1);
     }

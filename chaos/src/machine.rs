@@ -1,7 +1,8 @@
 //! The parts of a node's machine that can be made to fail: its wall clock, file syncs and disk.
 //!
-//! A node only gets the shim or its own disk if the scenario needs it. The `shim` and `disk`
-//! modules implement the failures, and `faults` triggers them.
+//! Clock and sync faults need an `LD_PRELOAD` library (`shim`), and disk faults need a dedicated
+//! file system (`disk`). A node gets each only if the scenario needs it. `faults` triggers the
+//! failures.
 
 use std::path::Path;
 
@@ -22,7 +23,8 @@ pub struct Machine {
 /// Creates a `Machine` for each node of the scenario. The node directories are in `dir`.
 ///
 /// # Errors
-/// Fails if the shim cannot be compiled or a disk cannot be mounted.
+/// Fails if the `LD_PRELOAD` shim for clock and sync faults cannot be compiled, or a disk cannot be
+/// mounted.
 pub fn create_all(scenario: &Scenario, dir: &Path) -> anyhow::Result<Vec<Machine>> {
     let has_shim = scenario.needs.contains(&Prerequisite::Compiler);
     let shim = has_shim.then(|| Shim::compile(dir)).transpose()?;
@@ -48,7 +50,8 @@ impl Machine {
         self.env.clone()
     }
 
-    /// Returns the control handle of the node's clock and sync shim.
+    /// Returns the handle that controls the node's shim, the `LD_PRELOAD` library that injects
+    /// clock and file sync faults.
     ///
     /// # Errors
     /// Fails if the scenario did not request the shim.
@@ -89,7 +92,7 @@ impl Machine {
     /// Clears all clock, sync and disk-full faults.
     ///
     /// # Errors
-    /// Fails if the shim's control file cannot be written.
+    /// Fails if the file that controls the clock and sync faults cannot be written.
     pub fn heal(&self) -> anyhow::Result<()> {
         if let Some(shim_control) = &self.shim_control {
             shim_control.shift_wall_s(0.0)?;

@@ -51,9 +51,11 @@ pub const METRIC_NAMES: &[&str] = &[
     "abandon_timeout_error_percent",
 ];
 
-/// Client name under which the final reads of all conversations are recorded.
+/// The client name in the call history for the reads that fetch every conversation from every node
+/// at the end of a run.
 pub const READER: &str = "reader";
-/// Minimum grace period, which allows for process response time on a busy machine.
+/// The minimum for `RunTimeline::grace_us`, the time after a fault in which a response still counts
+/// as sent before it. It allows for slow processes on a busy machine.
 const GRACE_MIN_US: u64 = 20_000;
 /// The timeline of one round of faults. Times are in microseconds on the clock of the call history.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -65,7 +67,8 @@ pub struct Round {
     pub done_us: u64,
     /// When the links were restored, if a site was isolated.
     pub links_restored_us: Option<u64>,
-    /// When the last recovery action was applied.
+    /// When the round's last recovery action, such as restarting a node or restoring links, was
+    /// applied.
     pub healed_us: Option<u64>,
     /// When the next round starts or the load ends.
     pub ended_us: u64,
@@ -74,7 +77,8 @@ pub struct Round {
 }
 
 impl Round {
-    /// Returns true if `at_us` is between the first fault and the last recovery action.
+    /// Returns true if `at_us` is between the round's first fault and the last action that undoes a
+    /// fault.
     fn is_broken_at(&self, at_us: u64) -> bool {
         (self.began_us..self.healed_us.unwrap_or(self.ended_us)).contains(&at_us)
     }
@@ -116,8 +120,8 @@ pub struct SyncFailure {
 }
 
 impl RunTimeline {
-    /// Creates the initial timeline for a scenario. The grace period allows for two round trips to
-    /// the most distant site.
+    /// Creates the initial timeline for a scenario. Responses already in flight at a fault get a
+    /// grace period of two round trips to the most distant site.
     pub fn new(scenario: &Scenario) -> Self {
         let sites = 0..scenario.sites.len();
         let pairs = sites
@@ -153,7 +157,8 @@ impl RunTimeline {
 /// How long a client retries a call, in nanoseconds.
 const BUDGET_NS: u64 = client::CALL_BUDGET_DEFAULT.as_nanos() as u64;
 
-/// Distribution of the time until each conversation was served again, in milliseconds.
+/// Distribution of the time after a fault until each conversation's customer got a successful
+/// response again, in milliseconds.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct RecoveryTimes {
     /// The median.
@@ -162,9 +167,10 @@ pub struct RecoveryTimes {
     pub p99: f64,
     /// The maximum.
     pub max: f64,
-    /// Number of samples: one per conversation and round.
+    /// Number of recovery time samples: one per conversation in each round of faults.
     pub conversations: usize,
-    /// Number of samples in which the conversation was not served again before the round ended.
+    /// Number of samples in which the customer got no successful response before the round of
+    /// faults ended.
     pub never: usize,
 }
 
@@ -233,8 +239,8 @@ impl<'c> CustomerHistories<'c> {
         }
     }
 
-    /// Counts waiting conversations whose relative queue position changed during a round, or that
-    /// left the queue without being accepted by an agent.
+    /// Counts waiting conversations whose relative queue position changed during a round of faults,
+    /// or that left the queue without being accepted by an agent.
     pub fn order_changed(&self, timeline: &RunTimeline) -> usize {
         let rounds = timeline.rounds.iter();
         rounds.map(|round| self.order_changed_in(round)).sum()
@@ -273,7 +279,7 @@ pub enum RecoveryScope {
     Connected,
     /// Only customers at an isolated site, measured from when the links are restored.
     Isolated,
-    /// All customers, measured from the last recovery action.
+    /// All customers, measured from the last action that undoes a fault, such as a node restart.
     AllOnceHealed,
 }
 
@@ -345,34 +351,37 @@ fn count_reordered(positions: Vec<(u64, u64)>) -> usize {
         .count()
 }
 
-/// Parses a client name such as `talk-fra-12` into the customer kind and site. Returns `None` for
-/// clients that are not customers.
+/// Parses a client name such as `talk-fra-12` into the customer kind (`talk`) and site (`fra`).
+/// Returns `None` for clients that are not customers.
 fn customer(client: &str) -> Option<(&str, &str)> {
     let mut parts = client.split('-');
     let (kind, site) = (parts.next()?, parts.next()?);
     matches!(kind, "talk" | "wait" | "sticky" | "pass" | "leave").then_some((kind, site))
 }
 
-/// Returns the site of a customer whose conversation is tracked through the faults. Short-lived
-/// `pass` and `leave` customers are not tracked.
+/// Returns the site of a customer whose conversation is tracked through the faults. Customers who
+/// close their conversation quickly (`pass`) or disconnect while queued (`leave`) are not tracked.
 fn site_of(client: &str) -> Option<&str> {
     customer(client)
         .filter(|(kind, _)| !matches!(*kind, "pass" | "leave"))
         .map(|(_, site)| site)
 }
 
-/// The result of comparing acknowledged messages with the final reads.
+/// The result of comparing the messages that the server acknowledged with the transcripts read back
+/// at the end of the run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Durability {
     /// Number of acknowledged messages.
     pub acknowledged: usize,
-    /// Number of acknowledged messages that are missing from a final read.
+    /// Number of acknowledged messages that are missing from a transcript read back at the end of
+    /// the run.
     pub lost: usize,
-    /// Number of duplicate messages in the final reads.
+    /// Number of duplicate messages in the transcripts read back at the end of the run.
     pub duplicates: usize,
 }
 
-/// Compares the acknowledged messages with the final reads.
+/// Compares the acknowledged messages with the transcripts read back at the end of the run, to find
+/// lost and duplicate messages.
 pub fn durability(calls: &[Call]) -> Durability {
     let mut acknowledged = BTreeMap::<&str, BTreeSet<&str>>::new();
     let mut reads = BTreeMap::<&str, Vec<&Value>>::new();
@@ -414,8 +423,8 @@ pub fn durability(calls: &[Call]) -> Durability {
     durability
 }
 
-/// Counts the owner epochs in which more than one agent was assigned to a conversation or acted on
-/// it.
+/// Counts the cases in which more than one agent was assigned to a conversation, or acted on it,
+/// under the same owner epoch (the fencing token that increases on each reassignment).
 pub fn double_owners(calls: &[Call]) -> usize {
     let mut owners = BTreeMap::<(&str, u64), BTreeSet<&str>>::new();
     for call in calls.iter().filter(|call| call.outcome == Outcome::Ok) {
@@ -432,7 +441,8 @@ pub fn double_owners(calls: &[Call]) -> usize {
     owners.values().filter(|agents| agents.len() > 1).count()
 }
 
-/// Counts actions with a stale owner epoch that succeeded.
+/// Counts agent actions that succeeded despite an outdated owner epoch (the conversation's fencing
+/// token). The server should refuse all of them.
 pub fn stale_epoch_accepted(calls: &[Call]) -> usize {
     let is_late = |call: &&Call| call.op == "late" && call.outcome == Outcome::Ok;
     calls.iter().filter(is_late).count()
@@ -447,8 +457,9 @@ pub fn sends_in_doubt(calls: &[Call], timeline: &RunTimeline) -> usize {
     in_doubt(calls, timeline, |_| true)
 }
 
-/// Like `sends_in_doubt`, but only for calls that open a conversation. Returns `None` if no such
-/// call failed during a fault, because then nothing was tested.
+/// Counts calls to open a conversation that ended with an unknown outcome, by the same rules as
+/// `sends_in_doubt`. Returns `None` if no such call failed during a fault, because then nothing was
+/// tested.
 pub fn opens_in_doubt(calls: &[Call], timeline: &RunTimeline) -> Option<usize> {
     let is_open = |call: &Call| call.op == "open";
     let is_not_begun = |call: &Call| is_open(call) && call.outcome != Outcome::Ok;
@@ -514,8 +525,8 @@ pub fn minority_accepted(calls: &[Call], timeline: &RunTimeline) -> usize {
         .sum()
 }
 
-/// Counts failed reads that started between the first fault of a round and its last recovery
-/// action.
+/// Counts failed reads that started between the first fault of a round and the last action that
+/// undoes a fault.
 pub fn reads_failed(calls: &[Call], timeline: &RunTimeline) -> usize {
     let is_failed = |round: &Round, call: &&Call| {
         let is_in_window = round.is_broken_at(call.call_ns / 1_000);

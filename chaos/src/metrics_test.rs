@@ -37,7 +37,8 @@ fn failed(client: &str, op: &'static str, from_ms: u64) -> Call {
     }
 }
 
-/// Returns a timeline with one round from 1 s to 9 s and a grace period of 100 ms.
+/// Returns a timeline with one round of faults from 1 s to 9 s. In-flight calls that return within
+/// 100 ms of the fault count as answered before it.
 fn timeline() -> RunTimeline {
     RunTimeline {
         loaded_us: 0,

@@ -23,12 +23,12 @@ const POLL_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// Maximum number of bytes read from a metrics page.
 const PAGE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// An observation that a node leads a group.
+/// An observation that a node leads a Raft group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeaderObservation {
     /// When the leadership was first observed, in microseconds.
     pub at_us: u64,
-    /// The name of the group: `control` or a cell name.
+    /// The name of the Raft group: `control` or a cell name.
     pub group: String,
     /// The Raft term.
     pub term: u64,
@@ -205,7 +205,7 @@ async fn page(env: &Env, admin: &str) -> std::io::Result<String> {
     Ok(String::from_utf8_lossy(&page).into_owned())
 }
 
-/// Returns the groups, with their terms, that a metrics page reports its node as leading.
+/// Returns the Raft groups that a node leads, with their terms, according to its metrics page.
 fn led_groups(page: &str) -> impl Iterator<Item = (&str, u64)> {
     page.lines().filter_map(move |line| {
         let rest = line.strip_prefix("antiphon_raft_is_leader{group=\"")?;

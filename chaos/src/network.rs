@@ -1,9 +1,9 @@
 //! The network that a scenario runs in: either separate network namespaces joined by a simulated
 //! WAN, or loopback.
 //!
-//! Each node has a namespace, the clients of each site share one, and the observer has one that no
-//! fault affects. Everything is removed when the `TestNetwork` is dropped. Processes are managed by
-//! `cluster` and faults by `faults`.
+//! Each node has a namespace, and the clients of each site share one. The harness monitors the
+//! nodes from a further namespace, the observer, which no fault affects. Everything is removed when
+//! the `TestNetwork` is dropped. Processes are managed by `cluster` and faults by `faults`.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -13,9 +13,10 @@ use crate::client_runtime::ClientRuntime;
 use crate::scenario::Scenario;
 use crate::wan::{EndpointId, Link, Namespace, PacketCounts, Switch};
 
-/// Host number of the clients in each site's subnet.
+/// The last byte of the IP address that the simulated clients use in each site's subnet.
 const CLIENTS_HOST: u8 = 200;
-/// Subnet number of the observer.
+/// Subnet number of the observer: the namespace, unaffected by faults, from which the harness
+/// monitors the nodes.
 const OBSERVER_SUBNET: u8 = 250;
 
 /// The network of one scenario run. Field order matters: threads in a namespace must be dropped
@@ -23,7 +24,8 @@ const OBSERVER_SUBNET: u8 = 250;
 pub struct TestNetwork {
     /// The client runtime of each site.
     pub client_runtimes: Vec<ClientRuntime>,
-    /// The observer's runtime, which is used for monitoring and final reads.
+    /// The runtime from which the harness monitors the nodes and reads conversations back at the
+    /// end. No network fault affects it.
     pub observer: ClientRuntime,
     wan: Option<Wan>,
 }
@@ -73,7 +75,7 @@ impl TestNetwork {
         })
     }
 
-    /// Returns the placement of each node, in node index order.
+    /// Returns where each node runs, including its site and IP address, in node index order.
     pub fn placements(&self, scenario: &Scenario) -> Vec<NodeLocation> {
         let place = |at: usize| {
             let namespace = self.wan.as_ref().map(|wide| &wide.nodes[at]);
@@ -91,7 +93,8 @@ impl TestNetwork {
         (0..scenario.node_count()).map(place).collect()
     }
 
-    /// Returns the placement for commands that must reach all nodes.
+    /// Returns the network location from which to run commands that must reach all nodes. No
+    /// network fault affects it.
     pub fn observer_placement(&self) -> NodeLocation {
         let wide = self.wan.as_ref();
         NodeLocation {
@@ -100,7 +103,7 @@ impl TestNetwork {
         }
     }
 
-    /// Returns the packet counters of the switch, or `None` on loopback.
+    /// Returns how many packets the simulated WAN has delivered and dropped, or `None` on loopback.
     pub fn counts(&self) -> Option<PacketCounts> {
         self.wan.as_ref().map(|wide| wide.switch.counts())
     }
@@ -160,7 +163,8 @@ impl TestNetwork {
         }
     }
 
-    /// Removes all delay, loss and cuts from every link, so that the final reads are fast.
+    /// Removes all delay, loss and cuts from every link, so that reading the conversations back at
+    /// the end of the run is fast.
     pub fn clear_impairments(&self) {
         let Some(wide) = &self.wan else { return };
         for ((from, to), _) in &wide.links {
@@ -221,8 +225,8 @@ impl Wan {
         }
     }
 
-    /// Returns the scenario's settings for the links between `inside` and all other endpoints
-    /// except the observer.
+    /// Returns the scenario's settings for the links between the endpoints in `inside` and all
+    /// others. The harness's monitoring endpoint is excluded, because faults never affect it.
     fn boundary_links(
         &self,
         inside: &[EndpointId],

@@ -12,24 +12,26 @@ use sim::checker::history::{Call, Outcome};
 use crate::metrics::{self, RecoveryTimes, latency_ms, quantile};
 use crate::scenario::Scenario;
 
-/// Number of leader freezes that are required, with all stale writes fenced afterward, before the
-/// result is considered reliable.
+/// How many times the leader process must be suspended, with no stale write accepted afterward,
+/// before the fencing result is considered reliable.
 const FREEZES_REQUIRED: usize = 200;
 
 /// The result of one scenario.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct ScenarioReport {
-    /// The scorecard row that the scenario belongs to.
+    /// The scenario's row in the scorecard, the table of failure tests and their results in
+    /// `chaos/README.md`.
     pub row: u32,
     /// The name of the scenario.
     pub name: String,
     /// The scenario's one-line description.
     pub description: String,
-    /// The timing profile of the cluster.
+    /// The cluster's set of Raft timeouts: `lan`, `regional` or `global`.
     pub profile: String,
     /// Why the scenario was skipped. Empty if it ran.
     pub skipped: String,
-    /// Ways in which this run deviates from the scorecard's definition.
+    /// Ways in which this run differs from the test as defined in the scorecard (the results table
+    /// in `chaos/README.md`).
     pub deviations: Vec<String>,
     /// Number of fault rounds.
     pub rounds: usize,
@@ -37,11 +39,13 @@ pub struct ScenarioReport {
     pub conversations: usize,
     /// Number of acknowledged messages.
     pub acknowledged: usize,
-    /// Number of acknowledged messages that are missing from the final read on some node.
+    /// Number of acknowledged messages that were missing on some node when the transcripts were
+    /// read back at the end of the run.
     pub lost: usize,
-    /// Number of duplicate messages in the final reads.
+    /// Number of duplicate messages in the transcripts read back at the end of the run.
     pub duplicates: usize,
-    /// Number of owner epochs in which two agents owned a conversation.
+    /// Number of times that two agents owned a conversation under the same owner epoch (its fencing
+    /// token).
     pub double_owners: usize,
     /// Number of waiting conversations whose relative queue position changed.
     pub order_changed: usize,
@@ -50,29 +54,32 @@ pub struct ScenarioReport {
     /// Time from the restoration of the links until each conversation at an isolated site was
     /// served again.
     pub isolated_served_again_ms: RecoveryTimes,
-    /// Time from the last recovery action until each conversation was served again.
+    /// Time from the last action that undid a fault until each conversation was served again.
     pub recovered_ms: RecoveryTimes,
-    /// The highest number of leader changes in any one group, including re-elections of the same
-    /// node.
+    /// The highest number of leader changes in any one Raft group, including re-elections of the
+    /// same node.
     pub leader_changes: usize,
-    /// Number of leader changes by group.
+    /// Number of leader changes by Raft group.
     pub leaders_changed: BTreeMap<String, usize>,
     /// Time from the end of the faults until every replica had applied all committed entries.
     pub converged_ms: Option<f64>,
     /// Time from the end of the faults until every node reported that it was healthy.
     pub healthy_ms: Option<f64>,
-    /// Number of writes that were acknowledged at an isolated site.
+    /// Number of writes that were acknowledged to clients of a site while it was partitioned from
+    /// all other sites.
     pub minority_accepted: usize,
     /// Number of reads that failed while a fault was active.
     pub reads_failed: usize,
-    /// Number of actions with a stale owner epoch that succeeded.
+    /// Number of agent actions that succeeded despite an outdated owner epoch (the conversation's
+    /// fencing token).
     pub stale_epoch_accepted: usize,
-    /// Number of times that the cell's leader was frozen.
+    /// Number of times that the process of the cell's leader was suspended with `SIGSTOP`.
     pub leaders_frozen: usize,
-    /// Number of customer messages with an unknown outcome, excluding each customer's first one in
-    /// a round.
+    /// Number of customer messages with an unknown outcome. Each customer's first one in a round of
+    /// faults is excluded, because it may have been in flight at the fault.
     pub sends_in_doubt: usize,
-    /// Like `sends_in_doubt`, but only for calls that open a conversation.
+    /// Number of calls to open a conversation that had an unknown outcome, counted like
+    /// `sends_in_doubt`.
     pub opens_in_doubt: Option<usize>,
     /// Number of node drains that failed or timed out.
     pub drains_failed: Option<usize>,
@@ -90,7 +97,8 @@ pub struct ScenarioReport {
     pub calls_failed_percent: Option<f64>,
     /// Ratio of p99 send latency during the faults to p99 before them, at unaffected sites.
     pub unaffected_p99_ratio: Option<f64>,
-    /// The worst deviation from the configured abandon timeout, in percent.
+    /// The worst deviation, in percent, from the configured time after which a disconnected
+    /// customer's conversation is abandoned.
     pub abandon_timeout_error_percent: Option<f64>,
     /// Number of invariant violations.
     pub violations: usize,
@@ -100,11 +108,14 @@ pub struct ScenarioReport {
     pub checks_passed: Vec<String>,
     /// Outcomes and latencies of client calls, by operation.
     pub clients: BTreeMap<String, CallStats>,
-    /// The required limits (`[required]`) that were exceeded.
+    /// The metric limits in the scenario's `[required]` table that were exceeded. Any of them fails
+    /// the run.
     pub required_missed: Vec<String>,
-    /// Whether the scenario defines a goal. A scenario without one is never reported as meeting it.
+    /// Whether the scenario has goal limits: targets that are reported but do not fail the run. A
+    /// scenario without any is never reported as meeting its goal.
     pub has_goal: bool,
-    /// The goal limits (`[goal]`) that were exceeded.
+    /// The metric limits in the scenario's `[goal]` table that were exceeded. They are reported but
+    /// do not fail the run.
     pub goal_missed: Vec<String>,
 }
 
@@ -209,7 +220,8 @@ impl ScenarioReport {
         self.required_missed.is_empty()
     }
 
-    /// Formats the counts of failures that the cluster should have reported or acted on.
+    /// Formats the counts of failures that the cluster mishandled: messages with an unknown
+    /// outcome, ignored sync failures and undetected file corruptions.
     fn unreported_failures_text(&self) -> String {
         format!(
             "  later messages with unknown outcome {}, nodes that continued after a failed sync \
@@ -366,7 +378,8 @@ fn reasons(reasons: &BTreeMap<String, usize>) -> String {
     each.collect::<Vec<_>>().join(", ")
 }
 
-/// Summarizes client calls by operation. The final reads are excluded.
+/// Summarizes client calls by operation, excluding the reads that verify the transcripts at the end
+/// of the run.
 pub fn clients(calls: &[Call]) -> BTreeMap<String, CallStats> {
     let mut by_op = BTreeMap::<String, (CallStats, Vec<f64>)>::new();
     for call in calls.iter().filter(|call| call.client != metrics::READER) {

@@ -35,7 +35,7 @@ use crate::scenario::{Fault, FaultAction, Scenario};
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval between health checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Interval between timeline messages about why a node is not healthy yet.
+/// Interval between progress messages that say why a node is not healthy yet.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Number of voters in a cell when its home site and the nearest other site each have two nodes.
@@ -83,7 +83,8 @@ impl Convergence {
         }
     }
 
-    /// Substitutes the lower bound `ms` for times that were not observed.
+    /// Fills in each recovery time that was not observed with `ms`, a lower bound on its real
+    /// value.
     fn at_least(self, ms: f64) -> Self {
         Self {
             caught_up_ms: self.caught_up_ms.or(Some(ms)),

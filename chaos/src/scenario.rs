@@ -64,14 +64,16 @@ pub struct Scenario {
     /// The name of the scenario, taken from its file name.
     #[serde(skip)]
     pub name: String,
-    /// The scorecard row, or 100 if the scenario is not on the scorecard.
+    /// The scenario's row in the scorecard (the results table in `chaos/README.md`), or 100 if it
+    /// is not listed there.
     pub row: u32,
     /// A one-line description.
     pub description: String,
-    /// How the scenario deviates from the scorecard's definition.
+    /// How the scenario differs from the test as defined in the scorecard (the results table in
+    /// `chaos/README.md`).
     #[serde(default)]
     pub deviations: String,
-    /// The timing profile of the cluster.
+    /// The cluster's set of Raft timeouts: `lan`, `regional` or `global`.
     pub profile: String,
     /// The random seed for packet loss, jitter and clients.
     pub seed: u64,
@@ -115,10 +117,11 @@ pub struct Scenario {
     /// The required limits: the maximum allowed value of each metric.
     #[serde(default)]
     pub required: BTreeMap<String, f64>,
-    /// The goal limits. Missing one is reported but does not fail the run.
+    /// Target maximums by metric name. Unlike a `required` limit, missing one is reported but does
+    /// not fail the run.
     #[serde(default)]
     pub goal: BTreeMap<String, f64>,
-    /// Overrides for a smoke run.
+    /// Overrides for the shorter, lighter run that `--smoke` selects.
     #[serde(default)]
     pub smoke: Smoke,
 }
@@ -129,7 +132,7 @@ pub struct Scenario {
 pub enum Prerequisite {
     /// Network namespaces and TUN devices, which require root.
     Namespaces,
-    /// A C compiler, to build the clock and sync shim.
+    /// A C compiler, to build the `LD_PRELOAD` library that injects clock and file sync faults.
     Compiler,
     /// Mounting file systems, which requires root.
     Mount,
@@ -145,7 +148,8 @@ pub struct Wan {
     /// pair. Unlimited by default.
     #[serde(default)]
     pub rate_kbit: BTreeMap<String, u64>,
-    /// The delay by site pair, for example `"fra-sha" = 40`.
+    /// The one-way delay in milliseconds by pair of sites, for example `"fra-sha" = 40` for sites
+    /// `fra` and `sha`.
     #[serde(flatten)]
     pub between_ms: BTreeMap<String, f64>,
 }
@@ -162,8 +166,8 @@ pub struct Load {
     /// Number of clients that repeatedly open a short conversation and close it.
     #[serde(default)]
     pub short_lived: usize,
-    /// Number of clients that repeatedly join the queue and disconnect, to measure the abandon
-    /// timeout.
+    /// Number of clients that repeatedly join the queue and disconnect, to measure how long the
+    /// server takes to mark them as abandoned.
     #[serde(default)]
     pub abandoning: usize,
     /// The abandon timeout: how long a disconnected customer keeps their queue position, in
@@ -219,7 +223,7 @@ fn two_minutes() -> u64 {
     120
 }
 
-/// Returns all built-in scenarios, ordered by scorecard row.
+/// Returns all built-in scenarios, in the order of the results table in `chaos/README.md`.
 ///
 /// # Errors
 /// Fails if a scenario is invalid.
@@ -384,8 +388,9 @@ impl Scenario {
         &order[(round % count) as usize].1.faults
     }
 
-    /// Converts the scenario to its smoke version. Correctness limits stay required. Timing limits
-    /// become goals, because timings on a busy machine are not meaningful.
+    /// Converts the scenario to the shorter, lighter version that `--smoke` runs. Correctness
+    /// limits stay required. Timing limits become goals, which do not fail the run, because timings
+    /// on a busy machine are not meaningful.
     #[must_use]
     pub fn into_smoke(mut self) -> Self {
         let times: BTreeMap<String, f64> = self
@@ -438,8 +443,8 @@ impl Scenario {
             .copied()
     }
 
-    /// Returns the number of agents per site that serves every active customer with the least spare
-    /// capacity.
+    /// Returns the smallest number of agents per site that can serve all chatting customers at
+    /// once.
     pub fn agents(&self) -> usize {
         let together = self.sites.len() * self.load.per_agent.max(1);
         (self.load.active + self.load.sticky + self.load.short_lived).div_ceil(together)

@@ -1,8 +1,8 @@
 //! Simulated agents: they accept every offer and reply to customer messages, with one reply in
 //! flight per conversation.
 //!
-//! Occasionally an agent also sends a reply with a stale owner epoch, which the server must refuse.
-//! The customers are in `customers`.
+//! Occasionally an agent also sends a reply with a stale owner epoch (the conversation's fencing
+//! token), which the server must refuse. The customers are in `customers`.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,8 @@ use sim::load::{ClientCtx, readers};
 use super::LoadSignals;
 use super::customers::next_message;
 
-/// One in this many replies is followed by a reply with the previous owner epoch.
+/// One in this many replies is followed by a reply with an outdated owner epoch (the conversation's
+/// fencing token), which the server must refuse.
 const LATE_ONE_IN: u64 = 20;
 
 /// Runs one agent until the load stops, signing in again whenever the session ends.

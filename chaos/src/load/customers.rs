@@ -23,12 +23,14 @@ use super::script;
 
 /// Number of messages that a short-lived customer sends.
 const MESSAGES_PER_VISIT: usize = 3;
-/// A waiting customer polls their queue position once per this many message pauses.
+/// The interval at which a waiting customer polls their queue position, as a multiple of the pause
+/// between chat messages.
 const PAUSES_PER_POLL: usize = 5;
 /// Minimum time that a customer stays in the queue before disconnecting, so that the cell registers
 /// their presence.
 const STAY_MIN: Duration = Duration::from_secs(1);
-/// Maximum random extra time in the queue, so that abandon timers are running throughout the run.
+/// Maximum random extra time that a customer stays in the queue before disconnecting. It staggers
+/// the disconnects, so that abandon timers are running throughout the run.
 const STAY_JITTER_MS: u64 = 10_000;
 
 /// Opens a conversation and sends messages until the load stops.
@@ -147,8 +149,8 @@ pub async fn leave(ctx: ClientCtx, site: String, mut signals: LoadSignals) {
     }
 }
 
-/// Waits until the conversation of a disconnected customer is abandoned. An observer stream does
-/// not count as customer presence.
+/// Waits until the server marks a disconnected customer's conversation as abandoned. It watches
+/// through a read-only stream, which does not count as the customer being connected.
 async fn wait_until_abandoned(ctx: &ClientCtx, id: &str) {
     loop {
         let mut watching = ctx.client.customer().observe(id, 0);
@@ -178,7 +180,8 @@ async fn opened(ctx: &ClientCtx, site: &str, signals: &mut LoadSignals) -> Optio
     open_as(ctx, (site, &ctx.name), signals).await
 }
 
-/// Opens a conversation under the customer ID of this client's next visit.
+/// Opens a conversation under a fresh customer ID, made of the client's name and its next visit
+/// number.
 async fn open_visit(
     ctx: &ClientCtx,
     (site, number): (&str, u32),
@@ -208,8 +211,8 @@ async fn open_as(
     None
 }
 
-/// Returns the next line for `side` in the customer's dialogue, with the sender and a timestamp
-/// appended.
+/// Returns the next line that `side` (customer or agent) speaks in the customer's scripted
+/// dialogue. The sender and a timestamp are appended to make it unique.
 pub fn next_message(
     ctx: &ClientCtx,
     signals: &LoadSignals,

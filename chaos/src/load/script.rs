@@ -10,7 +10,8 @@ use std::sync::Arc;
 use cli_kit::dialogue::{self, Dialogue, Speaker};
 use parking_lot::Mutex;
 
-/// Separates a client's name from its visit number in a customer ID.
+/// Separates the two parts of a customer ID: the simulated client's name, and the visit number that
+/// counts the conversations it has opened.
 pub const VISIT_SEPARATOR: char = '.';
 
 /// The dialogues that can be assigned to customers.

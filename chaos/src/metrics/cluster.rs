@@ -65,7 +65,7 @@ pub fn continued_after_sync_failure(
     (!timeline.sync_failures.is_empty()).then_some(continued_after_sync_failure)
 }
 
-/// Counts, for each group, the new leadership terms between the first fault and the end of the
+/// Counts, for each Raft group, the new leadership terms between the first fault and the end of the
 /// load. Re-election of the same node also counts.
 pub fn leaders_changed(
     led: &[LeaderObservation],
@@ -81,8 +81,9 @@ pub fn leaders_changed(
     changed
 }
 
-/// Returns the worst deviation, in percent, between the observed and the configured abandon
-/// timeout. Returns `None` if no customer disconnected long enough ago to tell.
+/// Returns the worst deviation, in percent, between the observed and the configured abandon timeout
+/// (how long a disconnected customer stays queued). Returns `None` if no customer disconnected long
+/// enough ago to tell.
 pub fn abandon_timeout_error_percent(calls: &[Call], timeline: &RunTimeline) -> Option<f64> {
     let end_ns = timeline.rounds.last()?.ended_us * 1_000;
     let longer_percent = |call: &Call, until_ns: u64| {

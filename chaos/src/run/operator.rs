@@ -48,7 +48,8 @@ impl ScenarioRun<'_> {
         }
     }
 
-    /// Replaces a site. It is a violation if a single command is not enough.
+    /// Replaces a dead site through the CLI. Records an invariant violation if one command does not
+    /// complete the replacement.
     async fn replace_site(&mut self, site: &str) {
         let args = ["site", "replace", site, "--yes", "--wait", REPLACE_WAIT];
         let ended = self.command(&args).await;

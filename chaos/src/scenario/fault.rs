@@ -23,7 +23,7 @@ pub struct Fault {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(from = "String")]
 pub enum NodeSelector {
-    /// The leader of the cell.
+    /// The node that led the cell under test at the start of the round of faults.
     Leader,
     /// The node after the leader, in index order.
     Follower,
@@ -74,7 +74,8 @@ pub enum FaultAction {
         /// The nodes to restart.
         node: NodeSelector,
     },
-    /// Discards the node and its data. A new node joins at the same site and takes over its votes.
+    /// Discards the node and its data. A new node joins at the same site and replaces it as a Raft
+    /// voter.
     Replace {
         /// The nodes to replace.
         node: NodeSelector,
@@ -82,16 +83,16 @@ pub enum FaultAction {
     /// Discards the node and starts a new one, then runs `antiphon site replace` to give it all of
     /// the site's responsibilities.
     ReplaceSite {
-        /// The only node of the site.
+        /// The node to discard, which must be the only node of its site.
         node: NodeSelector,
     },
     /// Adds a new node at the same site and on the same machine as an existing one.
     Add {
-        /// The existing node.
+        /// The running node whose site and machine the new node shares.
         node: NodeSelector,
     },
-    /// Permanently removes a running node from the cluster. The node that was added alongside it
-    /// takes over its role in the scenario.
+    /// Permanently removes a running node from the cluster. Later faults that select it apply to
+    /// the node that an earlier `Add` created for it.
     Remove {
         /// The nodes to remove.
         node: NodeSelector,
@@ -204,7 +205,8 @@ pub enum DataFile {
 }
 
 impl FaultAction {
-    /// Returns true if this is a recovery action.
+    /// Returns true if this action undoes a fault, such as by restarting or replacing a node or
+    /// restoring links.
     pub fn is_recovery(&self) -> bool {
         matches!(
             self,

@@ -1,4 +1,5 @@
-//! Network namespaces, each with one TUN device that connects it to the switch.
+//! Network namespaces, each with one TUN device that connects it to the userspace switch of the
+//! simulated WAN.
 //!
 //! Dropping a `Namespace` kills the processes in it and removes it. Namespaces left behind by a
 //! killed run are removed by the next run. The namespace that the harness started in is never

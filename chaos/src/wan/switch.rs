@@ -24,7 +24,8 @@ const PACKET_BYTES_MAX: usize = 65_535;
 const READ_BATCH: usize = 64;
 /// Maximum time to sleep before checking for shutdown.
 const SLEEP_NS_MAX: u64 = 50_000_000;
-/// The highest scheduling priority. The switch does little work, and every process waits for it.
+/// The nice value of the packet-forwarding thread, which is the highest priority. The thread does
+/// little work, and all simulated traffic waits for it.
 const PRIORITY: i32 = -20;
 /// Byte range of the destination address in an IPv4 header.
 const DESTINATION: std::ops::Range<usize> = 16..20;

@@ -46,8 +46,8 @@ pub(crate) fn warnings(plan: &RoutingConfig, now_ms: u64) -> Vec<String> {
     all_warnings.take(WARNINGS_MAX).collect()
 }
 
-/// Returns one page of the agents who have a shift or are in the reserve pool, with each agent's
-/// duty status.
+/// Returns one page of the agents who have a shift or are in the reserve workforce pool, with
+/// whether each is on duty.
 pub(crate) fn shifts(
     of: &VersionedRoutingConfig,
     request: &ListShiftsRequest,

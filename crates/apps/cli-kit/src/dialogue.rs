@@ -36,7 +36,7 @@ pub struct Dialogue {
     pub id: String,
     /// The customer's language tag.
     pub language: String,
-    /// The topics, which determine the queue.
+    /// The conversation's topics, which determine the queue that it enters when replayed.
     #[serde(default)]
     pub topics: Vec<String>,
     /// The messages, in order.

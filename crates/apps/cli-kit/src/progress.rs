@@ -11,7 +11,7 @@ const CLEAR_LINE: &str = "\r\x1b[K";
 /// A line on stderr that is redrawn as work progresses.
 pub struct ProgressLine {
     enabled: bool,
-    /// The step that was last displayed.
+    /// The progress value that was last displayed, kept to avoid redrawing the same line.
     step: AtomicU64,
 }
 

@@ -183,8 +183,8 @@ fn agent_table(agents: &[api::AgentSummary], terminal: Terminal) -> String {
     render_table(&table)
 }
 
-/// Formats the agent's team, followed by the pool if it is not the default one, and by the
-/// supervisor who moved the agent, if any.
+/// Formats the agent's team, followed by the workforce pool (such as `reserve`) if it is not the
+/// default one, and by the supervisor who reassigned the agent, if any.
 fn format_team(agent: &api::AgentSummary) -> String {
     let pool = Some(agent.pool.as_str()).filter(|pool| !matches!(*pool, "" | "frontline"));
     let parts: Vec<&str> = [agent.team.as_str()]

@@ -89,7 +89,7 @@ pub enum Command {
     Preflight(PreflightArgs),
     /// Manage the routing configuration: queues, skills, agents and rules.
     Routing(RoutingConfigArgs),
-    /// Evaluate the intent classifier.
+    /// Evaluate the classifier that predicts the intent of customer messages.
     Intents(IntentsArgs),
     /// List, pause and resume queues.
     Queue(QueueArgs),
@@ -103,7 +103,7 @@ pub enum Command {
     Site(SitesArgs),
     /// List, drain, resume, remove and replace nodes.
     Node(NodesArgs),
-    /// List and delete undelivered customer messages that are spooled on nodes.
+    /// List and delete customer messages that nodes stored while their site was isolated.
     Spool(SpoolArgs),
     /// Manage which sites hold the Raft voters of each cell.
     Layout(LayoutArgs),
@@ -120,7 +120,8 @@ pub enum Command {
     /// Simulate past traffic with a different routing configuration.
     ///
     /// Replays a past period through the real ACD with the same customers, agents, accept delays
-    /// and handle times. Reads a node's log and journal and changes nothing.
+    /// and handle times. Reads a node's Raft log and its journal of older log entries, and changes
+    /// nothing.
     Whatif(WhatifArgs),
     /// Show historical reports by queue, site, agent, channel, topic or attribute.
     ///
@@ -186,12 +187,12 @@ pub struct DevArgs {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum ProfileArg {
-    /// Round-trip times between sites of up to 30 ms.
+    /// Raft timeouts for round-trip times between sites of up to 30 ms.
     #[default]
     Lan,
-    /// Round-trip times between sites of up to 60 ms.
+    /// Raft timeouts for round-trip times between sites of up to 60 ms.
     Regional,
-    /// Round-trip times between sites of up to 250 ms.
+    /// Raft timeouts for round-trip times between sites of up to 250 ms.
     Global,
 }
 
@@ -245,7 +246,7 @@ pub struct NodeConfigArgs {
 pub struct InitArgs {
     #[command(flatten)]
     pub node: NodeConfigArgs,
-    /// Timing profile, chosen by the network latency between sites. Cannot be changed later.
+    /// Set of Raft timeouts, chosen by the network latency between sites. Cannot be changed later.
     #[arg(long, value_enum, default_value_t)]
     pub profile: ProfileArg,
     /// Initial routing configuration. Defaults to the built-in sample.
@@ -434,7 +435,7 @@ pub struct SearchArgs {
         requires = "account"
     )]
     pub customer: String,
-    /// Channel account that the customer used.
+    /// Channel account (chat widget, mailbox or phone number) that the customer contacted.
     #[arg(long, default_value = "", hide_default_value = true)]
     pub account: String,
     /// Filter by an agent who took part in the conversation.

@@ -1,4 +1,5 @@
-//! `antiphon cell`: shows cell replicas, skips a log entry that halts them, or abandons a cell.
+//! `antiphon cell`: shows cell replicas, skips a log entry that they cannot apply, or permanently
+//! gives up a cell that has lost its quorum.
 //!
 //! Skipping an entry requires confirmation, and abandoning a cell requires `--accept-data-loss`.
 //! The cluster decides whether an entry can be skipped.
@@ -102,7 +103,8 @@ async fn show(conn: &CliConnection, terminal: Terminal) -> Result<Exit, CliError
     }
 }
 
-/// Renders one row per replica, followed by the halt reason of each halted replica.
+/// Renders one row per replica, followed by the reason for each replica that has stopped applying
+/// log entries.
 fn replica_table(groups: &[api::GroupView], terminal: Terminal) -> String {
     let mut table = new_table(&["CELL", "NODE", "ROLE", "LAG>", "CHECKPOINT>", "STATE"]);
     let mut reasons = String::new();

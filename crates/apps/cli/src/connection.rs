@@ -8,7 +8,7 @@ use crate::args::{ConnectionArgs, OutputFormat};
 use crate::error::CliError;
 
 /// The total time allowed for a call, including retries. It exceeds two leader elections under the
-/// slowest timing profile.
+/// longest Raft timeouts that a cluster can use.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An API client and the output format that the user selected.

@@ -115,7 +115,7 @@ pub async fn drain(
     }
 }
 
-/// Allows a node or site to lead groups and accept clients again.
+/// Allows a drained node or site to lead Raft groups and accept clients again.
 pub async fn resume(scope: DrainScope, args: ResumeArgs) -> Result<Exit, CliError> {
     let conn = CliConnection::from_args(&args.conn)?;
     let request = api::ResumeRequest {
@@ -133,13 +133,14 @@ pub async fn resume(scope: DrainScope, args: ResumeArgs) -> Result<Exit, CliErro
 #[derive(Debug, Default, PartialEq, Eq)]
 struct DrainProgress {
     leads: Vec<String>,
-    /// Leaderless groups in which the target votes and could therefore be elected.
+    /// Raft groups without a leader in which the draining node or site votes, and which could
+    /// therefore still elect it.
     leaderless: Vec<String>,
     streams: u64,
-    /// The target's unreachable nodes, whose state is unknown.
+    /// The nodes being drained that are unreachable, so their state is unknown.
     unreachable: Vec<String>,
     votes_in: Vec<String>,
-    /// Groups that would lose their quorum without the target.
+    /// Raft groups that would lose their quorum without the node or site being drained.
     quorum_critical: Vec<String>,
 }
 

@@ -22,11 +22,12 @@ use crate::terminal::{Terminal, current_user};
 use probe::Probes;
 use record::{DrillHistory, DrillRecord, DrillSnapshot, SiteFootprint};
 
-/// Interval between polls for group leadership.
+/// Interval between polls of which node leads each Raft group.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long to wait after the drill for the site to become reachable before reporting a failure.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
-/// Timeout for one probe call. It is longer than any leader election.
+/// Timeout for one of the reads that measure downtime during a drill. It is longer than any leader
+/// election.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub async fn run(args: DrillArgs, terminal: Terminal) -> Result<Exit, CliError> {
@@ -65,7 +66,7 @@ fn still_unreachable(site: &str) -> CliError {
         .with_hint("antiphon status")
 }
 
-/// The cluster's nodes, split into those of the drilled site and all others.
+/// The cluster's nodes, split into those of the site whose outage is simulated and all others.
 struct DrillNodes {
     isolated: Vec<api::NodeView>,
     remaining: Vec<api::NodeView>,
@@ -101,8 +102,8 @@ impl DrillNodes {
         })
     }
 
-    /// Returns the completed drill once a reachable node of the site reports one that it had not
-    /// reported before.
+    /// Returns the site's record of the finished drill, once a reachable node of the site reports a
+    /// drill that it had not reported before.
     fn completed_drill(&self, status: &GetStatusResponse) -> Option<api::DrillView> {
         let before = |node: &api::NodeView| {
             let known = self
@@ -239,8 +240,8 @@ fn exit_status(record: &DrillRecord, is_recovered: bool, unread: u64) -> Result<
     }
 }
 
-/// Monitors the drill until it ends, and ends it early on a signal. Returns the groups that failed
-/// over to other sites.
+/// Monitors the drill until it ends, and ends it early on a signal. Returns the Raft groups whose
+/// leadership moved to other sites.
 async fn monitor(
     client: &Client,
     (before, drill_nodes): (&GetStatusResponse, &DrillNodes),
@@ -281,8 +282,8 @@ fn probe_client(addresses: impl IntoIterator<Item = String>) -> Result<Client, C
     Ok(Client::connect(addresses, options)?)
 }
 
-/// Prints each failover of the site's groups as it happens and adds the group to `moved`. Returns
-/// at `until`, or when the site reports that the drill has ended.
+/// Prints each failover of a Raft group that the site led as it happens, and adds the group to
+/// `moved`. Returns at `until`, or when the site reports that the drill has ended.
 async fn watch_failovers(
     client: &Client,
     (before, drill_nodes): (&GetStatusResponse, &DrillNodes),

@@ -415,7 +415,9 @@ mod tests {
         let next = |error: CallError| CliError::from(error).hint;
         let resume = "antiphon queue resume sales --reason TEXT";
         assert_eq!(next(paused.clone()).as_deref(), Some(resume));
-        paused.metadata.insert("byRoutingConfig".into(), "true".into());
+        paused
+            .metadata
+            .insert("byRoutingConfig".into(), "true".into());
         assert_eq!(next(paused).as_deref(), Some("antiphon routing show"));
         let mut busy = error(ErrorReason::AgentAtCapacity, CallErrorKind::Refused);
         busy.metadata.insert("agent".into(), "ana".into());

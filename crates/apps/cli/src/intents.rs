@@ -14,8 +14,8 @@ use crate::error::{CliError, Exit};
 use crate::routing::read;
 use crate::table::{format_number, format_percent, new_table, render_table};
 
-/// The `min_confidence` thresholds to report, in thousandths. A threshold of 0 accepts every
-/// prediction.
+/// The values of `min_confidence`, the confidence below which a predicted intent is ignored, for
+/// which accuracy is reported. They are in thousandths, and 0 accepts every prediction.
 const CONFIDENCE_THRESHOLDS_PERMILLE: [u16; 8] = [0, 500, 600, 700, 800, 900, 950, 990];
 
 /// Pairs of an intent and an example phrase.
@@ -70,8 +70,8 @@ fn phrases_from_csv(file: &Path) -> Result<LabeledPhrases, CliError> {
         .map_err(|error| CliError::usage(format!("{}: {error}", file.display())))
 }
 
-/// Returns the phrases of every intent in a routing configuration, including intents that no intake
-/// rule uses.
+/// Returns the example phrases of every intent in a routing configuration, including intents that
+/// no queue selection (intake) rule uses.
 fn phrases_from_config(text: &str) -> Result<LabeledPhrases, CliError> {
     let config = text.parse::<toml::Table>().map_err(|error| {
         let failure = CliError::usage(format!(

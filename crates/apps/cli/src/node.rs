@@ -87,7 +87,7 @@ fn is_voter(group: &api::GroupView, node: &str) -> bool {
     members.any(|member| member.voter && member.node == node)
 }
 
-/// Returns the comma-separated names of the groups that match `predicate`.
+/// Returns the comma-separated names of the Raft groups that match `predicate`.
 fn group_names(
     status: &api::GetStatusResponse,
     predicate: impl Fn(&api::GroupView) -> bool,

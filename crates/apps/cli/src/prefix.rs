@@ -14,7 +14,8 @@ use crate::error::{CliError, Exit};
 const MAX_CANDIDATES_SHOWN: usize = 5;
 /// The number of conversations requested per page.
 const PAGE_SIZE: u32 = 1_000;
-/// The maximum number of pages searched per state. Beyond that, the user must give the full ID.
+/// The maximum number of result pages searched for an ID prefix, per conversation state. Beyond
+/// that, the user must give the full ID.
 const MAX_PAGES: usize = 20;
 
 /// Returns the one entry of `names` that equals or starts with `input`. `kind` is the command that
@@ -48,8 +49,8 @@ fn resolve(kind: &str, input: &str, names: &[String]) -> Result<String, CliError
     }
 }
 
-/// Resolves a queue name. Returns the input unchanged if it is empty or the change is unconfirmed
-/// (`--yes`).
+/// Expands a prefix to a full queue name. Returns the input unchanged if it is empty, or if `--yes`
+/// skips the prompt that would show the expanded name.
 pub async fn queue(
     conn: &CliConnection,
     input: String,
@@ -64,8 +65,9 @@ pub async fn queue(
     resolve("queue", &input, &names)
 }
 
-/// Resolves an agent name. Returns the input unchanged if it is empty, if the change is unconfirmed
-/// (`--yes`), or if a cell is unreachable, because the agent list is then incomplete.
+/// Expands a prefix to a full agent name. Returns the input unchanged if it is empty, if `--yes`
+/// skips the prompt that would show the expanded name, or if an unreachable cell makes the agent
+/// list incomplete.
 pub async fn agent(
     conn: &CliConnection,
     input: String,

@@ -1,7 +1,8 @@
 //! `antiphon queue`: lists, pauses and resumes queues.
 //!
-//! Queues appear in the order that the cluster returns them, worst first. A paused queue shows
-//! which supervisor paused it and why. Queue requirements are defined in the routing configuration.
+//! Queues appear in the order that the cluster returns them, with those that most need attention
+//! first. A paused queue shows which supervisor paused it and why. Queue requirements are defined
+//! in the routing configuration.
 
 use proto_api::v1 as api;
 

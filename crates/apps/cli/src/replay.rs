@@ -43,7 +43,8 @@ use crate::terminal::Terminal;
 
 /// Maximum number of mismatches to print. All of them are counted.
 const MAX_PRINTED_MISMATCHES: usize = 20;
-/// Number of open conversations to check for customers that are not part of a replay.
+/// Number of open conversations that are inspected before a replay, to detect real customers on the
+/// cluster.
 const OPEN_CONVERSATIONS_CHECKED: u32 = 100;
 /// Number of transcripts read concurrently.
 const READ_CONCURRENCY: usize = 16;
@@ -98,8 +99,8 @@ async fn replay(
     Ok(summary)
 }
 
-/// Prompts for confirmation if real customers have open conversations, because the replay's agents
-/// would decline their offers.
+/// Prompts for confirmation if real customers have open conversations, because the replay's
+/// simulated agents would decline offers of those conversations.
 async fn confirm_if_customers_present(
     args: &ReplayArgs,
     terminal: Terminal,
@@ -191,7 +192,8 @@ async fn play_all(
     by_number.into_values().collect()
 }
 
-/// Reads every transcript from the third node, prints the first mismatches and returns their total
+/// Reads every transcript back from a third node, separate from the customers' and the agents'
+/// nodes, and compares it with what was sent. Prints the first mismatches and returns their total
 /// number.
 async fn compare(
     context: &ReplayContext,

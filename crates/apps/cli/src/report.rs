@@ -1,8 +1,8 @@
 //! `antiphon report`: historical reports by queue, site, agent, channel, topic or attribute.
 //!
 //! Averages are shown only when there is data. The table states the service level threshold, and
-//! each CSV row also has the formula number. The `archive` crate computes the totals. For real-time
-//! statistics, see `queue list` and `status`.
+//! each CSV row also has the number that identifies its service level formula. The `archive` crate
+//! computes the totals. For real-time statistics, see `queue list` and `status`.
 
 use std::fmt;
 
@@ -74,8 +74,8 @@ pub async fn run(args: HistoricalReportArgs) -> Result<Exit, CliError> {
 enum ServiceLevelMethod {
     /// Each queue's own threshold and formula, as in `queue list`.
     PerQueue,
-    /// The default formula with this threshold in seconds. This is the only option for rows that
-    /// span several queues.
+    /// The default service level formula (see `service_level`) with this threshold in seconds. This
+    /// is the only option for rows that span several queues.
     FixedThreshold(u32),
 }
 
@@ -106,8 +106,8 @@ impl ServiceLevelMethod {
         }
     }
 
-    /// Returns the CSV fields for the service level: the percentage, the formula number and the
-    /// threshold in seconds. Unavailable values are empty.
+    /// Returns the CSV fields for the service level: the percentage, the number that identifies the
+    /// formula used, and the threshold in seconds. Unavailable values are empty.
     fn csv_fields(self, row: &api::ReportRow) -> [String; 3] {
         let level = row.service_level.as_ref();
         let (points, definition, threshold_ms) = match (self, level) {

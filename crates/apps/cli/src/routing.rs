@@ -195,8 +195,9 @@ async fn apply(
     Err(not_adopted_error(applied.version, &applied.pending_cells))
 }
 
-/// Converts a failed update into an error. If the outcome is unknown, the suggested retry pins
-/// `--expect`, because the first attempt may already have changed the active version.
+/// Converts a failed update into an error. If the outcome is unknown, the suggested retry passes
+/// the original version as `--expect`, so that it fails if the first attempt did change the active
+/// version.
 fn update_error(error: CallError, expected: u64) -> CliError {
     let request_id = error.metadata.get(REQUEST_ID).cloned();
     let failure = CliError::from(error);
@@ -208,7 +209,8 @@ fn update_error(error: CallError, expected: u64) -> CliError {
     }
 }
 
-/// Returns the error for a version that is active but that some cells have not adopted yet.
+/// Returns the error for a routing configuration version that is active in the control group but
+/// that some cells are not using yet.
 fn not_adopted_error(version: u64, cells: &[String]) -> CliError {
     let cells = cells.join(", ");
     let message =

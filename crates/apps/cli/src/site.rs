@@ -69,8 +69,8 @@ async fn replace(args: SiteReplaceArgs, terminal: Terminal) -> Result<Exit, CliE
     Ok(Exit::Ok)
 }
 
-/// Builds the confirmation prompt. It names every node that will be removed, because a node that is
-/// only restarting is also unreachable.
+/// Builds the confirmation prompt for replacing a site. It names every node that will be removed,
+/// so that the operator can spot one that is unreachable only because it is restarting.
 fn replace_prompt(status: &api::GetStatusResponse, (site, replacement): (&str, &str)) -> String {
     let is_removed = |node: &&api::NodeView| {
         let stays = replacement.is_empty() && node.reachable;
@@ -89,7 +89,7 @@ fn replace_prompt(status: &api::GetStatusResponse, (site, replacement): (&str, &
     format!("Permanently remove {nodes} from the cluster and replace {site} with {by}?")
 }
 
-/// Lists each new voter and each cell's new home site, one per line.
+/// Lists, one per line, each new Raft voter and the site that will now normally lead each cell.
 fn describe_replacements(replaced: &api::ReplaceSiteResponse, replacement: &str) -> String {
     let votes = replaced.replacements.iter();
     let votes = votes.map(|vote| format!("{} becomes a voter in {}\n", vote.node, vote.group));

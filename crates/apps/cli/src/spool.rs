@@ -1,8 +1,9 @@
-//! `antiphon spool`: lists and deletes customer messages that nodes have spooled but not yet
-//! delivered.
+//! `antiphon spool`: lists and deletes customer messages that nodes stored (spooled) while their
+//! site was isolated and have not yet delivered.
 //!
 //! A deletion requires confirmation, affects exactly one customer's message, and removes it from
-//! every reachable node that has a copy. The message's cell decides whether to refuse it.
+//! every reachable node that has a copy. Whether a message is refused on delivery is decided by its
+//! cell.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +27,7 @@ pub async fn run(args: SpoolArgs, terminal: Terminal) -> Result<Exit, CliError> 
     }
 }
 
-/// Lists the spooled messages of `node`, or of every reachable node.
+/// Lists the undelivered customer messages stored on `node`, or on every reachable node.
 async fn list(conn: &CliConnection, node: Option<String>) -> Result<Exit, CliError> {
     let (found, unreachable) = match node {
         Some(node) => (vec![fetch_from_node(conn, node).await?], Vec::new()),
@@ -43,7 +44,7 @@ async fn list(conn: &CliConnection, node: Option<String>) -> Result<Exit, CliErr
     Ok(warn_unreachable(&unreachable))
 }
 
-/// Deletes one spooled message from every reachable node that has it.
+/// Deletes one undelivered customer message from every reachable node that stores it.
 async fn drop_message(args: SpoolDropArgs, terminal: Terminal) -> Result<Exit, CliError> {
     let conn = CliConnection::from_args(&args.conn)?;
     let (found, unreachable) = fetch_from_all_nodes(&conn).await?;
@@ -137,7 +138,8 @@ fn skip_if_unreachable<T>(response: Result<T, CallError>) -> Result<Option<T>, C
     }
 }
 
-/// Returns the spooled messages of each reachable node and the names of the unreachable nodes.
+/// Returns the undelivered customer messages stored on each reachable node, and the names of the
+/// unreachable nodes.
 async fn fetch_from_all_nodes(
     conn: &CliConnection,
 ) -> Result<(Vec<api::ListSpooledMessagesResponse>, Vec<String>), CliError> {
@@ -168,8 +170,8 @@ fn warn_unreachable(unreachable: &[String]) -> Exit {
     Exit::Degraded
 }
 
-/// Renders one row per message in the order returned, which lists each node's refused messages
-/// first.
+/// Renders one row per undelivered message in the order returned. For each node, messages that
+/// their cell refused come first.
 fn message_table(found: &[api::ListSpooledMessagesResponse]) -> String {
     let mut table = new_table(&["NODE", "MESSAGE", "ACCOUNT", "CUSTOMER", "REFUSAL"]);
     let mut more = String::new();

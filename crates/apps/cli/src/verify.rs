@@ -342,8 +342,8 @@ fn replica_rows(response: &api::VerifyCellResponse, terminal: Terminal) -> Strin
     format!("{}{problems}", render_table(&table))
 }
 
-/// Evaluates one cell's results. Fails if a replica has a violation, two replicas have different
-/// hashes, or a replica was not verified.
+/// Evaluates one cell's results. Fails if a replica violates an invariant, two replicas report
+/// different hashes of their data, or a replica was not verified.
 fn evaluate_cell(response: &api::VerifyCellResponse) -> Result<Exit, CliError> {
     let failed = |message: String| CliError::new(message).with_reason("VERIFY_FAILED");
     let first_violation = response

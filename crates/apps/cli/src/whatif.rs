@@ -30,7 +30,7 @@ use crate::table::{
 use crate::terminal::Terminal;
 use crate::verify;
 
-/// One hour in milliseconds. Progress is reported once per hour of log time.
+/// One hour in milliseconds. Progress is reported once for each hour of recorded history.
 const HOUR_MS: u64 = 3_600_000;
 
 pub fn run(args: &WhatifArgs, terminal: Terminal) -> Result<Exit, CliError> {
@@ -76,7 +76,7 @@ pub fn run(args: &WhatifArgs, terminal: Terminal) -> Result<Exit, CliError> {
     Ok(Exit::Ok)
 }
 
-/// Returns notes on what the results cover and what they omit.
+/// Returns notes for the user on what the simulation's results cover and what they omit.
 fn notes(recorder: &Recorder, answer: &WhatIfReport, requested: Range<u64>) -> Vec<String> {
     let covered = recorder.covered_period();
     let (from, to) = (
@@ -210,8 +210,8 @@ fn read_failure(error: &VerifyError) -> CliError {
     }
 }
 
-/// Describes whether recomputing the cross-cell routing decisions from their logged inputs selects
-/// the same cells.
+/// Describes whether the logged decisions on which cell to ask for an agent can be reproduced:
+/// recomputing each from its logged inputs should select the same cell.
 fn describe_cell_choices(decisions: &ReplayedDecisions) -> String {
     let made = pluralize(decisions.choices, "choice", "choices");
     let made = format!("{made} of remote cell recomputed from the logged inputs");
@@ -225,8 +225,9 @@ fn describe_cell_choices(decisions: &ReplayedDecisions) -> String {
     }
 }
 
-/// Returns the failure for a period that predates the replayable history. Without the start of a
-/// cell's log, there is no initial state to apply its journal to.
+/// Returns the error for a requested period that begins before the history that can be replayed.
+/// Once the start of a cell's log is deleted, there is no initial state to apply its audit journal
+/// to.
 fn too_old(late_ms: u64) -> CliError {
     let earliest = date::format_timestamp(late_ms);
     let message = format!(
@@ -342,8 +343,8 @@ fn abandoned(stats: &RunSummary) -> String {
     )
 }
 
-/// Formats a queue's service level with its definition and threshold, which apply to all three
-/// scenarios.
+/// Formats a queue's service level with its definition and threshold, which are the same for the
+/// actual history and for the simulations of the original and the changed configuration.
 fn queue_service_level(queue: &QueueResults) -> String {
     format_service_level(&api::ServiceLevel {
         threshold_ms: queue.threshold_ms,

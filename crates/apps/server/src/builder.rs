@@ -182,7 +182,7 @@ pub(crate) struct NodeDeps {
     pub(crate) logs: Option<LogHandles>,
     /// The time at which node startup began.
     pub(crate) started: Instant,
-    /// The switch that cuts the node off from the network during a drill.
+    /// The switch that cuts the node off from the network during a drill (a simulated site outage).
     pub(crate) isolation: NetworkIsolation,
     /// The external intake hook that routes new conversations, if one is configured.
     pub(crate) hook: Option<Arc<IntakeHookClient>>,
@@ -589,7 +589,7 @@ fn spawn_site_monitor(
     env.raft.spawn("sites", watching).detach();
 }
 
-/// Spawns the background tasks that react to changes in the control state.
+/// Spawns the background tasks that react to changes in the control group's state.
 fn spawn_control_watchers(
     env: &Env,
     running: &Arc<RunningNode>,

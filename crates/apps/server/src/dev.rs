@@ -37,8 +37,8 @@ const PORT_STEP: u16 = 10;
 const MEMORY_SEGMENT_MIB: u32 = 1;
 /// Log segment size in MiB on disk. It is small because three nodes share the disk.
 const DISK_SEGMENT_MIB: u32 = 16;
-/// The drain deadline. It is short because clients have no other node to move to when the whole
-/// cluster stops.
+/// The graceful shutdown deadline, in milliseconds. It is short because clients have no other node
+/// to move to when the whole cluster stops.
 const DRAIN_MS: u64 = 2_000;
 
 /// Options for the in-process cluster.
@@ -51,7 +51,8 @@ pub struct DevOptions {
     pub data: Option<PathBuf>,
     /// Whether to simulate realistic round-trip times between the sites.
     pub wan: bool,
-    /// The timing profile of all Raft groups, or `None` to choose one based on `wan`.
+    /// The timing profile (set of Raft timeouts) of all Raft groups, or `None` to choose one based
+    /// on `wan`.
     pub profile: Option<TimingProfile>,
     /// The routing configuration as TOML, or `None` for the sample configuration.
     pub routing_config: Option<String>,
@@ -85,7 +86,8 @@ impl Default for DevOptions {
 }
 
 impl DevOptions {
-    /// Returns the configured timing profile. The default is `global` with `wan` and `lan` without.
+    /// Returns the configured timing profile (set of Raft timeouts). The default is `global` with
+    /// simulated WAN latency and `lan` without.
     #[must_use]
     pub fn profile(&self) -> TimingProfile {
         let fitting = || {

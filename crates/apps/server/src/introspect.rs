@@ -27,8 +27,8 @@ pub struct ReplicaObservation {
     pub group: u32,
     /// The replica's log progress and its view of the leader.
     pub status: ReplicaProgress,
-    /// For a cell, the last applied index and the state machine's hash chain at that index. `None`
-    /// for the control group.
+    /// For a cell, the last applied index and the state machine's running hash at that index.
+    /// `None` for the control group.
     pub state: Option<(u64, [u8; 16])>,
 }
 
@@ -103,8 +103,8 @@ impl NodeInspector {
         cell.map_or(0, |cell| cell.archive.written_upto())
     }
 
-    /// Returns the number of spooled customer messages on this node that have not been delivered
-    /// yet.
+    /// Returns the number of customer messages that this node stored while isolated and has not
+    /// delivered yet.
     #[must_use]
     pub fn spooled_messages(&self) -> usize {
         self.running.spool.pending_count()
@@ -165,7 +165,7 @@ impl NodeInspector {
         Some(*cell.group.leadership().borrow())
     }
 
-    /// Returns the reason that the cell's local replica halted, if it has.
+    /// Returns the reason that the cell's local replica stopped applying entries, if it has.
     #[must_use]
     pub fn halted(&self, cell: CellId) -> Option<Arc<Halt>> {
         let cell = self.running.cells.get(cell)?;
@@ -180,8 +180,8 @@ impl NodeInspector {
         Some(cell.view.with(read))
     }
 
-    /// Returns the conversations whose customer is recorded as connected but has no stream,
-    /// together with the stream generation, which increases each time all streams are closed.
+    /// Returns the conversations whose customer is recorded as connected but has no open stream.
+    /// Also returns a counter that increases each time the cell closes all of its streams.
     ///
     /// Returns `None` if this node is not serving the cell.
     #[must_use]

@@ -147,8 +147,8 @@ impl LayeredConfig {
         keys::all().filter_map(change).collect()
     }
 
-    /// Returns a copy of this configuration with the values and origins of the live keys taken from
-    /// `later`.
+    /// Returns a copy of this configuration in which the keys that can change without a restart
+    /// take their values and origins from `later`.
     #[must_use]
     pub(super) fn with_live_keys_from(&self, later: &Self) -> Self {
         let (mut table, new) = (to_table(&self.config), to_table(&later.config));
@@ -331,8 +331,9 @@ impl LayerMerger {
         }
     }
 
-    /// Reports a variable whose section is a near miss and whose key exists. Other `ANTIPHON_`
-    /// variables are ignored, because the CLI and other programs also use the prefix.
+    /// Reports an environment variable whose section name looks misspelled and whose key exists.
+    /// Other `ANTIPHON_` variables are ignored, because the CLI and other programs also use the
+    /// prefix.
     fn report_misspelled_section(&mut self, name: &str, section: &str, key: &str) {
         let suggestion = nearest(section, keys::sections())
             .filter(|suggestion| keys::find(suggestion, key).is_some());

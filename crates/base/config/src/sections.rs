@@ -15,7 +15,8 @@ crate::keys::declare! {
         /// Peer addresses of the nodes to join through when the data directory is empty, for
         /// example `["sha-1.example:7401"]`.
         join: Vec<String> = Vec::new();
-        /// The expected timing profile. If empty, the cluster's profile is used.
+        /// The expected timing profile (set of Raft timeouts). If empty, the cluster's profile is
+        /// used.
         profile: String = String::new(), one_of(crate::check::TIMING_PROFILES);
     }
 
@@ -84,11 +85,11 @@ crate::keys::declare! {
 
     /// Raft snapshots and log compaction.
     raft: RaftConfig {
-        /// A group takes a snapshot once its log has grown by this many MiB since the last
+        /// A Raft group takes a snapshot once its log has grown by this many MiB since the last
         /// snapshot, and by at least twice that snapshot's size.
         snapshot_threshold_mib: u32 = 256, range(0, 65_536);
-        /// The number of log entries that a group retains before its snapshot, so slightly lagging
-        /// members can catch up from the log.
+        /// The number of log entries that a Raft group retains before its snapshot, so slightly
+        /// lagging members can catch up from the log.
         trailing_entries: u32 = 10_000, range(0, 1_000_000);
     }
 

@@ -9,10 +9,11 @@ use std::sync::OnceLock;
 
 use super::Mutant;
 
-/// The enabled mutant. A process hosts one simulation run, and the mutant affects all of its nodes.
+/// The enabled mutant (deliberate bug). A process hosts one simulation run, and the mutant affects
+/// all of its nodes.
 static ENABLED: OnceLock<Mutant> = OnceLock::new();
 
-/// The error returned when a mutant has already been enabled in this process.
+/// The error returned when a mutant (deliberate bug) has already been enabled in this process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AlreadyEnabled;
 
@@ -39,6 +40,7 @@ pub fn is_enabled(mutant: Mutant) -> bool {
 }
 
 /// Returns the first index that a `HashSet` of `0..count` yields, which varies from call to call.
+/// It is used to inject nondeterminism as a deliberate bug.
 #[must_use]
 pub fn first_by_hash(count: usize) -> usize {
     let set: HashSet<usize> = (0..count).collect();

@@ -20,7 +20,8 @@ pub use enabled::{AlreadyEnabled, enable, first_by_hash};
 pub use list::{ALL, Mutant, MutantInfo};
 pub use mutant_state::MutantState;
 
-/// Whether this build supports enabling a mutant.
+/// Whether this build supports enabling a mutant (a deliberate bug that the simulation should
+/// detect).
 pub const MUTANTS_AVAILABLE: bool = cfg!(feature = "enabled");
 
 /// Guards a deliberate bug that exists only to test the simulation.
@@ -46,7 +47,8 @@ pub const fn is_enabled(_mutant: Mutant) -> bool {
     false
 }
 
-/// Always returns 0. With mutants compiled in, this returns an index that depends on hash order.
+/// Always returns 0. In builds with mutants (deliberate bugs), this returns an index that depends
+/// on hash order, to inject nondeterminism.
 #[cfg(not(feature = "enabled"))]
 #[must_use]
 pub const fn first_by_hash(_count: usize) -> usize {

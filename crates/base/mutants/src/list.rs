@@ -3,7 +3,7 @@
 //! Names must remain stable because the table of detection results refers to them. The bugs
 //! themselves are in the crates that they affect.
 
-/// Metadata about a mutant.
+/// Metadata about a mutant: a deliberate bug that the simulation is expected to detect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MutantInfo {
     /// The mutant that this entry describes.
@@ -85,7 +85,8 @@ mutants! {
     /// A restarted node resumes leadership in the term in which it led before the restart.
     LeadsOnAfterRestart = "leads-on-after-restart"
         breaks "each term has at most one leader, and leadership ends at a restart";
-    /// The log's hash chain does not cover entry terms.
+    /// The log's running hash, which is used to compare the replicas' logs, does not cover entry
+    /// terms.
     ChainWithoutTerm = "chain-without-term"
         breaks "logs with the same hash chain have the same entries";
     /// The leader treats an append that it sent as acknowledged.
@@ -97,7 +98,7 @@ mutants! {
     /// A node that lost its disk rejoins under its old name and receives its old ID.
     ReuseIdWithEmptyDisk = "reuse-id-with-empty-disk"
         breaks "a node that lost its disk never votes again under its old ID";
-    /// A synced but corrupt batch is truncated as if it were a torn write.
+    /// A synced but corrupt batch of log entries is truncated as if it were a torn write.
     CutCoveredTail = "cut-covered-tail"
         breaks "synced data is never silently discarded";
     /// The log is purged one entry beyond the end of the snapshot.
@@ -112,10 +113,10 @@ mutants! {
     /// A received snapshot is stored and recorded, but the state machine keeps its old state.
     SnapshotWithoutState = "snapshot-without-state"
         breaks "a replica's state equals the result of applying its log";
-    /// The idempotency tables are not written to snapshots.
+    /// The idempotency tables, which recognize retried requests, are not written to snapshots.
     DropDedupFromSnapshot = "drop-dedup-from-snapshot"
         breaks "a request ID takes effect once, even after a snapshot";
-    /// The idempotency tables are not restored from snapshots.
+    /// The idempotency tables, which recognize retried requests, are not restored from snapshots.
     ForgetDedupAfterSnapshot = "forget-dedup-after-snapshot"
         breaks "a request ID takes effect once, even after a snapshot";
     /// After a snapshot is installed, an entry is applied twice.
@@ -154,35 +155,37 @@ mutants! {
     /// Messages are not deduplicated by message ID.
     ForgetMessageIds = "forget-message-ids"
         breaks "a message is stored exactly once";
-    /// The idempotency tables are never consulted.
+    /// The idempotency tables are never consulted, so a retried request is applied again.
     ForgetRequests = "forget-requests"
         breaks "a request ID takes effect once";
     /// The SDK resumes a stream one item too early and delivers that item again.
     ResumeOffByOne = "resume-off-by-one"
         breaks "a stream has no gaps or duplicates";
-    /// An actor passivates as soon as the customer's last stream closes, without reporting the
-    /// disconnect to the state machine.
+    /// A conversation's actor task stops as soon as the customer's last stream closes, without
+    /// reporting the disconnect to the state machine.
     PassivateWithUnsentOutput = "passivate-with-unsent-output"
         breaks "a customer who leaves is recorded as gone";
-    /// A new leader does not notify other cells about remote agent requests that predate it.
+    /// A new leader does not notify other cells about requests for their agents that were made
+    /// before it took over.
     EffectLostOnLeaderChange = "effect-lost-on-leader-change"
         breaks "every remote agent request is eventually released, across leader changes";
-    /// A new leader does not renew leases and offers for their full duration.
+    /// A new leader does not renew presence leases and pending offers for their full duration.
     LeaderRenewsNothing = "leader-renews-nothing"
         breaks "a server outage never counts as a missed offer";
-    /// An expired offer counts as missed even though the leader changed after it was made.
+    /// An expired offer counts as missed by the agent, even though the leader changed after the
+    /// offer was made.
     MissedThroughOutage = "missed-through-outage"
         breaks "a server outage never counts as a missed offer";
-    /// An offer reserves no capacity units.
+    /// An offer reserves none of the agent's capacity.
     OfferWithoutUnits = "offer-without-units"
         breaks "capacity units are reserved when the offer is made";
-    /// Wrap-up uses no capacity units.
+    /// Wrap-up uses none of the agent's capacity.
     WrapUpWithoutUnits = "wrap-up-without-units"
         breaks "capacity units remain in use during wrap-up";
     /// An agent's capacity is not checked.
     CapacityIgnored = "capacity-ignored"
         breaks "units in use never exceed the agent's capacity";
-    /// A site's outsourcing contract is not checked.
+    /// Routing ignores the contract that limits which work an outsourcer's site may take.
     ContractIgnored = "contract-ignored"
         breaks "outsourcers never handle more conversations than their contract allows";
     /// A conversation is offered to two agents at the same time.
@@ -200,31 +203,34 @@ mutants! {
     /// A requeued conversation loses its original enqueue time.
     RequeueNewAge = "requeue-new-age"
         breaks "no fault costs a conversation its queue position";
-    /// Matching does not run for an agent who becomes available again.
+    /// Waiting conversations are not matched to an agent who becomes available again.
     IdleBesideWork = "idle-beside-work"
         breaks "no eligible agent is idle while work could be offered";
-    /// Matching always reports that more work is pending.
+    /// The step that matches conversations to agents always reports that more work is pending, so
+    /// it never finishes.
     MatchingNeverEnds = "matching-never-ends"
         breaks "matching terminates once it has no more work";
     /// A queue that a supervisor paused continues to make offers.
     PauseForgotten = "pause-forgotten"
         breaks "a paused queue makes no offers";
-    /// A deadline fires twice.
+    /// A timer in the state machine fires twice.
     DeadlineTwice = "deadline-twice"
         breaks "every deadline fires exactly once";
     /// The deadline of an offer is never scheduled.
     DeadlineNever = "deadline-never"
         breaks "every deadline fires";
-    /// The leader never proposes the ticks that fire deadlines.
+    /// The leader never proposes the tick entries that advance the state machine's clock, so its
+    /// timers do not fire.
     TickNever = "tick-never"
         breaks "every deadline fires";
     /// A new leader expires all pending offers.
     LeaderExpiresOffers = "leader-expires-offers"
         breaks "a server outage never counts as a missed offer";
-    /// An agent's action is accepted with a stale owner epoch.
+    /// An agent's action is accepted with a stale owner epoch (the conversation's fencing token,
+    /// which increases whenever it changes hands).
     SkipOwnerEpoch = "skip-owner-epoch"
         breaks "a late action by a previous assignee is fenced";
-    /// Accepting an offer does not increment the owner epoch.
+    /// Accepting an offer does not increment the owner epoch (the conversation's fencing token).
     AcceptKeepsEpoch = "accept-keeps-epoch"
         breaks "each owner epoch has one assignee";
     /// A customer's second open request creates a second conversation.
@@ -249,52 +255,58 @@ mutants! {
     /// that the entry refers to.
     ReadControlInApply = "read-control-in-apply"
         breaks "the same log produces the same state";
-    /// Applying an entry reads the customer's presence from this node's streams instead of from the
-    /// entry.
+    /// Applying an entry reads whether the customer is connected from this node's open streams
+    /// instead of from the entry.
     ReadNodeInApply = "read-node-in-apply"
         breaks "the same log produces the same state";
-    /// An archive that has not written every record still counts toward the archive quorum.
+    /// A node whose archive has not written every record still counts toward the quorum that must
+    /// store conversations before they are evicted from memory.
     CountArchiveBehind = "count-archive-behind"
         breaks "a conversation is evicted only after enough archives have stored it";
-    /// A sealed conversation is archived without its last item.
+    /// An ended conversation is archived without the last item of its transcript.
     ArchiveLosesLastItem = "archive-loses-last-item"
         breaks "an acknowledged message is always readable, even after it is archived";
-    /// A reservation for another cell uses none of the agent's capacity.
+    /// Reserving an agent for a conversation in another cell uses none of the agent's capacity.
     SlotTakesNoUnits = "slot-takes-no-units"
         breaks "an agent's units in use, including reservations, never exceed the capacity";
-    /// A released reservation continues to use capacity.
+    /// An agent's reservation for a conversation in another cell continues to use capacity after it
+    /// is released.
     SettledSlotStays = "settled-slot-stays"
         breaks "a reservation is freed if and only if it is released";
-    /// When an agent becomes unreachable, the agent's cell frees other cells' reservations without
-    /// their consent.
+    /// When an agent becomes unreachable, the agent's cell frees the capacity that other cells have
+    /// reserved on that agent, without their consent.
     SlotFreedBySilence = "slot-freed-by-silence"
         breaks "another cell's reservation is never freed by a timer";
-    /// A remote agent request that has ended still counts as held.
+    /// A cell's request for an agent of another cell still counts as holding that agent after the
+    /// request has ended.
     EndedClaimHeld = "ended-claim-held"
         breaks "a remote agent's units are in use exactly while the request is held";
-    /// A remote agent request remains held after the agent has left the conversation.
+    /// A cell keeps holding an agent borrowed from another cell after the agent has left the
+    /// conversation.
     ClaimOutlivesWork = "claim-outlives-work"
         breaks "every remote agent request is eventually released";
-    /// A replica that restores a snapshot loses other cells' reservations.
+    /// A replica that restores a snapshot loses the reservations that other cells hold on its
+    /// agents.
     SlotsForgottenInSnapshot = "slots-forgotten-in-snapshot"
         breaks "the same log produces the same state";
-    /// Two remote agent requests receive the same number.
+    /// Two of a cell's requests for agents of other cells receive the same identifying number.
     ClaimNumberTwice = "claim-number-twice"
         breaks "remote agent requests to a cell are numbered without gaps or duplicates";
-    /// A remote agent is offered a conversation that another agent already has.
+    /// An agent of another cell is offered a conversation that another agent already has.
     GrantForWhoIsServed = "grant-for-who-is-served"
         breaks "a conversation never has two assignees or two offers";
-    /// A late message recreates a reservation that was already released.
+    /// A late message between cells recreates a reservation of an agent that was already released.
     SettledSlotTakenAgain = "settled-slot-taken-again"
         breaks "a released reservation stays released despite late or duplicate messages";
-    /// A remote agent reserved for a conversation that no longer exists is never released.
+    /// An agent of another cell who was reserved for a conversation that no longer exists is never
+    /// released.
     GrantForgotten = "grant-forgotten"
         breaks "every remote agent request is eventually released";
-    /// A cell that takes over a region does not learn which customers have open conversations in
-    /// other cells.
+    /// A cell that takes over a site's customers does not learn which of them have open
+    /// conversations in other cells.
     RegionWithoutItsBusy = "region-without-its-busy"
         breaks "a customer has at most one open conversation across all cells";
-    /// Two remote agents are requested for one conversation at the same time.
+    /// Two agents of other cells are requested for one conversation at the same time.
     ClaimedTwice = "claimed-twice"
         breaks "a conversation has at most one remote agent request";
 }

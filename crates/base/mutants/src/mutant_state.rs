@@ -10,7 +10,8 @@ use std::marker::PhantomData;
 #[cfg(feature = "enabled")]
 pub struct MutantState<T>(Option<T>);
 
-/// A zero-sized placeholder for a value that only a mutant would use.
+/// A zero-sized placeholder for a value that only a mutant (a deliberate bug for testing the
+/// simulation) would use.
 #[cfg(not(feature = "enabled"))]
 pub struct MutantState<T>(PhantomData<fn() -> T>);
 

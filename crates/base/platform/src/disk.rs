@@ -24,7 +24,8 @@ pub enum CreateMode {
     New,
 }
 
-/// The queue that runs a file's operations.
+/// The I/O queue that runs a file's operations. There are two, so that bulk I/O never delays the
+/// write-ahead log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskQueue {
     /// The write-ahead log's commit path. Slow operations must not use this queue.
@@ -49,8 +50,9 @@ pub struct Commit {
     pub offset: u64,
     /// The data, which is durable when the commit returns.
     pub bytes: Bytes,
-    /// Data written directly after `bytes` once the sync completes. It is neither synced nor
-    /// awaited. If writing it fails, the next operation on the file fails.
+    /// Data written directly after `bytes` once the sync completes, such as a marker that shows the
+    /// sync finished. It is neither synced nor awaited. If writing it fails, the next operation on
+    /// the file fails.
     pub trailer: Bytes,
 }
 

@@ -72,8 +72,8 @@ pub trait IndexFactory: Send + Sync + 'static {
     /// Opens the index in `dir`, creating it if necessary.
     fn open(&self, dir: &Path) -> Result<Box<dyn Index>, IndexError>;
 
-    /// Moves the index in `dir` aside, if there is one, and deletes any that were moved aside
-    /// earlier.
+    /// Moves a broken index in `dir` out of the way so that it can be rebuilt, if there is one, and
+    /// deletes any that were moved aside earlier.
     fn set_aside(&self, dir: &Path) -> Result<(), IndexError>;
 
     /// Returns the minimum free disk space, in bytes, required for writing to an index.

@@ -22,7 +22,8 @@ use tokio::time::timeout;
 
 use crate::network::{BoxConn, Network};
 
-/// The length of the preamble in bytes.
+/// The length in bytes of the preamble, which starts every connection between nodes and states its
+/// purpose.
 pub const PREAMBLE_BYTES: usize = 16;
 /// The magic bytes that start the preamble.
 const MAGIC: &[u8; 8] = b"antiphon";

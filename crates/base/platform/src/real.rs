@@ -42,11 +42,11 @@ impl WallClock for SystemClock {
 /// The thread counts of a production node. Each is at least one.
 #[derive(Clone, Copy, Debug)]
 pub struct Threads {
-    /// Worker threads for the `raft` executor.
+    /// Worker threads for the `raft` executor, which runs consensus, log and peer tasks.
     pub raft: usize,
-    /// Worker threads for the `edge` executor.
+    /// Worker threads for the `edge` executor, which runs client, conversation and all other tasks.
     pub edge: usize,
-    /// Threads in the `compute` pool.
+    /// Threads in the `compute` pool, which runs CPU-bound work.
     pub compute: usize,
 }
 
@@ -54,8 +54,8 @@ impl Default for Threads {
     /// Uses half the CPUs for `raft` (at most two), one thread per CPU for `edge`, and one thread
     /// for `compute`.
     ///
-    /// On two CPUs, a second `raft` thread only competes with the first. In `bench messages`, one
-    /// thread gave 10% higher throughput at the other node.
+    /// On two CPUs, a second `raft` thread only competes with the first. In the `bench messages`
+    /// benchmark, using one thread gave 10% higher throughput.
     fn default() -> Self {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         Self {

@@ -40,7 +40,8 @@ pub struct LogError {
 }
 
 impl LogError {
-    /// Formats the error as a suffix for the name of the setting that held the filter.
+    /// Formats the error as text that follows the name of the setting with the invalid filter in a
+    /// message.
     #[must_use]
     pub fn message_suffix(&self) -> String {
         format!("= \"{}\" is invalid: {}", self.level, self.reason)

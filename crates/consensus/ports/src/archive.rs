@@ -15,7 +15,8 @@ pub const ARCHIVE_PAGE_MAX: usize = 256;
 /// Selects which archived conversations to search for. Results are always newest first.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ArchiveFilter {
-    /// Conversations of one customer, identified by the key that the archive writer assigned.
+    /// Conversations of one customer, identified by the opaque key (channel account and customer)
+    /// that is stored with each archived record.
     Customer(Bytes),
     /// Conversations in which this agent participated.
     Agent(String),
@@ -30,7 +31,7 @@ pub enum ArchiveFilter {
 pub struct ArchiveCursor {
     /// When the conversation was closed, in Unix milliseconds.
     pub closed_ms: u64,
-    /// The log index of the entry that opened the conversation.
+    /// The conversation's ID within its cell, which is the log index of the entry that opened it.
     pub conversation: u64,
 }
 
@@ -69,8 +70,8 @@ pub struct ArchivePage {
 pub struct ReportQuery {
     /// The dimension to group by.
     pub by: ReportDimension,
-    /// If set, reports this one name with a row per day. Otherwise reports every name, summed over
-    /// all days.
+    /// If set, reports only the queue, agent or other group with this name, with a row per day.
+    /// Otherwise reports every name, summed over all days.
     pub name: Option<String>,
     /// The UTC days to include, as days since 1970-01-01.
     pub days: RangeInclusive<u32>,
@@ -120,7 +121,7 @@ pub trait Archive: Send + Sync + 'static {
     ) -> Result<GetReportResponse, ArchiveError>;
 }
 
-/// An always-empty archive, for cells that never evict conversations.
+/// An always-empty archive, for cells that keep all conversations in memory.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoArchive;
 

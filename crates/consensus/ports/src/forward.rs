@@ -28,7 +28,7 @@ use proto_internal::raft::v1::{
 /// The result of a unary call: the encoded response, or a refusal.
 pub type CallResult = Result<Bytes, Refusal>;
 
-/// Sends requests to the leader of the group that each request names.
+/// Sends requests to the leader of the Raft group that each request names.
 #[async_trait::async_trait]
 pub trait LeaderClient: Send + Sync + 'static {
     /// Sends a unary call and waits for the response, at most until the call's deadline.
@@ -48,7 +48,8 @@ pub trait LeaderClient: Send + Sync + 'static {
 ///
 /// The stream ends after a `Stop`. If it ends without one, the client has disconnected.
 pub trait ClientStream: Stream<Item = StreamRequest> + Send {
-    /// Returns true if dropping the stream now, before it ends, counts as a server-side disconnect.
+    /// Returns true if dropping the stream now, before it ends, should be attributed to the server
+    /// and not to the client.
     fn server_caused(&self) -> bool {
         false
     }
@@ -102,8 +103,8 @@ pub enum StreamRequest {
     Traced(Box<TracedRequest>),
     /// The client has disconnected, or the edge is shutting down.
     Stop {
-        /// True if the edge is shutting down, in which case the client's lease gets the longer
-        /// grace period.
+        /// True if the edge is shutting down. The client is then given a longer grace period to
+        /// reconnect before its presence lease expires.
         server_caused: bool,
     },
 }
@@ -248,7 +249,7 @@ pub trait ClusterAdmin: Send + Sync + 'static {
     /// # Errors
     /// Returns a refusal if the cell does not exist.
     async fn verify_cell(&self, request: VerifyCellRequest) -> Result<VerifyCellResponse, Refusal>;
-    /// Starts a drill that temporarily isolates a site.
+    /// Starts a drill: a simulated outage that temporarily cuts a site off the network.
     ///
     /// # Errors
     /// Returns a refusal if the cluster could not tolerate losing the site, or if it is this node's
@@ -259,10 +260,11 @@ pub trait ClusterAdmin: Send + Sync + 'static {
     /// # Errors
     /// Returns a refusal if the site does not exist.
     async fn end_drill(&self, request: EndDrillRequest) -> Result<EndDrillResponse, Refusal>;
-    /// Skips a log entry that halts every replica of a cell.
+    /// Skips a log entry that makes every replica of a cell panic and stop applying entries.
     ///
     /// # Errors
-    /// Returns a refusal if the entry must not be skipped or no node could commit the skip marker.
+    /// Returns a refusal if the entry must not be skipped or no node could commit the instruction
+    /// to skip it.
     async fn skip_entry(&self, request: SkipEntryRequest) -> Result<SkipEntryResponse, Refusal>;
 }
 

@@ -15,7 +15,7 @@ pub struct Committed<R> {
     pub reply: R,
 }
 
-/// This node's view of a group's leadership.
+/// This node's view of a Raft group's leadership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Leadership {
     /// The Raft term.
@@ -107,12 +107,12 @@ pub struct FollowerStatus {
     pub node: u64,
     /// The highest log index known to be replicated to the follower.
     pub matched: u64,
-    /// Milliseconds since the follower last responded without a stalled disk, or `None` if it has
-    /// never responded.
+    /// Milliseconds since the follower last responded while its disk was keeping up with writes, or
+    /// `None` if it has never responded.
     pub last_ack_ms: Option<u64>,
 }
 
-/// The status of a group, as seen by one replica.
+/// The status of a Raft group, as seen by one replica.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct GroupStatus {
     /// The Raft term.
@@ -142,7 +142,7 @@ pub struct GroupStatus {
     pub quorum_ok: bool,
 }
 
-/// A replicated group whose state machine replies with `R`.
+/// A Raft group whose state machine replies with `R`.
 #[async_trait::async_trait]
 pub trait Group<R>: Send + Sync + 'static {
     /// Proposes an entry in `term` and waits until this replica has applied it.
@@ -164,8 +164,8 @@ pub trait Group<R>: Send + Sync + 'static {
     /// Subscribes to changes of the applied index.
     fn applied(&self) -> watch::Receiver<u64>;
 
-    /// Returns the local log's hash chain value at `index`, or `None` if that entry was purged or
-    /// is not yet written.
+    /// Returns the local log's running hash over all entries up to `index`, or `None` if that entry
+    /// was purged or is not yet written.
     fn chain(&self, index: u64) -> Option<[u8; 16]>;
 
     /// Returns the group's status as seen by this replica.

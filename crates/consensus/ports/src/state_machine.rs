@@ -19,12 +19,12 @@ pub struct LogPosition {
 /// The hash chain over a group's log. Two logs have the same value at an index if they are
 /// identical up to that index.
 pub trait LogChain: Send + Sync + 'static {
-    /// Returns the chain value at `index`, or `None` if that entry was purged or is not yet written
-    /// locally.
+    /// Returns the log's running hash over all entries up to `index`, or `None` if that entry was
+    /// purged or is not yet written locally.
     fn chain(&self, index: u64) -> Option<[u8; 16]>;
 }
 
-/// The operator action needed to recover a halted replica.
+/// The operator action needed to recover a replica that has stopped applying entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HaltRemedy {
     /// Skip the offending entry on every replica.
@@ -72,15 +72,15 @@ pub trait StateMachine: Send + 'static {
     /// The value returned to the proposer after an entry is applied.
     type Reply: Send + Sync + std::fmt::Debug + 'static;
 
-    /// Gives the state machine access to its log's hash chain. Called once, before any other
+    /// Gives the state machine access to the running hash of its log. Called once, before any other
     /// method.
     fn set_log_chain(&mut self, _log: Arc<dyn LogChain>) {}
 
     /// Applies one committed entry. This cannot fail: a refusal is returned as an ordinary reply.
     fn apply(&mut self, at: LogPosition, payload: &[u8]) -> Self::Reply;
 
-    /// Reports that a committed entry is being skipped, so that it is not proposed again. May be
-    /// called more than once for the same entry.
+    /// Reports that a committed entry is being skipped on an operator's instruction, so that its
+    /// command is not proposed again. May be called more than once for the same entry.
     fn on_skipped(&mut self, _at: LogPosition, _payload: &[u8]) {}
 
     /// Ends a batch of applied entries and publishes the output accumulated since the previous

@@ -481,7 +481,8 @@ async fn oversized_command_is_rejected_and_not_appended() {
     assert!(group.propose(term, command(limit)).await.is_ok());
 }
 
-/// Proposes the poison command, waits until every replica halts, and returns the entry's index.
+/// Proposes a command that makes the state machine panic, waits until every replica stops applying
+/// entries, and returns the entry's index.
 async fn poisoned(cluster: &Cluster) -> u64 {
     let (leader, term) = cluster.leader().await;
     let group = &cluster.nodes[&leader].group;
@@ -520,8 +521,8 @@ fn skip_marker(index: u64) -> SkipMarker {
     }
 }
 
-/// Commits a skip marker for `index` through the current leader, even though all replicas are
-/// halted.
+/// Commits a marker that tells replicas to skip the entry at `index`. It goes through the current
+/// leader, even though all replicas have stopped applying entries.
 async fn skip(cluster: &Cluster, index: u64) {
     let trying = async {
         loop {

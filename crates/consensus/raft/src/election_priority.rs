@@ -25,11 +25,13 @@ use crate::serve::RaftInstance;
 use crate::transport::{PeerChannel, Transport};
 use crate::types::Types;
 
-/// Number of voters that get a slot before openraft's earliest timeout. With five voters, one may
-/// fail together with the leader.
+/// Number of voters that get their own time slot to campaign after the leader fails, before
+/// openraft's earliest election timeout. There are two because, with five voters, one may fail
+/// together with the leader.
 const PRIORITY_SLOTS: usize = 2;
 
-/// Starts one election in this node's slot after each leader failure. Runs until the node stops.
+/// After each leader failure, starts one election in this node's time slot, which its election
+/// priority determines. Runs until the node stops.
 pub(crate) async fn run(raft: RaftInstance, shared: Arc<ReplicaShared>, transport: Transport) {
     let stop = transport.stop.clone();
     stop.run_until_cancelled(campaign_loop(raft, shared, transport))

@@ -62,8 +62,8 @@ pub struct GroupOptions {
     /// Number of entries retained after compaction, so that slightly lagging followers do not need
     /// a snapshot. Defaults to 10,000.
     pub trailing_entries: u64,
-    /// Number of segments of the node's shared log that this group may pin before it must take a
-    /// snapshot. Defaults to 16, which is 1 GiB.
+    /// Number of segments of the node's shared write-ahead log that this Raft group may keep from
+    /// being deleted before it must take a snapshot. Defaults to 16, which is 1 GiB.
     pub segments_max: u64,
 }
 
@@ -757,7 +757,8 @@ impl RunningGroup {
     }
 }
 
-/// Repeats the quorum check until one completes without a synthesized acknowledgment.
+/// Repeats the quorum check until one completes without a synthesized acknowledgment: one that the
+/// leader generates locally for entries that a voter is known to have.
 ///
 /// openraft treats a synthesized acknowledgment as evidence that the voter is alive, so a leader
 /// that was frozen for a long time could otherwise confirm itself.
@@ -805,9 +806,10 @@ impl RunningGroup {
             .collect()
     }
 
-    /// Commits a skip marker, waits until this replica has processed it, and returns its log index.
+    /// Commits a marker that tells all replicas to skip an earlier entry, waits until this replica
+    /// has processed it, and returns its log index.
     ///
-    /// This works even if the replica is halted, and it is idempotent.
+    /// This works even if the replica has stopped applying entries, and it is idempotent.
     ///
     /// # Errors
     /// See [`ProposeError`].

@@ -21,9 +21,11 @@ use crate::transport::{Identity, Inbox, RECEIVE_BYTES_MAX, Transport};
 #[derive(Clone)]
 pub struct Host {
     pub(crate) transport: Transport,
-    /// A single permit that a group holds while it serializes a snapshot.
+    /// A single permit that a Raft group holds while it serializes a snapshot, so that only one
+    /// group on the node does so at a time.
     pub(crate) snapshot_permit: Arc<Semaphore>,
-    /// The tick schedule shared by this node's replicas.
+    /// Aligns the periodic openraft timer ticks of this node's replicas, so that one wakeup serves
+    /// all of them.
     pub(crate) tick_schedule: TickSchedule,
     stop: Arc<DropGuard>,
 }

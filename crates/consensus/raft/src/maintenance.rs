@@ -28,11 +28,13 @@ use crate::types::{LeaderId, Types};
 
 /// The delay before retrying a failed snapshot, for example after the disk was full.
 const SNAPSHOT_RETRY: Duration = Duration::from_secs(10);
-/// Minimum interval between leadership transfers by a halted leader. If every voter is halted,
-/// leadership would otherwise move at each check and a skip marker could never commit.
+/// Minimum interval between leadership transfers by a leader whose state machine has halted. If
+/// every voter is halted, leadership would otherwise move at each check, and an operator's
+/// instruction to skip the offending entry could never commit.
 const HALTED_TRANSFER_INTERVAL: Duration = Duration::from_secs(10);
-/// Maximum size of a log tail that is rewritten to a newer segment, because other groups' writes
-/// wait behind it.
+/// Maximum size of a Raft group's remaining entries that are copied to a newer segment of the
+/// shared log to free old segments. It is limited because other groups' writes wait behind the
+/// copy.
 const RELOCATED_BYTES_MAX: usize = 4 << 20;
 /// How long to wait for openraft to register a snapshot that has been written.
 const SNAPSHOT_REGISTER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -103,8 +105,8 @@ pub(crate) async fn publish_leadership(
 #[derive(Debug, Default)]
 struct FailoverDetector {
     leads: bool,
-    /// The last leader contact that was already counted. Reelection without following another
-    /// leader in between is not a failover.
+    /// The time of the last contact with a previous leader that was already counted as a failover.
+    /// Reelection without following another leader in between is not a failover.
     counted: Option<Instant>,
 }
 
@@ -277,8 +279,9 @@ impl GroupMaintenance {
         }
     }
 
-    /// Rewrites the log tails of groups that this node has left or that have no leader, so that
-    /// they do not pin shared log segments forever.
+    /// Copies the remaining entries of Raft groups that this node has left, or that have no leader,
+    /// to the newest log segment. They would otherwise keep old segments of the shared log from
+    /// ever being deleted.
     fn relocate_log_tails(&self, snapshots: &mut SnapshotTask) {
         let now = Instant::now();
         let long_due = 2 * self.segments_max;

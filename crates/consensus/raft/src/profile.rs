@@ -45,7 +45,8 @@ const QUEUED_COMMITS_MAX: u64 = 1 << 18;
 const LEARNER_LAG_MAX: u64 = 1_024;
 
 impl Profile {
-    /// Returns the profile's name, as used in the configuration and in `Hello`.
+    /// Returns the profile's name, as used in the configuration and in the `Hello` handshake
+    /// between peers.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -90,7 +91,8 @@ impl Profile {
     }
 
     /// Returns the maximum round-trip time between voters that elections tolerate. Two round trips
-    /// and two disk syncs must fit in one candidate's election slot.
+    /// and two disk syncs must fit in the time that one candidate gets before the next one
+    /// campaigns.
     #[must_use]
     pub fn round_trip_max(self) -> Duration {
         Duration::from_millis(self.timing().round_trip)
@@ -114,26 +116,27 @@ impl Profile {
         Duration::from_millis(self.timing().election_min)
     }
 
-    /// Returns how long after the last contact with the leader the voter with this `rank` starts an
-    /// election. The delay covers the leader lease on all nodes plus the election slots of
-    /// higher-priority voters.
+    /// Returns how long after the last contact with the leader the voter with election priority
+    /// `rank` (0 is first) starts an election. The delay covers the leader lease on all nodes plus
+    /// the time that each higher-priority voter gets to win.
     pub(crate) fn campaign_delay(self, rank: usize) -> Duration {
         let turn = Duration::from_millis(self.timing().election_slot);
         let before = u32::try_from(rank).unwrap_or(u32::MAX);
         self.election_max() + turn / 4 + turn.saturating_mul(before)
     }
 
-    /// Returns how long after the last contact with the leader its lease has expired on every
-    /// voter.
+    /// Returns how long after the last contact with the leader its leader lease has expired on
+    /// every voter.
     ///
-    /// The margin beyond the lease is half that of the highest-priority voter, so the lease has
-    /// already expired on a voter that receives its pre-vote.
+    /// This adds a margin to the lease that is half the margin after which the highest-priority
+    /// voter campaigns. The lease has therefore already expired on a voter that receives that
+    /// candidate's pre-vote.
     pub(crate) fn lease_expiry(self) -> Duration {
         self.election_max() + Duration::from_millis(self.timing().election_slot) / 8
     }
 
-    /// Returns how long an append may remain unacknowledged before its session fails: two heartbeat
-    /// intervals.
+    /// Returns how long an append may remain unacknowledged before the replication stream to that
+    /// follower fails: two heartbeat intervals.
     pub(crate) fn append_deadline(self) -> Duration {
         self.heartbeat() * 2
     }

@@ -23,7 +23,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// A read that failed within this time counts as still failing. Retries are one delay plus one
 /// round trip apart.
 const FAILURE_WINDOW: Duration = Duration::from_secs(3);
-/// A byte count larger than any log, yet far enough below `u64::MAX` that adding to it cannot
+/// The value that is reported as bytes logged since the last snapshot in order to force a new
+/// snapshot. It is larger than any log, yet far enough below `u64::MAX` that adding to it cannot
 /// overflow.
 const FORCE_SNAPSHOT_BYTES: u64 = u64::MAX / 2;
 
@@ -118,8 +119,8 @@ impl ReplicaShared {
         }
     }
 
-    /// Returns true if the replica cannot apply entries, because it is halted or blocked on its
-    /// disk.
+    /// Returns true if the replica cannot apply entries, because its state machine has panicked or
+    /// is blocked on a failing disk read.
     pub(crate) fn is_apply_blocked(&self) -> bool {
         self.halted().is_some() || self.is_blocked_on_disk()
     }

@@ -49,10 +49,11 @@ use crate::wire;
 pub(crate) type RaftMetricsReceiver =
     <<AlignedTickRuntime as AsyncRuntime>::Watch as Watch>::Receiver<RaftMetrics<Types>>;
 
-/// Maximum number of entries between flushes, so that a long batch publishes its output promptly.
+/// Maximum number of entries applied between flushes of the state machine's output, so that a long
+/// batch publishes its output promptly.
 const FLUSH_ENTRIES_MAX: usize = 1_024;
 
-/// Exposes a group's log hash chain to its state machine.
+/// Exposes the running hash of a Raft group's log to its state machine.
 struct GroupLogChain(GroupLog);
 
 impl LogChain for GroupLogChain {
@@ -67,14 +68,14 @@ pub(crate) struct ReplicaShared {
     pub(crate) applied: watch::Sender<u64>,
     /// The leader that wrote the last applied entry, which shows that it has committed in its term.
     pub(crate) applied_leader: watch::Sender<Option<LeaderId>>,
-    /// Why the replica is halted, if it is.
+    /// Why the replica has stopped applying entries, if it has.
     pub(crate) halted: watch::Sender<Option<Arc<Halt>>>,
     /// Bytes of entries applied since the last snapshot.
     pub(crate) bytes_since_snapshot: AtomicU64,
     /// The size of the last snapshot in bytes.
     pub(crate) snapshot_bytes: AtomicU64,
-    /// The last index and hash chain value of the most recently installed snapshot, used by the
-    /// purge that follows.
+    /// The last index of the most recently installed snapshot and the log's running hash at that
+    /// index. The log purge that follows needs them to continue the hash.
     pub(crate) installed: Mutex<Option<(u64, ChainHash)>>,
     /// A snapshot that has been written but not yet handed to openraft.
     pub(crate) pending_snapshot: Mutex<Option<WrittenSnapshot>>,
@@ -82,7 +83,8 @@ pub(crate) struct ReplicaShared {
     pub(crate) last_leader_contact: Mutex<Option<Instant>>,
     /// When this replica last received a heartbeat from a leader that had a quorum.
     pub(crate) last_quorum_contact: Mutex<Option<Instant>>,
-    /// Suppresses ticks while the replica is an idle follower.
+    /// Suppresses openraft's periodic timer ticks while the replica is an idle follower, to save
+    /// CPU.
     pub(crate) tick_pause: Arc<TickPause>,
     /// The last candidate whose pre-vote this replica rejected because its log was behind.
     pub(crate) rejected_candidate: watch::Sender<Option<u64>>,
@@ -90,8 +92,9 @@ pub(crate) struct ReplicaShared {
     pub(crate) stalled_followers: Mutex<BTreeMap<u64, Instant>>,
     /// openraft's metrics for this replica, set once it has started.
     pub(crate) raft_metrics: OnceLock<RaftMetricsReceiver>,
-    /// The number of appends acknowledged locally for a voter that already had the entries.
-    /// openraft treats these as real responses from the voter.
+    /// The number of appends that this leader acknowledged on a voter's behalf, without sending
+    /// them, because the voter already had the entries. openraft treats these as real responses
+    /// from the voter.
     pub(crate) synthesized_acks: Arc<AtomicU64>,
     /// Whether, at the last check, full disks were blocking commits or would have blocked them.
     pub(crate) blocked_by_full_disk: AtomicBool,
@@ -99,7 +102,8 @@ pub(crate) struct ReplicaShared {
     pub(crate) read_failures: Mutex<BTreeMap<ReadConsumer, ReadFailure>>,
     /// Whether the replica is shutting down.
     pub(crate) is_shutting_down: AtomicBool,
-    /// Maps the index of each skipped entry to the index of its skip marker.
+    /// Maps the index of each entry that an operator skipped to the index of the marker entry that
+    /// ordered the skip.
     pub(crate) skipped: Mutex<BTreeMap<u64, u64>>,
     /// The replica's metrics.
     pub(crate) metrics: Metrics,
@@ -158,7 +162,7 @@ impl ReplicaShared {
         acked.is_some_and(|at| at.elapsed() <= within)
     }
 
-    /// Returns the reason for the halt, or `None` if the replica is not halted.
+    /// Returns why the replica has stopped applying entries, or `None` if it has not.
     pub(crate) fn halted(&self) -> Option<Arc<Halt>> {
         self.halted.borrow().clone()
     }
@@ -186,7 +190,7 @@ pub(crate) struct ReplicaContext {
 pub(crate) struct CapturedState {
     pub(crate) state: Box<dyn SnapshotView>,
     pub(crate) meta: SnapshotMeta,
-    /// The log's hash chain value at the view's last index, or `None` if the local log has not yet
+    /// The log's running hash at the view's last index, or `None` if the local log has not yet
     /// written that committed entry.
     pub(crate) chain: Option<ChainHash>,
 }
@@ -325,7 +329,8 @@ impl Replica {
         self.call_unless_halted("apply", at.index, |machine| machine.apply(at, command))
     }
 
-    /// Captures a view of the state for a snapshot. Returns `None` if the replica is halted.
+    /// Captures a view of the state for a snapshot. Returns `None` if the replica has stopped
+    /// applying entries after a panic.
     pub(crate) fn freeze(&mut self) -> Option<CapturedState> {
         let claimed = match mutant!(SnapshotMissesLastEntry) {
             true => self.context.log.last().map(crate::log::to_log_id),
@@ -500,7 +505,7 @@ fn snapshot_meta(file: &storage::Snapshot) -> io::Result<SnapshotMeta> {
     wire::meta_from_proto(snapshot_header(file)?).map_err(io::Error::other)
 }
 
-/// Returns a snapshot's last index and the log's hash chain value at that index.
+/// Returns a snapshot's last index and the log's running hash at that index.
 fn snapshot_chain(file: &storage::Snapshot) -> io::Result<Option<(u64, ChainHash)>> {
     let header = snapshot_header(file)?;
     let chain = <[u8; 16]>::try_from(header.chain.as_ref())

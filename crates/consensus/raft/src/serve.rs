@@ -75,7 +75,7 @@ fn storage_failure(error: &impl std::fmt::Display) -> PeerResponse {
 }
 
 /// Builds the response to an append. If this replica has durably committed entries beyond the
-/// append, the response includes the last one as a hint.
+/// append, the response names the last one, so that the leader need not probe for or resend them.
 fn append_response(log: &GroupLog, answer: &StreamAppendResult<Types>) -> pb::AppendResponse {
     let matched_index = match answer {
         Ok(matched) => matched.map(|id| id.index),

@@ -51,7 +51,7 @@ fn record_body(record: LogRecord) -> io::Result<Body> {
 }
 
 impl Replica {
-    /// Returns true if a committed marker skips the entry at `index`.
+    /// Returns true if an operator's instruction to skip the entry at `index` has been committed.
     pub(crate) fn is_skipped(&self, index: u64) -> bool {
         self.shared.skipped.lock().contains_key(&index)
     }

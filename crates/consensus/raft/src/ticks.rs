@@ -16,8 +16,8 @@ use parking_lot::Mutex;
 use platform::Random;
 use tokio::sync::Notify;
 
-/// The interval between aligned ticks. It is close to openraft's shortest tick period, so no tick
-/// is lost.
+/// The interval between openraft's timer ticks, which are aligned across all Raft groups on a node
+/// so that they share wakeups. It is close to openraft's shortest tick period, so no tick is lost.
 const TICK_INTERVAL: Duration = Duration::from_millis(20);
 /// How long openraft batches disk write notifications. It uses the same `sleep_until` call as for
 /// ticks, but these sleeps must not be aligned because that would delay commits.
@@ -29,10 +29,11 @@ tokio::task_local! {
     static TICKER: Ticker;
 }
 
-/// Schedules the ticks of one replica.
+/// Schedules the periodic openraft timer ticks of one replica.
 #[derive(Debug, Clone)]
 struct Ticker {
-    /// The instant from which the node's aligned ticks are counted.
+    /// The instant from which the ticks of all replicas on this node are counted, so that they
+    /// coincide.
     origin: TokioInstant,
     pause: Arc<TickPause>,
 }
@@ -84,7 +85,8 @@ impl TickPause {
     }
 }
 
-/// The tick schedule shared by all replicas on a node.
+/// The schedule of openraft timer ticks that all replicas on a node share, so that one wakeup
+/// serves all of them.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct TickSchedule {
     origin: TokioInstant,

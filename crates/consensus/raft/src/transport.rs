@@ -47,13 +47,14 @@ pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_millis(700);
 /// A ping queues behind earlier data, which can take seconds to drain on a new WAN connection. Call
 /// deadlines detect the failure of these channels instead.
 pub(crate) const BULK_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
-/// The HTTP/2 flow control window, sized for one full window of appends on a link with a 250 ms
-/// round-trip time.
+/// The HTTP/2 flow control window, sized for the maximum bytes of unacknowledged appends on a link
+/// with a 250 ms round-trip time.
 const STREAM_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
-/// Maximum number of unacknowledged appends per session. openraft queues the same number on the
-/// receiver.
+/// Maximum number of unacknowledged appends per session (one Raft group's replication stream to one
+/// follower). openraft queues the same number on the receiver.
 pub(crate) const APPENDS_IN_FLIGHT_MAX: usize = 64;
-/// Maximum bytes of unacknowledged appends per session: four full batches.
+/// Maximum bytes of unacknowledged appends per session (one Raft group's replication stream to one
+/// follower): four full batches.
 pub(crate) const APPEND_BYTES_IN_FLIGHT_MAX: usize = 8 * 1024 * 1024;
 
 /// Maximum number of concurrent HTTP/2 streams per connection. A peer needs three, plus as many
@@ -78,7 +79,7 @@ pub struct Identity {
     pub cluster_id: String,
     /// This node's ID.
     pub node_id: u64,
-    /// The cluster's timing profile.
+    /// The cluster's timing profile (set of Raft timeouts), which must match the peer's.
     pub profile: Profile,
 }
 

@@ -74,7 +74,7 @@ impl RaftTypeConfig for Types {
 pub enum Command {
     /// A serialized command for the state machine.
     Machine(Bytes),
-    /// A skip marker for an earlier entry.
+    /// An operator's instruction that all replicas skip an earlier entry.
     Skip(pb::SkipMarker),
 }
 
@@ -98,7 +98,8 @@ const TAG_COMMAND: u8 = 0x0a;
 /// First byte of an encoded `EntryBody` that holds a membership: field 2, length-delimited.
 const TAG_MEMBERSHIP: u8 = 0x12;
 
-/// First byte of an encoded `EntryBody` that holds a skip marker: field 3, length-delimited.
+/// First byte of an encoded `EntryBody` that holds a skip marker (an instruction to skip an earlier
+/// entry): protobuf field 3, length-delimited.
 const TAG_SKIP: u8 = 0x1a;
 
 /// The encoded `EntryBody` of a log entry. Empty for the no-op entry that a new leader appends.
@@ -149,7 +150,7 @@ impl Body {
         decode_command(&self.0)
     }
 
-    /// Returns the skip marker, if the entry contains one.
+    /// Returns the operator's instruction to skip an earlier entry, if this entry contains one.
     pub(crate) fn skip(&self) -> Option<pb::SkipMarker> {
         decode_skip(&self.0)
     }
@@ -166,7 +167,8 @@ pub fn decode_command(bytes: &[u8]) -> Option<&[u8]> {
     (rest.len() == length).then_some(rest)
 }
 
-/// Decodes the skip marker in an encoded entry body, if it contains one.
+/// Decodes the operator's instruction to skip an earlier entry, if the encoded entry body contains
+/// one.
 fn decode_skip(bytes: &Bytes) -> Option<pb::SkipMarker> {
     if bytes.first() != Some(&TAG_SKIP) {
         return None;

@@ -125,8 +125,8 @@ pub(crate) fn membership_from_proto(membership: pb::Membership) -> Result<Member
     Membership::new(configs, members).map_err(|error| BadMessage::new(error.to_string()))
 }
 
-/// Converts snapshot metadata to its protobuf form. The hash chain is left empty because it comes
-/// from the log.
+/// Converts snapshot metadata to its protobuf form. The field for the log's running hash is left
+/// empty, because that value comes from the log.
 pub fn meta_to_proto(meta: &SnapshotMeta) -> pb::SnapshotMeta {
     pb::SnapshotMeta {
         last_log_id: meta.last_log_id.as_ref().map(log_id_to_proto),

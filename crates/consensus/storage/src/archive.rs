@@ -132,7 +132,8 @@ impl Archive {
             .await
     }
 
-    /// Discards the currently stored records of `cell` from `from` to `to`, inclusive.
+    /// Discards the currently stored records of `cell` from position `from` to position `to`,
+    /// inclusive.
     ///
     /// Use this for records that are damaged or differ from the history that the replicas agreed
     /// on. Discarded records are never served again, and the same conversations can be archived
@@ -152,9 +153,9 @@ impl Archive {
         self.request(mail).await
     }
 
-    /// Durably marks the records of `cell` sealed up to log index `upto` as evicted for lack of
-    /// space, as if this node had pruned them. Any that are stored here remain until they are
-    /// pruned.
+    /// Durably marks the records of `cell` that were sealed (made immutable) up to log index `upto`
+    /// as deleted for lack of space, as if this node had pruned them. Any that are stored here
+    /// remain until they are pruned.
     pub async fn mark_evicted(&self, cell: u32, upto: u64) -> Result<(), ArchiveError> {
         self.request(|reply| ArchiveRequest::MarkEvicted { cell, upto, reply })
             .await

@@ -32,7 +32,7 @@ pub struct NodeIdentity {
     pub site: String,
     /// The region of the node's site.
     pub region: String,
-    /// The timeout profile: `lan`, `regional` or `global`.
+    /// The cluster's set of Raft timeouts: `lan`, `regional` or `global`.
     pub profile: String,
 }
 

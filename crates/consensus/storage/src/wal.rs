@@ -156,13 +156,15 @@ impl Wal {
         self.core.segments.lock().len() as u64
     }
 
-    /// Returns the audit journal, or `None` if unneeded segments are deleted instead.
+    /// Returns the audit journal, which keeps segments that no Raft group needs anymore, or `None`
+    /// if such segments are deleted instead.
     pub fn journal(&self) -> Option<&Journal> {
         self.core.journal.as_ref()
     }
 
-    /// Returns the groups that need more than `segments_max` segments, starting with the one that
-    /// needs the most. The log keeps growing until these groups are snapshotted and purged.
+    /// Returns the Raft groups that keep more than `segments_max` segments of the shared log from
+    /// being deleted, starting with the one that keeps the most. The log keeps growing until these
+    /// groups are snapshotted and purged.
     pub fn lagging_groups(&self, segments_max: u64) -> Vec<LaggingGroup> {
         self.core.lagging_groups(segments_max)
     }

@@ -198,7 +198,7 @@ fn transfers() -> impl Strategy<Value = Transfer> {
     })
 }
 
-fn conversation_commands() -> impl Strategy<Value = Command> {
+fn conversation_commands() -> BoxedStrategy<Command> {
     prop_oneof![
         opening_commands(),
         sends().prop_map(Command::Send),
@@ -264,9 +264,10 @@ fn conversation_commands() -> impl Strategy<Value = Command> {
             })
         }),
     ]
+    .boxed()
 }
 
-fn supervisor_commands() -> impl Strategy<Value = Command> {
+fn supervisor_commands() -> BoxedStrategy<Command> {
     let of_conversation = || (conversations(), request_ids(), names(), texts());
     let queue_request = || {
         (names(), request_ids(), names(), texts()).prop_map(
@@ -324,6 +325,7 @@ fn supervisor_commands() -> impl Strategy<Value = Command> {
             })
         }),
     ]
+    .boxed()
 }
 
 fn lease_states() -> impl Strategy<Value = LeaseState> {
@@ -364,7 +366,7 @@ fn remote_agent_responses() -> impl Strategy<Value = ReservationReply> {
     ]
 }
 
-fn cross_cell_commands() -> impl Strategy<Value = Command> {
+fn cross_cell_commands() -> BoxedStrategy<Command> {
     let away = (
         names(),
         any::<u64>(),
@@ -411,6 +413,7 @@ fn cross_cell_commands() -> impl Strategy<Value = Command> {
             }
         ),
     ]
+    .boxed()
 }
 
 fn reassignments() -> impl Strategy<Value = ReassignAgent> {
@@ -430,7 +433,7 @@ fn reassignments() -> impl Strategy<Value = ReassignAgent> {
     )
 }
 
-fn agent_commands() -> impl Strategy<Value = Command> {
+fn agent_commands() -> BoxedStrategy<Command> {
     let states = lease_states();
     prop_oneof![
         (
@@ -496,6 +499,7 @@ fn agent_commands() -> impl Strategy<Value = Command> {
             })
         ),
     ]
+    .boxed()
 }
 
 fn owned_buckets() -> impl Strategy<Value = OwnedBuckets> {
@@ -509,7 +513,7 @@ fn owned_buckets() -> impl Strategy<Value = OwnedBuckets> {
     })
 }
 
-fn migration_commands() -> impl Strategy<Value = Command> {
+fn migration_commands() -> BoxedStrategy<Command> {
     let customers = vec((names(), names()), 0..3);
     let taken = (names(), any::<u32>(), customers, any::<bool>());
     let placements = vec((names(), any::<u64>().prop_map(LogIndex)), 0..3);
@@ -525,9 +529,10 @@ fn migration_commands() -> impl Strategy<Value = Command> {
         }),
         placements.prop_map(|agents| Command::GiveAgents(GiveAgents { agents })),
     ]
+    .boxed()
 }
 
-fn leader_commands() -> impl Strategy<Value = Command> {
+fn leader_commands() -> BoxedStrategy<Command> {
     prop_oneof![
         vec(names(), 0..4).prop_map(|unreachable| Command::Tick(Tick { unreachable })),
         Just(Command::MatchMore),
@@ -550,6 +555,7 @@ fn leader_commands() -> impl Strategy<Value = Command> {
             })
         }),
     ]
+    .boxed()
 }
 
 /// Generates log entries with any command.
@@ -569,7 +575,7 @@ pub(crate) fn entries() -> impl Strategy<Value = Entry> {
 }
 
 /// Generates `Open` commands, and the reclassification commands that wrap them.
-fn opening_commands() -> impl Strategy<Value = Command> {
+fn opening_commands() -> BoxedStrategy<Command> {
     prop_oneof![
         opens().prop_map(Command::Open),
         (conversations(), opens()).prop_map(|(conversation, open)| {
@@ -577,6 +583,7 @@ fn opening_commands() -> impl Strategy<Value = Command> {
             Command::Classify(Classify { conversation, open })
         }),
     ]
+    .boxed()
 }
 
 fn opens() -> impl Strategy<Value = Open> {

@@ -1,4 +1,5 @@
-//! Anti-entropy for the archive: verifies evicted ranges and repairs them from peers.
+//! Anti-entropy for the archive: verifies each range (one day's batch of conversations evicted from
+//! memory) and repairs it from peers.
 //!
 //! A range counts as present only if its digest, read back from disk, matches the one that the cell
 //! agreed on, or if it has every record that any member can read. A range that could not be read is
@@ -20,27 +21,29 @@ use super::multi_peer_repair::MultiPeerOutcome;
 use super::peer_repair::RepairOutcome;
 use super::verified_ranges::VerifiedPrefix;
 
-/// Interval between checks for new or extended ranges.
+/// Interval between checks for newly archived conversations that need to be verified.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Initial backoff after a repair failed with every peer. It doubles after each failure, because an
 /// attempt may read a whole day of conversations on every member. `RETRY_BACKOFF_MAX` bounds the
 /// delay after a member comes back.
 const RETRY_BACKOFF_MIN: Duration = Duration::from_secs(5);
 const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(40);
-/// Interval between checks for whether lost records have reappeared, for example on a node that was
-/// restored from an older copy.
+/// Interval between checks for whether records that no member could read have reappeared, for
+/// example on a node that was restored from an older copy.
 const LOST_RECHECK_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Background task that verifies and repairs a cell's archive.
 pub(crate) struct AntiEntropy {
     archive: CellArchive,
-    /// Retry backoff for each failed range, keyed by the start of the range.
+    /// Retry backoff for each range of archived conversations whose repair failed, keyed by the log
+    /// index at which the range starts.
     backoffs: BTreeMap<u64, RepairBackoff>,
-    /// When to look for lost records again, keyed by the start of the range.
+    /// When to ask peers again for records that no member could read, keyed by the log index at
+    /// which their range starts.
     lost_recheck_at: BTreeMap<u64, Instant>,
 }
 
-/// Backoff between two attempts to repair a range.
+/// Backoff between two attempts to repair a range of archived conversations.
 #[derive(Debug, Clone, Copy)]
 struct RepairBackoff {
     until: Instant,
@@ -59,14 +62,14 @@ impl RepairBackoff {
     }
 }
 
-/// Result of verifying the local copy of a range.
+/// Result of verifying the local copy of a range (one day's batch) of archived conversations.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum RangeCheck {
-    /// The range matches the agreed digest.
+    /// The local copy matches the digest that the cell's replicated state records for the range.
     Intact,
-    /// The range has a different digest or contains a damaged record.
+    /// The local copy has a different digest than the cell recorded, or contains a damaged record.
     Mismatch,
-    /// The range cannot be read right now.
+    /// The local copy cannot be read right now, so it is not known whether it is intact.
     Unknown,
 }
 
@@ -79,7 +82,7 @@ impl AntiEntropy {
         }
     }
 
-    /// Verifies and repairs ranges until the node stops.
+    /// Verifies the archived conversations and repairs them from peers until the node stops.
     pub(crate) async fn run(mut self) {
         let stop = self.archive.shared.node_archive.stop.clone();
         while stop
@@ -90,8 +93,8 @@ impl AntiEntropy {
         {}
     }
 
-    /// Makes one pass over the retained ranges, oldest first. Verifies those that are not fully
-    /// verified, and looks for lost records when that is due.
+    /// Makes one pass over the retained ranges of archived conversations, oldest first. Verifies
+    /// those that are not fully verified, and asks peers for lost records when that is due.
     pub(crate) async fn round(&mut self) {
         if !self.archive.is_member() {
             return;
@@ -114,7 +117,8 @@ impl AntiEntropy {
         }
     }
 
-    /// Verifies and repairs a range unless it is still in backoff.
+    /// Verifies and repairs a range of archived conversations, unless the backoff after its last
+    /// failed repair is still running.
     async fn repair_if_due(&mut self, range: &ArchivedRange) {
         let after = range.after.0;
         let before = self.backoffs.get(&after);
@@ -130,7 +134,8 @@ impl AntiEntropy {
         }
     }
 
-    /// Queries all members again for a range with lost records, if the recheck is due.
+    /// Queries all members again for archived records in `range` that none of them could read
+    /// before, if the recheck is due.
     async fn recheck_lost(&mut self, range: &ArchivedRange) {
         let now = Instant::now();
         let due = self.lost_recheck_at.entry(range.after.0);
@@ -143,8 +148,8 @@ impl AntiEntropy {
             .await;
     }
 
-    /// Verifies a range and repairs it if needed. Returns true if the range is intact, the repair
-    /// made progress, or the range is no longer retained.
+    /// Verifies a range of archived conversations and repairs it if needed. Returns true if the
+    /// range is intact, the repair made progress, or the range is no longer retained.
     async fn verify_and_repair(&self, range: &ArchivedRange) -> bool {
         if !self.archive.retains(range) {
             return true;
@@ -191,8 +196,8 @@ impl AntiEntropy {
         self.repair_from_all(range, before).await
     }
 
-    /// Repairs the part of a range after `before` from all members combined. Returns true if it
-    /// made progress.
+    /// Repairs a range of archived conversations by combining the copies of all members, starting
+    /// after the already verified prefix `before`. Returns true if it made progress.
     async fn repair_from_all(&self, range: &ArchivedRange, before: VerifiedPrefix) -> bool {
         let (archive, cell) = (&self.archive, self.archive.shared.cell.0);
         let generation = archive.shared.verified.lock().generation();
@@ -235,8 +240,8 @@ impl AntiEntropy {
 }
 
 impl CellArchive {
-    /// Returns the ranges that this node must store in full: those that the cell retains and that
-    /// this node has not partly or fully dropped for lack of space.
+    /// Returns the ranges of archived conversations that this node must store in full: those that
+    /// the cell retains and that this node has not partly or fully dropped for lack of space.
     pub(super) fn retained_ranges(&self) -> Vec<ArchivedRange> {
         let dropped_upto = self
             .shared
@@ -246,17 +251,18 @@ impl CellArchive {
         kept(self.archive_record().ranges, dropped_upto)
     }
 
-    /// Returns true if the range is still retained. During a repair, the archive may drop it for
-    /// lack of space or the cell may expire it.
+    /// Returns true if this node must still store this range of archived conversations. During a
+    /// repair, the archive may drop it for lack of space or the cell may expire it.
     pub fn retains(&self, range: &ArchivedRange) -> bool {
         let mut kept = self.retained_ranges().into_iter();
         kept.any(|kept| kept.after == range.after)
     }
 
-    /// Reads a range back from disk and checks its digest.
+    /// Reads a range (one day's batch) of archived conversations back from disk and checks its
+    /// digest.
     ///
-    /// The verified prefix is neither read again nor compared with a peer. A day can have hundreds
-    /// of thousands of conversations, and missing ones are usually at its end.
+    /// The prefix that was verified earlier is neither read again nor compared with a peer. A day
+    /// can have hundreds of thousands of conversations, and missing ones are usually at its end.
     pub(super) async fn verify_range(&self, range: &ArchivedRange) -> RangeCheck {
         let (generation, before) = {
             let verified = self.shared.verified.lock();

@@ -1,4 +1,5 @@
-//! Decides, on a cell's leader, which sealed conversations can be evicted from the cell state.
+//! Decides, on a cell's leader, which sealed (ended and immutable) conversations are archived
+//! safely enough to be evicted from the cell's in-memory state.
 //!
 //! The leader polls the voters for the digest of their archived copy and compares it with its own
 //! state, so a faulty archive on the leader does not block eviction. The leader's copy is read back
@@ -27,22 +28,25 @@ use super::peer_rpc::PEER_CALL_TIMEOUT;
 use super::quorum::{RangeDigest, VoterReport, can_evict, chain_hashes, quorum_day};
 use super::record::record_hash;
 
-/// Interval at which the leader polls the voters.
+/// Interval at which the leader asks the voters whether they have archived the conversations that
+/// are due for eviction from memory.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Maximum number of conversations that one log entry evicts. Evicting this many takes
-/// milliseconds.
+/// Maximum number of archived conversations that one log entry evicts from the cell's in-memory
+/// state. Evicting this many takes milliseconds.
 const EVICTION_BATCH_MAX: usize = 2_048;
 
-/// Background task that polls the voters and publishes the range that is safe to evict.
+/// Background task that asks the voters what they have archived, and publishes the range of
+/// conversations that is safe to evict from memory.
 pub(crate) struct EvictionPoller {
     archive: CellArchive,
     group: raft::GroupHandle<CellReplica>,
     candidate: Option<EvictionCandidate>,
-    /// Number of rounds for which the current candidate has been polled.
+    /// Number of polling rounds so far for the range of conversations that is next to be evicted.
     rounds: u32,
 }
 
-/// A range that is due for eviction, as recorded in the leader's state.
+/// A range of ended conversations that is due for eviction from memory, as recorded in the leader's
+/// state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct EvictionCandidate {
     after: LogIndex,
@@ -100,7 +104,8 @@ impl EvictionPoller {
         self.archive.shared.safe.send_replace(safe);
     }
 
-    /// Polls the voters and returns the range that can be evicted, if a quorum has archived it.
+    /// Polls the voters and returns the range of conversations that can be evicted from memory, if
+    /// a quorum has archived it.
     async fn find_evictable(&mut self, term: u64) -> Option<EvictableRange> {
         let candidate = self.next_candidate().await;
         let has_expired = self.archive.has_expired_ranges();
@@ -130,8 +135,9 @@ impl EvictionPoller {
         })
     }
 
-    /// Returns the current candidate if it has not been evicted yet. Otherwise, builds a new one
-    /// from the conversations sealed so far.
+    /// Returns the range of conversations to evict next. That is the current candidate if it has
+    /// not been evicted yet, and otherwise a new one built from the conversations sealed (made
+    /// immutable) so far.
     async fn next_candidate(&mut self) -> EvictionCandidate {
         let after = self.archive.evicted_upto();
         if let Some(candidate) = &self.candidate
@@ -169,7 +175,8 @@ impl EvictionPoller {
         join_all(reports).await
     }
 
-    /// Fetches one voter's report. The local node is checked in the same way as the peers.
+    /// Fetches one voter's report on whether it has archived the candidate's conversations. The
+    /// local node is checked in the same way as the peers.
     async fn voter_report(&self, voter: u64, candidate: &EvictionCandidate) -> VoterReport {
         let node_archive = &self.archive.shared.node_archive;
         let expected = candidate.range_digest;
@@ -218,8 +225,9 @@ fn parse_report(answer: Option<ArchiveDigestResponse>) -> (Option<RangeDigest>, 
     (held, Some(holds.day))
 }
 
-/// Builds the command that evicts a range. If `day` is earlier than the day of the last range, the
-/// last range is extended.
+/// Builds the command that evicts archived conversations from memory. The cell records evictions as
+/// one range per day. If `day` is earlier than the day of the last range, the last range is
+/// extended.
 fn eviction_command(
     record: &ArchiveRecord,
     candidate: &EvictionCandidate,
@@ -236,8 +244,9 @@ fn eviction_command(
     }
 }
 
-/// Builds the command that expires old ranges when there is nothing to evict. It extends the last
-/// range by zero conversations.
+/// Builds an eviction command that evicts no conversations, so that archived days past their
+/// retention expire even when there is nothing to evict. It extends the cell's last archived range
+/// by zero conversations.
 fn expiry_command(
     record: &ArchiveRecord,
     upto: LogIndex,
@@ -254,21 +263,22 @@ fn expiry_command(
 }
 
 impl CellArchive {
-    /// Returns the cell state's record of the ranges that have been evicted.
+    /// Returns the cell state's record of the ranges of conversations that have been evicted to the
+    /// archive.
     pub fn archive_record(&self) -> ArchiveRecord {
         let view = &self.shared.view;
         view.with(|cell, _| cell.state().meta().archive.clone())
     }
 
-    /// Returns the log index up to which sealed conversations have been evicted from the cell
-    /// state.
+    /// Returns the log index up to which sealed (ended and immutable) conversations have been
+    /// evicted from the cell's in-memory state.
     pub(super) fn evicted_upto(&self) -> LogIndex {
         let view = &self.shared.view;
         view.with(|cell, _| cell.state().meta().archive.upto)
     }
 
-    /// Returns true if the cell state lists ranges that are past retention according to the local
-    /// clock.
+    /// Returns true if the cell state lists archived days that are past retention according to the
+    /// local clock.
     fn has_expired_ranges(&self) -> bool {
         let oldest = self.archive_record().ranges.first().map(|range| range.day);
         oldest.is_some_and(|day| day < self.shared.node_archive.oldest_retained_day())
@@ -286,8 +296,9 @@ impl CellArchive {
         compute.run(hash).await
     }
 
-    /// Reads a range that has not been evicted yet back from the local archive and returns its
-    /// digest. Returns `None` if the range is not fully written or cannot be read.
+    /// Reads the conversations sealed in the log span `(after, upto]`, which are not yet evicted
+    /// from memory, back from the local archive and returns their digest. Returns `None` if they
+    /// are not all written or cannot be read.
     pub(super) async fn read_range_digest(&self, after: u64, upto: u64) -> Option<RangeDigest> {
         let written = self.shared.verified.lock().written();
         if after < written.after || written.upto < upto {

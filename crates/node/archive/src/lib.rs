@@ -1,4 +1,9 @@
-//! Replicates, repairs and queries the archives of the cells on this node.
+//! Replicates, repairs and queries the archives (on-disk stores of ended conversations) of the
+//! cells on this node.
+//!
+//! An ended conversation is first *sealed*, which makes it immutable, and later *evicted*, which
+//! removes it from the cell's in-memory state. A *range* is a span of log indexes with the
+//! conversations sealed in it. The cell records one evicted range per day, with its digest.
 //!
 //! On every replica, `writer` copies sealed conversations from the cell state to disk. On the
 //! leader, `eviction` determines when they can be removed from the state: a majority of the voters,
@@ -56,8 +61,8 @@ pub use maintenance::ArchiveMaintenance;
 pub use peer_rpc::HANDLERS;
 
 const DAY_MS: u64 = 86_400_000;
-/// Maximum number of lost conversations per cell that the node status lists by ID. Further ones are
-/// only counted.
+/// Maximum number of lost conversations (archived, but unreadable on every node) per cell that the
+/// node status lists by ID. Further ones are only counted.
 const LOST_SHOWN_MAX: usize = 16;
 
 /// This node's archive store, with the handles needed to reach the archives of its peers.
@@ -91,7 +96,8 @@ pub struct ArchiveStats {
     over_bytes: u64,
 }
 
-/// Conversations of a cell that have ended but have not been evicted from its state yet.
+/// Conversations of a cell that have ended but have not yet been evicted from its in-memory state
+/// to the archive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ArchiveBacklog {
     /// Number of conversations.
@@ -127,15 +133,16 @@ pub struct CellArchiveShared {
     pub(crate) cell: CellId,
     /// Read access to the state that the replica has applied.
     pub view: ReplicaView,
-    /// The reason that the replica is halted, if it is. The state of a halted replica does not
-    /// advance.
+    /// The reason that the replica has stopped applying log entries, if it has. Its state then does
+    /// not advance.
     halted: watch::Receiver<Option<Arc<Halt>>>,
     /// The ranges that are known to be stored locally.
     verified: Mutex<VerifiedRanges>,
-    /// Signals the writer to rewrite the sealed conversations that are still in the cell state.
+    /// Signals the archive writer to write again the sealed (ended and immutable) conversations
+    /// that are still in the cell's in-memory state.
     rewrite_requested: Notify,
-    /// The range that a quorum has archived and that can be evicted. Set only while this node is
-    /// the leader.
+    /// The range of ended conversations that a quorum has archived, and that can therefore be
+    /// evicted from memory. Set only while this node is the leader.
     safe: watch::Sender<Option<EvictableRange>>,
 }
 
@@ -204,13 +211,14 @@ impl CellArchive {
         }
     }
 
-    /// Returns true if the local archive has every evicted range that it should retain.
+    /// Returns true if the local archive has all conversations that the cell has evicted from
+    /// memory and that this node should still retain.
     pub fn is_complete(&self) -> bool {
         self.coverage(0).complete
     }
 
-    /// Returns the IDs of up to `LOST_SHOWN_MAX` conversations that no member can read, and the
-    /// total number of them.
+    /// Returns the IDs of up to `LOST_SHOWN_MAX` archived conversations that no member of the cell
+    /// can read, and the total number of them.
     fn lost_conversations(&self) -> (Vec<ConversationId>, u64) {
         let losses = self.shared.verified.lock().losses();
         let named = losses.identified.iter().map(|at| ConversationId {
@@ -234,12 +242,14 @@ impl CellArchive {
         self.shared.verified.lock().is_lost(conversation)
     }
 
-    /// Returns the log index up to which all sealed conversations have been appended locally.
+    /// Returns the log index up to which all sealed (ended and immutable) conversations have been
+    /// appended to the local archive.
     pub fn written_upto(&self) -> u64 {
         self.shared.verified.lock().written().upto
     }
 
-    /// Returns the number and size of the conversations that have ended but have not been evicted.
+    /// Returns the number and size of the conversations that have ended but are still in the cell's
+    /// in-memory state.
     pub fn backlog(&self) -> ArchiveBacklog {
         self.shared.view.with(|cell, _| {
             let ended = cell.state().ended();
@@ -255,8 +265,9 @@ impl CellArchive {
         self.shared.halted.borrow().is_some()
     }
 
-    /// Reacts to damaged or missing data on disk. Evicted ranges are verified again, and
-    /// conversations that are still in the cell state are rewritten if they are not intact.
+    /// Reacts to damaged or missing archive data on disk. Conversations that were evicted from
+    /// memory are verified again, and those that are still in the cell state are rewritten if they
+    /// are not intact.
     pub fn invalidate(&self) {
         self.shared.verified.lock().invalidate();
         self.request_rewrite();

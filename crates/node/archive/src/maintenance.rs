@@ -15,13 +15,13 @@ use tokio::time::{Instant, sleep};
 use super::supervisor::spawn_supervised;
 use super::{CellArchive, NodeArchive};
 
-/// Interval at which the store's damage notices are dispatched to the cells.
+/// Interval at which the archive store's reports of corrupt files are passed to the affected cells.
 const NOTICE_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval at which old days are pruned.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(600);
-/// Interval between scrub steps. Each step reads `SCRUB_BYTES`, which adds up to 360 MiB per hour.
-/// The audit journal is swept at the same interval, and leaves enough free space for other writes
-/// in between.
+/// Interval between scrub steps, which reread archive files to detect corruption. Each step reads
+/// `SCRUB_BYTES`, which adds up to 360 MiB per hour. The audit journal's limits are enforced at the
+/// same interval, and it leaves enough free space for other writes in between.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(10);
 const SCRUB_BYTES: u64 = 1 << 20;
 
@@ -150,8 +150,9 @@ impl<C: Fn() -> Vec<CellArchive> + Clone + Send + Sync + 'static> ArchiveMainten
     }
 }
 
-/// Returns a cell's retention rule, based on its replicated state and not on the local clock. The
-/// newest range and records that have not been evicted yet are never dropped for lack of space.
+/// Returns which of a cell's archived records may be deleted, based on its replicated state and not
+/// on the local clock. The newest day's range and records that are still in the cell's in-memory
+/// state are never dropped for lack of space.
 fn retention_rule(archive: &CellArchive) -> CellRetention {
     let record = archive.archive_record();
     let begins = |range: Option<&ArchivedRange>| range.map_or(record.upto.0, |range| range.after.0);

@@ -1,4 +1,5 @@
-//! Reconstructs a range from the readable records of several archives.
+//! Reconstructs a range (one day's batch) of archived conversations from the readable records in
+//! the archives of several nodes.
 //!
 //! This module is pure. A set of records is accepted when its hashes chain to the digest that the
 //! cell agreed on. If some records are unreadable everywhere, the digest cannot be checked, and the
@@ -14,14 +15,14 @@ use storage::archive::{Hash16, SealPosition, chain_step};
 
 use super::verified_ranges::VerifiedPrefix;
 
-/// Maximum number of differing positions that one attempt tracks. At about 120 bytes each, they
-/// take 7.5 MiB. The next attempt handles the rest.
+/// Maximum number of records on which the nodes' archives disagree that one repair attempt tracks.
+/// At about 120 bytes each, they take 7.5 MiB. The next attempt handles the rest.
 const DISPUTED_POSITIONS_MAX: usize = 65_536;
-/// Maximum number of lost conversations per range that are tracked by ID (128 KiB). Further ones
-/// are only counted.
+/// Maximum number of lost conversations (unreadable in every archive) per archived day that are
+/// tracked by ID, which takes 128 KiB. Further ones are only counted.
 pub(super) const LOST_IDS_MAX: usize = 8_192;
 
-/// The status of one record position in one archive.
+/// Whether one node's archive has a given conversation record and can read it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RecordStatus {
     /// The archive has no record at this position.
@@ -41,7 +42,8 @@ impl RecordStatus {
     }
 }
 
-/// A record position on which the archives disagree.
+/// A conversation record, identified by its position in archive order, on which the nodes' archives
+/// disagree.
 #[derive(Debug, Clone)]
 struct DisputedPosition {
     at: SealPosition,
@@ -53,16 +55,18 @@ struct DisputedPosition {
 pub(super) struct RepairPlan {
     /// Records to fetch, with their hashes, keyed by the index of the archive that can read them.
     pub(super) wanted: BTreeMap<usize, BTreeMap<SealPosition, Hash16>>,
-    /// Local records to discard.
+    /// Local records to discard because they are not part of the reconstructed history.
     pub(super) surplus: Vec<SealPosition>,
-    /// True if there are more differences than one attempt can hold.
+    /// True if there are more differences than one repair attempt can track, so another attempt is
+    /// needed.
     pub(super) more: bool,
 }
 
 /// Records that no archive can read.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct LostRecords {
-    /// Lost records whose position, including the conversation ID, is still known.
+    /// Lost records whose position in archive order, which includes the conversation ID, is still
+    /// known.
     pub(super) identified: Vec<SealPosition>,
     /// Number of further lost records, whose IDs are unknown.
     pub(super) unidentified: u64,
@@ -81,33 +85,35 @@ impl LostRecords {
     }
 }
 
-/// Result of merging the archives' copies of a range.
+/// Result of merging several nodes' copies of a range of archived conversations.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum MergeOutcome {
-    /// The merged records match the agreed digest.
+    /// The merged records match the digest that the cell recorded when it archived them.
     Complete(RepairPlan),
-    /// Some records are lost, so the digest cannot be checked. Each remaining record matched its
-    /// own hash, and no archive has a different record at its position.
+    /// Some records are unreadable in every archive, so the digest of the whole range cannot be
+    /// checked. Each remaining record matched its own hash, and no archive has a different record
+    /// at its position.
     WithLosses(RepairPlan, LostRecords),
-    /// The archives conflict with each other or with the agreed digest.
+    /// The nodes' archives conflict with each other or with the digest that the cell recorded.
     Conflict,
 }
 
-/// A candidate reconstruction of the range, in which one archive takes precedence over the others.
+/// A candidate reconstruction of a range of archived conversations, in which one node's archive
+/// takes precedence where the copies disagree.
 #[derive(Debug)]
 struct Reconstruction {
     /// Index of the archive that takes precedence.
     preferred: usize,
-    /// If true, records that the preferred archive lacks are taken from the others, because it may
-    /// have lost them along with its index.
+    /// If true, records that the preferred archive lacks are taken from the other archives, because
+    /// the preferred one may have lost both the records and their index entries.
     fill_gaps: bool,
     digest: Hash16,
     count: u64,
-    /// True if a record is lost.
+    /// True if some record in this reconstruction is unreadable in every archive.
     has_gap: bool,
 }
 
-/// What a candidate reconstruction selects for one position.
+/// Which copy of a record, if any, a candidate reconstruction of the archive selects.
 enum RecordChoice {
     Nothing,
     Lost,
@@ -152,23 +158,24 @@ fn most_common_hash(statuses: &[RecordStatus]) -> Option<Hash16> {
     read.rev().max_by_key(|hash| votes(*hash))
 }
 
-/// Merges the archives' copies of a range, one position at a time in order. Archive 0 is the local
-/// one.
+/// Merges several nodes' copies of a range of archived conversations, one record at a time in
+/// order. Archive 0 is the local one.
 #[derive(Debug)]
 pub(super) struct RangeMerger {
     candidates: Vec<Reconstruction>,
     positions: Vec<DisputedPosition>,
     lost: Vec<SealPosition>,
-    /// Number of positions that at least one archive lists.
+    /// Number of distinct records that at least one archive lists.
     known: u64,
-    /// Number of positions that at least one archive can read.
+    /// Number of distinct records that at least one archive can read.
     read: u64,
     has_conflict: bool,
     more: bool,
 }
 
 impl RangeMerger {
-    /// Starts a merge of `archives` archives after the verified prefix `before`.
+    /// Starts a merge of `archives` archives. It skips `before`, the leading part of the range that
+    /// is already verified.
     pub(super) fn new(archives: usize, before: VerifiedPrefix) -> Self {
         let candidate = |(preferred, fill_gaps)| Reconstruction {
             preferred,
@@ -189,7 +196,8 @@ impl RangeMerger {
         }
     }
 
-    /// Processes the next position that any archive lists, given its status in each archive.
+    /// Processes the next record that any archive lists, given its position `at` and its status in
+    /// each archive.
     pub(super) fn step(&mut self, at: SealPosition, statuses: Vec<RecordStatus>) {
         self.candidates
             .iter_mut()
@@ -212,8 +220,8 @@ impl RangeMerger {
         }
     }
 
-    /// Returns true if the archives list so many more positions than the range has records that the
-    /// merge cannot succeed.
+    /// Returns true if the archives list so many more records than the cell recorded for `range`
+    /// that the merge cannot succeed.
     pub(super) fn is_too_long(&self, range: &ArchivedRange) -> bool {
         self.known > range.count.saturating_add(DISPUTED_POSITIONS_MAX as u64)
     }

@@ -1,5 +1,5 @@
-//! Repairs a range that no single archive has intact by combining the readable records of all
-//! members.
+//! Repairs a range (one day's batch) of archived conversations that no single node has intact, by
+//! combining the readable records of all members of the cell.
 //!
 //! Local records are discarded or replaced only if the combined hashes match the digest that the
 //! cell agreed on. Records are declared lost only after every other member has responded and has
@@ -22,7 +22,7 @@ use super::merge::{LostRecords, MergeOutcome, RangeMerger, RecordStatus, RepairP
 use super::peer_repair::RepairOutcome;
 use super::verified_ranges::VerifiedPrefix;
 
-/// Outcome of a repair from all members.
+/// Outcome of repairing the local archive from the combined archives of all members of the cell.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum MultiPeerOutcome {
     /// No records are lost. The value says how far the repair got.
@@ -37,8 +37,8 @@ struct HashCursor {
     peer: Option<u64>,
     buffered: VecDeque<RecordHash>,
     next: Option<SealPosition>,
-    /// True if the member has answered every request so far and will write no further records of
-    /// the range.
+    /// True if the member has answered every request so far and will archive no further records in
+    /// the range that is being repaired.
     is_final: bool,
     /// The log index up to which the member last reported dropping records for lack of space, or
     /// `None` if it is unreachable.
@@ -70,8 +70,8 @@ impl HashCursor {
 }
 
 impl CellArchive {
-    /// Repairs the part of a range after the verified prefix `before`, using the records of all
-    /// members.
+    /// Repairs a range of archived conversations from the records of all members, skipping the
+    /// already verified prefix `before`.
     pub(super) async fn repair_from_all_peers(
         &self,
         range: &ArchivedRange,
@@ -196,15 +196,15 @@ impl CellArchive {
         node.is_none_or(|node| !node.is_active())
     }
 
-    /// Returns true if the member is decommissioned or its site is down, so that it may never
-    /// respond again.
+    /// Returns true if the member is decommissioned or its site is down. In either case it may
+    /// never respond again.
     fn is_peer_lost(&self, peer: u64) -> bool {
         let control = self.shared.node_archive.control.latest();
         self.is_decommissioned(peer) || control.is_site_down(NodeId(peer))
     }
 
-    /// Marks a range as dropped locally because the other members have dropped it. A node that
-    /// joined later could never obtain it.
+    /// Marks a range of archived conversations as dropped locally, because the other members have
+    /// dropped it for lack of space. A node that joined later could never obtain it.
     async fn mark_dropped(&self, range: &ArchivedRange) -> Result<(), String> {
         let (store, cell) = (&self.shared.node_archive.store, self.shared.cell.0);
         let result = store.mark_evicted(cell, range.upto.0).await;
@@ -218,8 +218,8 @@ impl CellArchive {
         Ok(())
     }
 
-    /// Applies a repair plan. Returns false if the range was dropped for lack of space in the
-    /// meantime.
+    /// Fetches and discards archive records as the repair plan specifies. Returns false if the
+    /// range under repair was dropped for lack of space in the meantime.
     async fn apply_repair_plan(
         &self,
         range: &ArchivedRange,
@@ -245,11 +245,12 @@ impl CellArchive {
     }
 }
 
-/// Returns true if more than half of the other members respond and all of them have dropped the
-/// range for lack of space.
+/// Returns true if more than half of the other members respond and all of them have dropped this
+/// range of archived conversations for lack of space.
 ///
-/// A member that is temporarily unreachable makes this false, so it is queried again later. A lost
-/// member is ignored, because its replacement must make progress without it.
+/// A member that is temporarily unreachable makes this false, so it is queried again later. A
+/// member that is decommissioned or whose site is down is ignored, because its replacement must
+/// make progress without it.
 fn is_dropped(
     range: &ArchivedRange,
     cursors: &[HashCursor],

@@ -18,12 +18,14 @@ use types::ids::{CellId, NodeId};
 use super::peer_rpc::PEER_CALL_TIMEOUT;
 use super::{CellArchive, DAY_MS, NodeArchive};
 
-/// The part of a cell's history that a fully verified archive stores durably.
+/// The span of a cell's log whose archived conversations a node has verified and stores durably.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct StoredExtent {
-    /// Every evicted range after this log index is stored.
+    /// The archive stores every conversation that was sealed (made immutable) after this log index
+    /// and has been evicted from memory.
     after: u64,
-    /// The cell has expired all conversations sealed up to this log index.
+    /// All conversations sealed (made immutable) up to this log index are past the cell's retention
+    /// period.
     expired_upto: u64,
 }
 
@@ -37,8 +39,8 @@ impl From<StoredExtent> for ArchiveCoverageResponse {
 }
 
 impl CellArchive {
-    /// Returns what the local archive stores durably, or `None` until it has verified every
-    /// retained range up to log index `upto`.
+    /// Returns the span of the cell's history that the local archive stores durably, or `None`
+    /// until it has verified all retained conversations up to log index `upto`.
     pub(super) fn stored_extent(&self, upto: u64) -> Option<StoredExtent> {
         if !self.coverage(upto).complete {
             return None;
@@ -61,7 +63,7 @@ fn ranges_start(ranges: &[ArchivedRange], upto: u64) -> u64 {
     ranges.first().map_or(upto, |first| first.after.0)
 }
 
-/// Returns the log index after which every range is stored locally.
+/// Returns the log index after which every range of archived conversations is stored locally.
 fn stored_after(
     ranges: &[ArchivedRange],
     upto: u64,
@@ -72,7 +74,8 @@ fn stored_after(
     ranges_start(held, upto)
 }
 
-/// Computes what to retain of a cell that this node has left, given the reports of all its members.
+/// Computes which archived conversations to keep for a cell that this node has left, given what
+/// each current member reports that it stores.
 fn kept(cell: u32, reports: Vec<Option<StoredExtent>>) -> CellRetention {
     let all = CellRetention {
         cell,
@@ -121,8 +124,8 @@ impl NodeArchive {
         kept
     }
 
-    /// Returns the retention rule for an abandoned cell: keep everything until the retention period
-    /// has passed.
+    /// Returns the archive retention rule for a cell that was given up after losing its quorum:
+    /// keep everything until the retention period has passed.
     fn abandoned_cell_retention(
         &self,
         cell: u32,

@@ -1,4 +1,4 @@
-//! Repairs an archive range from a single peer.
+//! Repairs a range (one day's batch) of archived conversations from a single peer.
 //!
 //! The repair first reads all record hashes of the range from the peer. Nothing changes locally
 //! unless they match the digest that the cell agreed on. It then discards the local records that
@@ -20,16 +20,16 @@ use super::verified_ranges::VerifiedPrefix;
 
 /// Timeout for fetching one page from a peer.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum number of differences that one attempt repairs. At about 40 bytes each, they take 2.5
-/// MiB. The next attempt handles the rest.
+/// Maximum number of records that differ from the peer's that one attempt repairs. At about 40
+/// bytes each, they take 2.5 MiB. The next attempt handles the rest.
 const DIFFERENCES_MAX: usize = 65_536;
 
-/// How much of a range was repaired.
+/// How much of a range of archived conversations was repaired.
 #[derive(Debug, PartialEq, Eq)]
 pub enum RepairOutcome {
     /// All differences were repaired.
     Complete,
-    /// The attempt reached its limit, and more differences remain.
+    /// The attempt reached `DIFFERENCES_MAX`, and more differences remain.
     Partial,
     /// The repair stopped because the range was dropped for lack of space in the meantime.
     Dropped,
@@ -38,10 +38,11 @@ pub enum RepairOutcome {
 /// One page of record hashes from a peer.
 pub(super) struct PeerHashPage {
     pub(super) hashes: RecordHashPage,
-    /// True if the peer has evicted the entire requested range, so it will not write any further
-    /// records of it.
+    /// True if the peer has evicted all conversations of the requested range from memory, so it
+    /// will not archive any further records in that range.
     pub(super) is_final: bool,
-    /// The peer has dropped the records sealed up to this log index for lack of space.
+    /// For lack of space, the peer has dropped the conversations that were sealed (made immutable)
+    /// up to this log index.
     pub(super) dropped_upto: u64,
 }
 
@@ -52,7 +53,8 @@ struct RangeDiff {
     wanted: BTreeMap<SealPosition, Hash16>,
     /// Runs of local records to discard, each given by its first and last position.
     surplus: Vec<(SealPosition, SealPosition)>,
-    /// True if there are more differences than one attempt can hold.
+    /// True if there are more differences than one repair attempt can track, so another attempt is
+    /// needed.
     more: bool,
 }
 
@@ -61,12 +63,14 @@ struct DiffBuilder {
     digest: Hash16,
     count: u64,
     diff: RangeDiff,
-    /// True if the previous record was also surplus, so that its run can be extended.
+    /// True if the previous local record is also to be discarded, so that the last run in `surplus`
+    /// can be extended.
     in_surplus: bool,
 }
 
 impl DiffBuilder {
-    /// Starts a comparison after the verified prefix `before`.
+    /// Starts a comparison that skips `before`, the leading part of the range that is already
+    /// verified.
     fn new(before: VerifiedPrefix) -> Self {
         Self {
             digest: before.digest,
@@ -119,7 +123,8 @@ impl DiffBuilder {
 }
 
 impl CellArchive {
-    /// Repairs a range from one peer. Fails if the peer's copy does not match the agreed digest.
+    /// Repairs a range of archived conversations from one peer. Fails if the peer's copy does not
+    /// match the digest that the cell recorded.
     pub async fn repair_from_peer(
         &self,
         range: &ArchivedRange,
@@ -173,8 +178,9 @@ impl CellArchive {
         Ok(true)
     }
 
-    /// Compares the local copy of a range with a peer's, starting after the verified prefix. Fails
-    /// if the peer's copy does not match the agreed digest.
+    /// Compares the local copy of a range of archived conversations with a peer's, skipping the
+    /// prefix that is already verified. Fails if the peer's copy does not match the digest that the
+    /// cell recorded.
     async fn diff_with_peer(&self, range: &ArchivedRange, peer: u64) -> Result<RangeDiff, String> {
         let before = self.shared.verified.lock().verified_prefix(range);
         let mut builder = DiffBuilder::new(before);

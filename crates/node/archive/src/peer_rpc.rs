@@ -55,7 +55,8 @@ impl CellArchive {
             .collect()
     }
 
-    /// Reports the digest of the local copy of a range that is still in this node's state.
+    /// Reports the digest of this node's archived copy of conversations that have not been evicted
+    /// from memory yet. The leader uses it to decide whether they can be evicted.
     ///
     /// If the digest differs from the leader's, this triggers a rewrite, which checks the archive
     /// against this node's own state only.

@@ -1,5 +1,5 @@
-//! Quorum rules for the archive: whether enough voters store a range, and which day they agree it
-//! is.
+//! Quorum rules for the archive: whether enough voters store a range of ended conversations, and
+//! what the current date is according to a majority of their clocks.
 //!
 //! These functions are pure. A range is safely archived when a majority of the voters report the
 //! same digest as the leader's state, and those voters span at least two sites if the cell does. No
@@ -10,8 +10,9 @@ use std::collections::BTreeSet;
 use mutants::mutant;
 use storage::archive::{Hash16, chain_step};
 
-/// Number of polling rounds for which a safely archived range waits for reachable voters that have
-/// not written it yet. This is 3 seconds, or 30 times the duration of a write batch.
+/// Number of polling rounds for which evicting conversations from memory is delayed, after a quorum
+/// has archived them, so that slower reachable voters can archive them too. This is 3 seconds, or
+/// 30 times the duration of a write batch.
 const LAGGARD_ROUNDS: u32 = 6;
 
 /// Digest and size of a range of conversations, computed from the cell state or read back from an
@@ -25,7 +26,8 @@ pub(super) struct RangeDigest {
 }
 
 impl RangeDigest {
-    /// Computes the digest and count from conversation hashes, given in the order they were sealed.
+    /// Computes the digest and count from conversation hashes, given in archive order (the order in
+    /// which the ended conversations were sealed).
     pub(super) fn from_hashes(hashes: &[Hash16]) -> Self {
         Self {
             digest: chain_hashes([0; 16], hashes),
@@ -41,7 +43,7 @@ pub(super) fn chain_hashes(start: Hash16, hashes: &[Hash16]) -> Hash16 {
         .fold(start, |digest, hash| chain_step(digest, *hash))
 }
 
-/// One voter's report on a range of the archive.
+/// One voter's report on whether it has archived a range of ended conversations.
 #[derive(Debug, Clone, Default)]
 pub(super) struct VoterReport {
     /// The site that the voter runs in.

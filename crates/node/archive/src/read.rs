@@ -15,19 +15,21 @@ use proto_internal::raft::v1::ArchiveGetRequest;
 use super::CellArchive;
 use super::anti_entropy::is_retained;
 
-/// How much of the evicted history an archive covers.
+/// How completely an archive covers the conversations that its cell has evicted from memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct ArchiveCoverage {
-    /// True if the archive has verified every evicted range that it retains.
+    /// True if the archive has verified its copy of all conversations that were evicted from memory
+    /// and that it retains.
     pub(super) complete: bool,
-    /// The archive has dropped the records sealed up to this log index for lack of space.
+    /// For lack of space, the archive has dropped the conversations that were sealed (made
+    /// immutable) up to this log index.
     pub(super) dropped_upto: u64,
 }
 
 impl ArchiveCoverage {
     /// Returns true if a miss in this archive means that the conversation is not archived anywhere.
-    /// A conversation is sealed after it is opened, so one opened at or after `dropped_upto` cannot
-    /// have been dropped.
+    /// A conversation's ID is the log index that opened it, and it is archived under a later index,
+    /// so an ID at or after `dropped_upto` cannot have been dropped for lack of space.
     fn is_authoritative_for(self, conversation: u64) -> bool {
         self.complete && self.dropped_upto <= conversation
     }

@@ -13,7 +13,8 @@ use storage::archive::{
     blob_hash,
 };
 
-/// Builds the archive record of a conversation. Returns `None` if the conversation is not sealed.
+/// Builds the archive record of a conversation. Returns `None` if the conversation is not sealed
+/// (ended and immutable).
 pub(super) fn record(conversation: &Conversation, blob: Bytes) -> Option<ArchiveRecord> {
     let Phase::Closed(closed) = &conversation.phase else {
         return None;
@@ -90,8 +91,8 @@ pub(super) fn record_hash(conversation: &Conversation) -> Hash16 {
     blob_hash(&codec::archive::encode(conversation))
 }
 
-/// Decodes a record received from a peer. Returns `None` if the bytes are not a sealed
-/// conversation.
+/// Decodes an archive record received from a peer. Returns `None` if the bytes are not a sealed
+/// (ended and immutable) conversation.
 pub(super) fn decode_record(blob: Bytes) -> Option<ArchiveRecord> {
     let conversation = codec::archive::decode(&blob).ok()?;
     record(&conversation, blob)

@@ -15,8 +15,8 @@ use storage::archive::{Dimension, ReportTotals, WAIT_THRESHOLDS_S};
 use super::{CellArchive, DAY_MS};
 
 impl CellArchive {
-    /// Builds a report from the local archive if it is complete, or else from a peer with a
-    /// complete archive.
+    /// Builds a historical report from the local archive if that is verified to be complete, or
+    /// else from a peer with a complete archive.
     pub(super) async fn aggregate(
         &self,
         query: ReportQuery,

@@ -27,8 +27,8 @@ use super::record::decode_record;
 /// Maximum number of damaged records of a page that are fetched concurrently. Each is a few
 /// kilobytes.
 const RECOVERY_CONCURRENCY: usize = 8;
-/// How long to wait for a better page from a peer when a usable one is already available. This is
-/// about one round trip around the world.
+/// How long to wait for a peer's page with fewer damaged records when a usable page is already
+/// available. This is about one round trip around the world.
 const BETTER_PAGE_WAIT: Duration = Duration::from_millis(300);
 /// Timeout for fetching the damaged records of a page. Records that arrive later are omitted.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -43,7 +43,8 @@ pub(super) struct SearchPage {
     /// Number of unreadable records whose ID is unknown.
     unidentified: u32,
     next: Option<ArchiveCursor>,
-    /// True if the archive has verified every evicted range that it retains.
+    /// True if the archive has verified its copy of all conversations that it should retain, so the
+    /// page omits none silently.
     complete: bool,
 }
 

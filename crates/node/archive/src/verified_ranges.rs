@@ -1,4 +1,5 @@
-//! Tracks which ranges of a cell's local archive this process has written and verified.
+//! Tracks which ranges (daily batches of conversations) of a cell's local archive this process has
+//! written and verified.
 //!
 //! This module is pure. A range counts as present if its digest, read back from disk, matched the
 //! digest that the cell agreed on, and this process appended everything that was added to the range
@@ -24,7 +25,8 @@ pub(super) struct LogSpan {
     pub(super) upto: u64,
 }
 
-/// The prefix of a range that was read back from disk and matched the agreed digest.
+/// The leading part of a range of archived conversations that was read back from disk and matched
+/// the digest that the cell recorded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct VerifiedPrefix {
     /// Last log index of the prefix, inclusive.
@@ -54,7 +56,7 @@ impl VerifiedPrefix {
     }
 }
 
-/// The records of a range that no member can read.
+/// The records in a range of archived conversations that no member of the cell can read.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct RangeLosses {
     losses: LostRecords,
@@ -65,26 +67,31 @@ struct RangeLosses {
 /// Verification state of one cell's local archive.
 #[derive(Debug, Default)]
 pub(super) struct VerifiedRanges {
-    /// The verified prefix of each range, keyed by the start of the range.
+    /// The verified leading part of each range of archived conversations, keyed by the log index at
+    /// which the range starts.
     verified: BTreeMap<u64, VerifiedPrefix>,
-    /// The lost records of each range that has any, keyed by the start of the range.
+    /// The records that no member can read, keyed by the log index at which their archived range
+    /// starts.
     lossy: BTreeMap<u64, RangeLosses>,
-    /// Unreachable members that may have the only readable copy of some records, keyed by the start
-    /// of the range.
+    /// Unreachable members that may have the only readable copy of some records, keyed by the log
+    /// index at which the affected archived range starts.
     awaited: BTreeMap<u64, BTreeSet<u64>>,
-    /// This process has appended every conversation that was sealed in this span.
+    /// This process has archived every conversation that was sealed (made immutable) in this span
+    /// of log indexes.
     written: LogSpan,
-    /// Number of times this state was invalidated.
+    /// Number of times this state was cleared because of damage on disk. It lets checks that
+    /// started earlier be ignored.
     generation: u64,
 }
 
 impl VerifiedRanges {
-    /// Returns the most recent span that was appended without a gap.
+    /// Returns the most recent span of log indexes whose conversations were archived without a gap.
     pub(super) fn written(&self) -> LogSpan {
         self.written
     }
 
-    /// Records that every conversation sealed in the span has been appended.
+    /// Records that every conversation sealed (made immutable) in this span of log indexes has been
+    /// archived.
     pub(super) fn mark_written(&mut self, span: LogSpan) {
         let joined = span.after <= self.written.upto && self.written.after <= span.upto;
         self.written = match joined {
@@ -112,8 +119,9 @@ impl VerifiedRanges {
         self.generation
     }
 
-    /// Records that a range was read back and matched its digest. `generation` is the generation in
-    /// which the read started.
+    /// Records that a range of archived conversations was read back and matched its digest.
+    /// `generation` is the value of `generation()` when the read started, so a result from before
+    /// an invalidation is ignored.
     pub(super) fn mark_verified(&mut self, range: &ArchivedRange, generation: u64) {
         if generation == self.generation {
             self.verified
@@ -139,11 +147,12 @@ impl VerifiedRanges {
         self.awaited.values().flatten().copied().collect()
     }
 
-    /// Records that some records of a range are lost.
+    /// Records that some records in a range of archived conversations are unreadable on every
+    /// member.
     ///
-    /// Every member was queried for the part after `before`, and all readable records are now
-    /// stored locally. Later verification continues from the agreed digest as if the range were
-    /// intact. `generation` is the generation in which the queries started.
+    /// Every member was queried for the part after the verified prefix `before`, and all readable
+    /// records are now stored locally. Later verification continues from the agreed digest as if
+    /// the range were intact. `generation` is the value of `generation()` when the queries started.
     pub(super) fn mark_lossy(
         &mut self,
         range: &ArchivedRange,
@@ -167,14 +176,15 @@ impl VerifiedRanges {
             .insert(range.after.0, RangeLosses { losses, upto });
     }
 
-    /// Returns true if the range has lost records.
+    /// Returns true if the range has archived records that no member can read.
     pub(super) fn is_lossy(&self, range: &ArchivedRange) -> bool {
         self.lossy.contains_key(&range.after.0)
     }
 
-    /// Returns true if a conversation is known to be lost, or could be one of the lost records with
-    /// an unknown ID. A conversation is sealed after it is opened, so only those opened before the
-    /// end of such a range qualify.
+    /// Returns true if a conversation is known to be unreadable on every member, or could be one of
+    /// the unreadable records with an unknown ID. Only conversations that were opened before the
+    /// end of a range with such records qualify, because a conversation is archived under a later
+    /// log index than the one that opened it.
     pub(super) fn is_lost(&self, conversation: u64) -> bool {
         self.lossy.values().any(|RangeLosses { losses, upto }| {
             let named = losses.identified.iter();
@@ -191,16 +201,16 @@ impl VerifiedRanges {
         all
     }
 
-    /// Records a digest mismatch. The part that was added to the range since its last verification
-    /// no longer counts as written.
+    /// Records that the local copy of an archived range does not match its digest. The part that
+    /// was added to the range since its last verification no longer counts as written.
     pub(super) fn mark_mismatch(&mut self, range: &ArchivedRange) {
         if self.written.after < range.upto.0 {
             self.written.after = self.written.upto.min(range.upto.0);
         }
     }
 
-    /// Returns the verified prefix of a range. A stored prefix with the same end but a different
-    /// digest belongs to a different range and is ignored.
+    /// Returns the leading part of an archived range that has been verified. A stored prefix with
+    /// the same end but a different digest belongs to a different range and is ignored.
     pub(super) fn verified_prefix(&self, range: &ArchivedRange) -> VerifiedPrefix {
         let all = VerifiedPrefix::full(range);
         let before = self.verified.get(&range.after.0);
@@ -215,16 +225,17 @@ impl VerifiedRanges {
         self.verified.get(&range.after.0) == Some(&VerifiedPrefix::full(range))
     }
 
-    /// Returns true if the range is known to be present: it was verified, apart from records that
-    /// this process has appended since.
+    /// Returns true if the range of archived conversations is known to be on disk: it was verified,
+    /// apart from records that this process has appended since.
     pub(super) fn is_present(&self, range: &ArchivedRange) -> bool {
         let upto = self.verified_prefix(range).upto;
         let grown = self.written.after <= upto && range.upto.0 <= self.written.upto;
         self.is_verified(range) || grown
     }
 
-    /// Clears the state of a range so that it is verified from its start. Used when the range
-    /// mismatches although its newest part is intact, or when lost records were recovered.
+    /// Clears the state of an archived range so that it is verified from its start. Used when the
+    /// range's digest does not match although its newest part is intact, or when lost records were
+    /// recovered.
     pub(super) fn reset(&mut self, range: &ArchivedRange) {
         self.verified.remove(&range.after.0);
         self.lossy.remove(&range.after.0);

@@ -1,11 +1,11 @@
-//! Writes a cell's sealed conversations to the local archive.
+//! Writes a cell's sealed (ended and immutable) conversations to the local archive.
 //!
 //! The writer is level-triggered: it writes whatever is sealed in the cell state and not yet
-//! archived, and it alone marks spans as written. It discards records only if the cell state still
-//! has the entire range, and then rewrites them immediately.
+//! archived, and it alone marks spans of log indexes as written. It discards records only if the
+//! cell state still has the entire range, and then rewrites them immediately.
 //!
-//! See `anti_entropy` for ranges that were already evicted, `eviction` for deciding what to evict,
-//! and `maintenance` for scrubbing and retention.
+//! See `anti_entropy` for ranges that were already evicted from memory, `eviction` for deciding
+//! what to evict, and `maintenance` for scrubbing and retention.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,20 +23,22 @@ use super::quorum::RangeDigest;
 use super::record::record;
 use super::verified_ranges::LogSpan;
 
-/// Delay between applying a log entry and checking for sealed conversations, so that writes are
-/// batched.
+/// Delay between applying a log entry and checking for conversations that are ready to archive, so
+/// that writes are batched.
 const WRITE_DELAY: Duration = Duration::from_millis(100);
 /// Delay before retrying a failed write, and the minimum interval between full rewrites. A rewrite
 /// reads back up to 10,000 conversations.
 const WRITE_RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// Background task that appends sealed conversations to the archive.
+/// Background task that appends sealed (ended and immutable) conversations to the archive.
 pub(crate) struct ArchiveWriter {
     archive: CellArchive,
-    /// Writing resumes after this log index, or after the last evicted index if that is higher.
+    /// Writing resumes after this log index, or after the index up to which conversations were
+    /// evicted from memory if that is higher.
     after: u64,
     write_at: Option<Instant>,
-    /// When the next rewrite of all sealed conversations in the cell state is due.
+    /// When to next write again all archivable conversations that are still in the cell state,
+    /// which repairs damaged copies.
     rewrite_at: Option<Instant>,
     last_rewrite: Option<Instant>,
 }
@@ -88,7 +90,8 @@ impl ArchiveWriter {
         }
     }
 
-    /// Writes the next batch of sealed conversations and schedules another write if needed.
+    /// Writes the next batch of sealed (ended and immutable) conversations and schedules another
+    /// write if needed.
     async fn write(&mut self) {
         if !self.archive.is_member() {
             // Check again after the next log entry. A node that has left the cell receives none.
@@ -163,8 +166,8 @@ impl ArchiveWriter {
             .await
     }
 
-    /// Rewrites all sealed conversations that are still in the cell state. Records that are already
-    /// stored intact are skipped.
+    /// Writes again all sealed (ended and immutable) conversations that are still in the cell
+    /// state, to repair damage. Records that are already stored intact are skipped.
     async fn rewrite(&mut self) {
         if !self.archive.is_member() {
             return;
@@ -186,8 +189,9 @@ impl ArchiveWriter {
         }
     }
 
-    /// Discards and rewrites the range that has not been evicted yet if the archive has records
-    /// that the cell state does not.
+    /// Removes archived records that the cell state does not have, by discarding and rewriting
+    /// everything that has not been evicted from memory yet. Does nothing if there are no such
+    /// records.
     async fn remove_surplus(&self) -> Result<(), ArchiveWriteError> {
         let shared = &self.archive.shared;
         // A state that is being rebuilt is authoritative only up to its applied index.
@@ -261,7 +265,8 @@ impl CellArchive {
         store.append(batch).await
     }
 
-    /// Signals the writer to rewrite all sealed conversations that are still in the cell state.
+    /// Signals the writer to archive again all sealed (ended and immutable) conversations that are
+    /// still in the cell state.
     pub(super) fn request_rewrite(&self) {
         self.shared.rewrite_requested.notify_one();
     }

@@ -27,8 +27,8 @@ use topology::command::{FIRST_NODE, TimingProfile};
 /// Options for bootstrapping a cluster.
 #[derive(Debug, Clone, Default)]
 pub struct InitOptions {
-    /// The cluster-wide timing profile. If `None`, the profile in the node configuration is used,
-    /// which defaults to `lan`.
+    /// The cluster-wide timing profile (set of Raft timeouts). If `None`, the profile in the node
+    /// configuration is used, which defaults to `lan`.
     pub profile: Option<TimingProfile>,
     /// The initial routing configuration as TOML. If `None`, the sample configuration is used.
     pub routing_config: Option<String>,

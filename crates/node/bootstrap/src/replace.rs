@@ -34,13 +34,14 @@ use crate::{NodeError, join};
 /// The file that lists the peers' addresses, one per line, so that a node with a corrupt log can
 /// still find its cluster.
 const PEERS_FILE: &str = "peers";
-/// The file that records this node's former identity until that identity is removed from the
-/// cluster.
+/// The file that records the node ID that this node used before its data was found corrupt, until
+/// that ID is removed from the cluster.
 const FORMER_FILE: &str = "former.toml";
 /// The name prefix of the directory that holds corrupt data. The former node ID follows it.
 const DAMAGED_DIR_PREFIX: &str = "damaged-";
-/// The subdirectories that are moved aside. The archive stays because its ranges are verified by
-/// hash, and the spool stays because its messages still have to be delivered.
+/// The subdirectories that are moved aside when a node with corrupt data rejoins under a new ID.
+/// The archive stays because its contents are verified by hash, and the spool (customer messages
+/// stored during an outage) stays because they still have to be delivered.
 const MOVED_FOLDERS: [&str; 3] = ["log", "snapshots", "journal"];
 /// The separator between the configured node name and the former node ID in a replacement's name.
 const REPLACEMENT_SEPARATOR: &str = "-r";
@@ -49,7 +50,7 @@ const REMOVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay between node removal attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// The identity that this node had before it was replaced.
+/// The identity that this node had before it found its data corrupt and rejoined under a new ID.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct FormerIdentity {
     id: u64,
@@ -312,8 +313,8 @@ async fn remove_unused_replacement(
 enum RemovalState {
     /// The node has been removed.
     Removed,
-    /// The removal must be requested. The node's votes go to `successor`, or to any eligible node
-    /// if that is empty.
+    /// The removal must be requested. The node's voter roles go to `successor`, or to any eligible
+    /// node if that is empty.
     Request {
         request_id: String,
         node: String,

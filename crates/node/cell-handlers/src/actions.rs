@@ -21,7 +21,7 @@ use tokio::time::{Sleep, sleep};
 
 use super::direct_transfer::ActionFailure;
 
-/// An action's tag and its result.
+/// A finished action: the tag that identifies it to the client, and its result.
 pub(crate) type CompletedAction<A> = (A, Result<CommandResult, ActionFailure>);
 
 /// The in-flight actions of a stream. Each has a tag of type `A` that identifies it to the client.
@@ -44,7 +44,7 @@ struct InFlightAction<A> {
 
 /// The future that produces an action's result.
 enum ActionFuture {
-    /// A single log entry in this cell.
+    /// An action that needs only one Raft log entry in this cell.
     Single(CellActionFuture),
     /// An action with several steps, such as one that first calls another cell.
     MultiStep(BoxFuture<'static, Result<CommandResult, ActionFailure>>),
@@ -74,8 +74,8 @@ impl<A: Unpin> InFlightActions<A> {
         }
     }
 
-    /// Starts an action. It has been submitted to its conversation by the time this returns.
-    /// Returns the result if it is available immediately.
+    /// Starts an action. By the time this returns, the command has been handed to the task that
+    /// orders its conversation's commands. Returns the result if it is available immediately.
     pub(crate) fn start(&mut self, tag: A, command: Command) -> Option<CompletedAction<A>> {
         let (mut action, span) = self.begin(command);
         // Poll once here because `FuturesUnordered` does not guarantee the order in which it first
@@ -136,8 +136,8 @@ impl<A: Unpin> InFlightActions<A> {
         }
     }
 
-    /// Pauses reading if the client was rate limited. Refusing every message of a flood would cost
-    /// other clients more than the flood itself.
+    /// Pauses reading from the client if its action was refused by a rate limit. Reading and
+    /// refusing every message of a flood would use server time that other clients need.
     fn apply_rate_limit(&mut self, outcome: &Result<CommandResult, ActionFailure>) {
         if let Err(ActionFailure::Local(CellActionError::Refused(Refusal::TooManyRequests {
             retry_after_ms,

@@ -147,7 +147,8 @@ struct AgentSessionStream {
     /// The parts of the initial snapshot (assigned conversations and offers) that are still to be
     /// sent.
     snapshot: VecDeque<(SnapshotSection, ConversationId)>,
-    /// True once the whole snapshot and `Ready` have been sent.
+    /// True once the agent's existing conversations and offers have all been sent, followed by the
+    /// `Ready` message.
     ready: bool,
     subscription: AgentSubscription,
     /// True if the agent requested a logout on this stream, so the end of the session is not an
@@ -161,8 +162,8 @@ impl StreamHandler for AgentSessionStream {
     type Tag = Request;
     type Event = AgentStreamEvent;
 
-    /// Sends the snapshot one conversation at a time, at the reader's pace, because each can be up
-    /// to 1 MiB. Concurrent changes follow as events, without duplicates.
+    /// Sends the agent's existing conversations and offers one at a time, at the reader's pace,
+    /// because each can be up to 1 MiB. Concurrent changes follow as events, without duplicates.
     fn backlog(&mut self, out: &mut Outbox) -> bool {
         if let Some((part, id)) = self.snapshot.pop_front() {
             let mut output = AgentResponses::new();
@@ -276,7 +277,8 @@ impl StreamHandler for AgentSessionStream {
         }
     }
 
-    /// Does nothing, because an agent's presence is determined by the lease and not by the stream.
+    /// Does nothing, because heartbeats, which renew the agent's presence lease, determine whether
+    /// an agent is connected. The state of this stream does not.
     fn set_server_fault(&mut self, _our_fault: bool) {}
 
     fn end_reason(&self) -> Refusal {
@@ -289,8 +291,8 @@ impl StreamHandler for AgentSessionStream {
 }
 
 impl AgentSessionStream {
-    /// Creates the stream from an existing subscription. Subscribing before taking the snapshot
-    /// ensures that no event is missed.
+    /// Creates the stream from an existing subscription to the agent's events. Subscribing before
+    /// listing the agent's current work ensures that no event is missed.
     fn new(
         leader: &LeaderHandler,
         (identity, edge): (AgentIdentity, NodeId),
@@ -467,8 +469,8 @@ pub(super) fn work_done(request: &Request, done: CommandResult) -> ActionDone {
     }
 }
 
-/// Handles an agent action sent as a unary call. Heartbeats and indicators do not produce a log
-/// entry.
+/// Handles an agent action sent as a unary call. Heartbeats and typing or read indicators do not
+/// produce a Raft log entry.
 pub(super) async fn unary(
     leader: &LeaderHandler,
     request: Request,

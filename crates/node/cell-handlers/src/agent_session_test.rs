@@ -209,7 +209,7 @@ async fn queues_agents_and_routing_decisions_can_be_read() {
 }
 
 /// Logs in `agent` and accepts a new conversation. Returns the agent, the conversation ID and the
-/// owner epoch.
+/// owner epoch (the fencing token for the agent's actions).
 async fn agent_with_conversation(node: &TestCell, agent: &str) -> (TestAgent, String, u64) {
     let mut test_agent = TestAgent::log_in(node, agent, &format!("device-{agent}")).await;
     let opened =
@@ -268,7 +268,8 @@ async fn unary_close_can_request_wrap_up() {
     until!(ana.next(), AgentResponse::Summary(summary) if summary.state() == ConversationState::WrapUp);
 }
 
-/// Sets or clears the next status and returns the next agent summary on the stream.
+/// Sets or clears the status that takes effect after the agent's current conversations, and returns
+/// the next agent summary on the stream.
 async fn set_next_status(
     ana: &mut TestAgent,
     status: Option<AgentStatus>,
@@ -297,7 +298,8 @@ async fn clearing_next_status_keeps_current_status() {
     assert!(back.status.expect("a status").ready);
 }
 
-/// Sets a next status and waits until the stream reports it.
+/// Sets the status that takes effect after the agent's current conversations, and waits until the
+/// stream reports it as pending.
 async fn await_next_status(ana: &mut TestAgent, next: &AgentStatus) -> AgentSummary {
     let mut shown = set_next_status(ana, Some(next.clone()), "n1").await;
     while shown.next_status.as_ref() != Some(next) {

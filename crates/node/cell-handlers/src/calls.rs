@@ -197,7 +197,7 @@ impl LeaderHandler {
     }
 
     /// Builds the acknowledgment for a committed customer message. If it is the first message, also
-    /// starts classifying the conversation.
+    /// starts matching it against the rules that choose the conversation's queue.
     pub(super) fn acknowledge_send(&self, request_id: String, sent: Sent) -> SendResponse {
         self.spawn_reclassify(sent.conversation, Some(sent.sequence));
         SendResponse {

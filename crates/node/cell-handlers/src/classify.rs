@@ -1,9 +1,10 @@
-//! Matches a customer's first message and recent history against the intake rules.
+//! Matches a customer's first message and recent history against the intake rules, which choose a
+//! new conversation's queue.
 //!
-//! Rules are compiled once per routing configuration version. The intent model is trained in the
-//! background so that customers never wait for it; until it is ready, rules that require an intent
-//! do not match. `router` does the text matching, and the ACD checks customer attributes and picks
-//! the winning rule.
+//! Rules are compiled once per routing configuration version. The model that predicts a message's
+//! intent is trained in the background so that customers never wait for it; until it is ready,
+//! rules that require an intent do not match. `router` does the text matching, and the ACD checks
+//! customer attributes and picks the winning rule.
 
 use std::sync::{Arc, OnceLock};
 
@@ -13,18 +14,20 @@ use types::routing_config::RoutingConfig;
 
 use super::LeaderHandler;
 
-/// The compiled classifier, or `None` if no intake rule needs one.
+/// The compiled matcher for first messages and customer history, or `None` if no queue selection
+/// (intake) rule depends on them.
 pub(super) type SharedClassifier = Option<Arc<IntakeClassifier>>;
 
 pub(super) struct IntakeClassifier {
     reader: IntakeMatcher,
-    /// The intent model, set when training finishes.
+    /// The model that predicts the purpose (intent) of a customer's message. Set when its
+    /// background training finishes.
     intents: OnceLock<IntentModel>,
 }
 
 impl LeaderHandler {
-    /// Returns the intake rules that match the first message and the customer's history, or `None`
-    /// if no rule depends on either.
+    /// Returns the queue selection (intake) rules that match the first message and the customer's
+    /// history, or `None` if no rule depends on either.
     pub(super) async fn classify(&self, open: &Open) -> Option<Box<IntakeMatches>> {
         let (config_version, classifier) = self.handle.view().with(|cell, _| {
             let state = cell.state();
@@ -45,7 +48,8 @@ impl LeaderHandler {
         }))
     }
 
-    /// Compiles the intake rules and starts training the intent model in the background.
+    /// Compiles the queue selection (intake) rules, and starts training the model that predicts a
+    /// message's intent in the background.
     fn compile_classifier(&self, plan: &Arc<RoutingConfig>) -> SharedClassifier {
         let reader = intake_rules::compile(plan);
         if let Err(error) = &reader {

@@ -1,7 +1,9 @@
-//! Handles requests from the leaders of other cells.
+//! Handles requests from the leaders of other cells, such as a request for one of this cell's
+//! agents.
 //!
-//! Responses reflect committed state, except that idle capacity is only a hint. `router` sends
-//! these requests, and `acd::cross_cell` defines what a remote agent request means.
+//! Responses reflect committed state, except that the reported idle capacity of agents is only a
+//! hint. `router` sends these requests, and `acd::cross_cell` defines how one cell uses another
+//! cell's agent.
 
 use acd::command::Command;
 use acd::cross_cell::{PRESENCE_QUERY_MAX, RemoteAgentSession, SharedWork};

@@ -1,8 +1,8 @@
 //! Serves a customer's conversation stream on the leader.
 //!
-//! The stream sends a welcome, every item after the client's cursor, and then live changes. A
-//! message is acknowledged only after it is committed. A waiting customer's queue position is
-//! refreshed at most every five seconds.
+//! The stream sends a welcome, every transcript item that the client has not yet received, and then
+//! live changes. A message is acknowledged only after it is committed. A waiting customer's queue
+//! position is refreshed at most every five seconds.
 //!
 //! `actors` fans out the items, `stream_driver` runs and ends the stream, and
 //! `edge::customer_stream` adds the edge's own messages.

@@ -1,8 +1,9 @@
-//! Transfers and assignments that name an agent whose home is another cell.
+//! Transfers and assignments to a specific agent who logs in to another cell (the agent's home
+//! cell).
 //!
-//! The agent's home cell is consulted before anything is proposed. A retry of a request that was
-//! already processed skips this check and gets its original result. `router` and `acd::cross_cell`
-//! then deliver the conversation to the agent.
+//! The agent's home cell is consulted before anything is proposed to the Raft log. A retry of a
+//! request that was already processed skips this check and gets its original result. `router` and
+//! `acd::cross_cell` then deliver the conversation to the agent.
 
 use acd::command::{AgentTarget, Assign, Command, Transfer, TransferTarget};
 use acd::reply::CommandResult;
@@ -16,8 +17,8 @@ use types::ids::{CellId, ConversationId};
 use super::LeaderHandler;
 use super::peer_cells::PeerCall;
 
-/// Timeout for checking with an agent's home cell whether the agent can take a conversation, in
-/// milliseconds. Clients time out after four seconds.
+/// Timeout for asking an agent's own cell whether the agent can take a conversation, in
+/// milliseconds. It must be well below the clients' four-second timeout.
 const TRANSFER_CHECK_TIMEOUT_MS: u64 = 2_000;
 
 /// Why an action failed.
@@ -25,7 +26,8 @@ const TRANSFER_CHECK_TIMEOUT_MS: u64 = 2_000;
 pub(crate) enum ActionFailure {
     /// This cell refused the action or did not confirm it.
     Local(CellActionError),
-    /// The check with the agent's home cell failed, so nothing was proposed.
+    /// The target agent's own cell did not confirm that the agent can take the conversation, so
+    /// nothing was proposed to the Raft log.
     Remote(Refusal),
 }
 
@@ -63,15 +65,15 @@ fn target_agent(command: &mut Command) -> Option<(ConversationId, &mut AgentTarg
 }
 
 impl LeaderHandler {
-    /// Returns the home cell of the command's target agent, if it is not this cell.
+    /// Returns the cell that the command's target agent logs in to, if it is not this cell.
     pub(super) fn remote_target_cell(&self, command: &mut Command) -> Option<CellId> {
         let (_, to) = target_agent(command)?;
         let home = self.home_cell(&to.agent);
         (home != self.cell).then_some(home)
     }
 
-    /// Executes a command. If it targets a remote agent, first checks with the agent's home cell
-    /// that the agent can take the conversation.
+    /// Executes a command. If it targets an agent of another cell, first checks with that cell that
+    /// the agent can take the conversation.
     pub(super) async fn perform(
         &self,
         mut command: Command,

@@ -1,5 +1,5 @@
-//! Tests for the leader's intake steps: classifying the first message, checking opening hours and
-//! calling the routing hook.
+//! Tests for how the leader routes a new conversation: classifying the first message, checking
+//! opening hours and calling the external routing service (the routing hook).
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -18,7 +18,8 @@ use types::routing_config::{
 use super::test_cell::TestCell;
 use super::test_clients::{open_conversation, send_unary};
 
-/// Adds a `refunds` queue that matches either by keyword or by intent.
+/// Adds a `refunds` queue, and rules that route a first message to it by keyword or by predicted
+/// intent.
 fn refunds(plan: &mut RoutingConfig) {
     let help = plan.queues.values().next().expect("exists").clone();
     let refunds: types::ids::QueueId = "refunds".parse().expect("valid name");
@@ -247,8 +248,8 @@ async fn skewed_leader_clock_does_not_close_the_queue() {
     assert!(node.call(open).await.is_ok());
 }
 
-/// A routing hook that returns the customer's text as the queue name, and records requests and
-/// rejections.
+/// A fake external routing service that returns the customer's text as the queue name, and records
+/// requests and rejections.
 #[derive(Default)]
 struct EchoHook {
     received: Mutex<Vec<DecideRequest>>,

@@ -55,7 +55,7 @@ impl LeaderHandler {
             .collect()
     }
 
-    /// Returns an agent's home cell.
+    /// Returns the cell that an agent logs in to.
     pub(super) fn home_cell(&self, agent: &AgentId) -> CellId {
         let peers = self.peers.as_ref();
         peers.map_or(self.cell, |peers| {

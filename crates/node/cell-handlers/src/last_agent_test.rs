@@ -23,7 +23,8 @@ fn id_of(offer: Offer) -> String {
     offer.conversation.expect("a summary").conversation_id
 }
 
-/// Sets up a cell in which ana has served li, and bo has been idle longer than ana.
+/// Sets up a cell in which agent `ana` has served customer `li`, and agent `bo` has been idle
+/// longer than `ana`.
 async fn served_by_ana(node: &TestCell) -> (TestAgent, TestAgent) {
     let mut ana = TestAgent::log_in(node, "ana", "device-ana").await;
     let first = open_conversation(node, "o1", "li", "hello").await;

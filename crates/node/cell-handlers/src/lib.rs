@@ -90,7 +90,8 @@ pub struct LeaderHandler {
 }
 
 impl LeaderHandler {
-    /// Creates the handler for a cell. Its streams run on the task that polls them.
+    /// Creates the handler for a cell. It spawns no task for a client stream: each stream runs on
+    /// the task that polls it.
     pub fn new(cell: CellId, handle: CellHandle) -> Self {
         Self {
             cell,

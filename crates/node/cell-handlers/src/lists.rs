@@ -337,8 +337,8 @@ impl ConversationFilter {
                 .is_none_or(|agent| convert::phase_agent(&found.phase) == Some(agent))
     }
 
-    /// Scans the next batch of state partitions. Each partition is scanned whole, so that
-    /// concurrent changes cannot cause a conversation to be skipped.
+    /// Scans the next few shards of the cell's conversation table. Each shard is scanned whole, so
+    /// that changes between calls cannot cause a conversation to be skipped.
     fn scan(&self, state: &State, scan: &mut ListingScan) {
         let mut looked = 0;
         while looked < limits::LISTING_SCAN_MAX && scan.parts < state.conversation_shard_count() {
@@ -353,7 +353,8 @@ impl ConversationFilter {
         scan.finished = scan.parts == state.conversation_shard_count();
     }
 
-    /// Adds a sort key to the set, keeping only the lowest `size + 1` keys after the page cursor.
+    /// Adds a sort key to the candidates for the page. Keeps only the lowest `size + 1` keys after
+    /// the previous page; the extra key shows whether another page follows.
     fn keep(&self, sort_key: PageCursor, keys: &mut BTreeSet<PageCursor>) {
         if self.after.is_some_and(|after| sort_key <= after) {
             return;
@@ -408,7 +409,7 @@ impl ConversationFilter {
 #[derive(Default)]
 struct ListingScan {
     keys: BTreeSet<PageCursor>,
-    /// The number of state partitions scanned so far.
+    /// The number of shards of the cell's conversation table scanned so far.
     parts: usize,
     finished: bool,
 }

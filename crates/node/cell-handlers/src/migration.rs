@@ -1,10 +1,10 @@
 //! Migrates customers and agents from one cell to another. Implements both the source and the
 //! target side.
 //!
-//! A region moves only after the target cell knows every customer who may still have an open
-//! conversation in the source cell. An `Open` request from such a customer is handled by the cell
-//! that has the conversation. `topology` decides what moves, and the ACD's `TakeRegion` command
-//! applies it.
+//! Customers move by region: all customers of one site's channel accounts. A region moves only
+//! after the target cell knows every customer who may still have an open conversation in the source
+//! cell. An `Open` request from such a customer is handled by the cell that has the conversation.
+//! `topology` decides what moves, and the ACD's `TakeRegion` command applies it.
 
 use std::ops::ControlFlow;
 
@@ -25,20 +25,23 @@ use super::LeaderHandler;
 use super::cross_cell::decode_error;
 use super::peer_cells::PeerCall;
 
-/// Maximum number of customer list chunks that are sent concurrently.
+/// Maximum number of concurrent requests that send the list of migrating customers, in chunks, to
+/// the target cell.
 const CONCURRENT_CHUNKS: usize = 8;
 /// Timeout for forwarding an `Open` request to a customer's previous cell, in milliseconds. Clients
 /// time out after four seconds, and the remaining local work may take two.
 const PREVIOUS_CELL_TIMEOUT_MS: u64 = 1_500;
-/// Retry hint for an agent whose home cell is changing, in milliseconds.
+/// How long an agent who is being moved to another cell is told to wait before retrying a login, in
+/// milliseconds.
 const AGENT_MIGRATION_RETRY_MS: u64 = 250;
 
 impl LeaderHandler {
-    /// Hands the customers of a region over to another cell. Idempotent.
+    /// Hands a region (the customers of one site's channel accounts) over to another cell.
+    /// Idempotent.
     ///
-    /// If `earlier` is set, the region has since belonged to a cell that was abandoned. This cell
-    /// then sends only the customers who still have an open conversation here, and does not mark
-    /// the list as complete.
+    /// If `args.former_owner` is set, this cell gave the region up earlier, and a later owner was
+    /// permanently lost. This cell then sends only the customers who still have an open
+    /// conversation here, and does not mark the list as complete.
     pub(super) async fn give_region(
         &self,
         args: &HandOverRegionRequest,
@@ -62,8 +65,8 @@ impl LeaderHandler {
         Ok(HandOverRegionResponse {})
     }
 
-    /// Refuses a migration to an unknown cell. A delayed request could otherwise hand the region to
-    /// an abandoned cell, leaving no cell to serve it.
+    /// Refuses a migration to an unknown cell. A delayed request could otherwise hand customers to
+    /// a cell that was permanently lost, leaving no cell to serve them.
     fn check_target_cell(&self, to: CellId) -> Result<(), Refusal> {
         let mut peers = self.peers.iter();
         if peers.any(|peers| peers.locator.all_cells().contains(&to)) {
@@ -75,7 +78,7 @@ impl LeaderHandler {
         Err(refusal(ErrorReason::WrongState, message))
     }
 
-    /// Returns the region's customers that the target cell must know about: those who may have an
+    /// Returns the migrating customers that the target cell must know about: those who may have an
     /// open conversation here or may still retry a request.
     fn busy_customers(
         &self,
@@ -123,8 +126,8 @@ impl LeaderHandler {
         peers.call(args, request).await
     }
 
-    /// Takes over a region, or records a chunk of its customers who may have an open conversation
-    /// in the source cell.
+    /// Takes over a region (the customers of one site's channel accounts) from another cell, or
+    /// records a chunk of its customers who may still have an open conversation there.
     pub(super) async fn take_region(
         &self,
         message: &proto_internal::store::v1::TakeOverRegion,
@@ -134,8 +137,8 @@ impl LeaderHandler {
         Ok(TakeOverRegionResponse {})
     }
 
-    /// Releases those of the listed agents who have no work, and returns all that have left this
-    /// cell.
+    /// Releases those of the listed agents who have no work, so that they can move to another cell.
+    /// Returns every listed agent who has left this cell.
     pub(super) async fn give_agents(
         &self,
         args: &proto_internal::store::v1::HandOverAgents,
@@ -159,7 +162,8 @@ impl LeaderHandler {
         Ok(HandOverAgentsResponse { agents: gone })
     }
 
-    /// Returns the log index of the placement that authorizes the agent to log in to this cell.
+    /// Returns the index of the control group's log entry that assigned the agent to this cell. It
+    /// is the fencing token for the agent's login.
     ///
     /// # Errors
     ///
@@ -232,8 +236,9 @@ impl LeaderHandler {
 
     /// Returns true if an `Open` request would find or create a conversation in this cell.
     ///
-    /// Otherwise the request will be refused and intake lookups can be skipped. Such a request
-    /// usually comes from the customer's new cell, which is waiting for the response.
+    /// Otherwise the request will be refused, so the lookups that choose its queue can be skipped.
+    /// Such a request usually comes from the cell that the customer has migrated to, which is
+    /// waiting for the response.
     pub(super) fn serves_customer(&self, open: &Open) -> bool {
         self.handle.view().with(|cell, _| {
             let state = cell.state();

@@ -13,7 +13,8 @@ use types::ids::CellId;
 use super::test_cell::{CELL, TestCell};
 use crate::SingleCell;
 
-/// The SDK's timeout for one attempt minus the edge's deadline margin, in milliseconds.
+/// The time that the leader has for one call, in milliseconds: the client SDK's timeout per
+/// attempt, minus the time that the edge reserves for delivering the response.
 const ATTEMPT_MS: u64 = 3_500;
 
 /// A peer cell without a leader. Every call waits until its deadline and then fails.

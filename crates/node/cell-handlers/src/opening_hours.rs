@@ -151,7 +151,8 @@ pub fn refusal_if_closed(
 }
 
 /// Inserts the next opening time into the customer message of a `QUEUE_CLOSED` refusal. Uses the
-/// client's time zone if it is valid, or else that of the channel account's site.
+/// client's time zone if it is valid, or else that of the site whose channel account (such as a
+/// chat widget) the customer contacted.
 fn insert_opening_time(
     mut refusal: Refusal,
     plan: Option<&RoutingConfig>,

@@ -11,9 +11,10 @@ use requests::errors::field_invalid;
 pub struct PageCursor {
     /// The primary sort key: queued conversations come before all others.
     pub group: u64,
-    /// The timestamp that orders rows within a group, inverted where newer rows come first.
+    /// The timestamp that orders rows with the same `group` value. It is inverted where newer rows
+    /// come first.
     pub time: u64,
-    /// The conversation's log index, which breaks ties.
+    /// The Raft log index in the conversation's ID, which breaks ties.
     pub index: u64,
 }
 

@@ -59,7 +59,7 @@ pub(crate) struct QueuePositions {
 #[derive(Default)]
 struct QueueScan {
     at: Option<CellTime>,
-    /// The 1-based position of each waiting conversation, sorted by conversation index.
+    /// The 1-based queue position of each waiting conversation, sorted by the log index in its ID.
     positions: Vec<(LogIndex, u32)>,
     /// The wait estimate for each position, starting at the head. Empty if no agent serves the
     /// queue.
@@ -67,7 +67,8 @@ struct QueueScan {
     /// The rate at which the queue advances.
     pace: Option<QueueRates>,
     recent: EwtEstimator,
-    /// The estimates given to waiting customers, by conversation index.
+    /// The wait estimates given to waiting customers, keyed by the log index in the conversation's
+    /// ID.
     given: BTreeMap<LogIndex, GivenEstimate>,
 }
 
@@ -87,7 +88,7 @@ impl QueuePositions {
     }
 
     /// Returns the remaining wait that the customer at `position` would be shown, without recording
-    /// it.
+    /// it as an estimate given to the customer.
     pub(super) fn wait(
         &self,
         state: StateAt<'_>,
@@ -198,8 +199,9 @@ impl QueueScan {
         }));
     }
 
-    /// Records the accuracy of estimates for conversations that left the queue unobserved, because
-    /// they had no stream or went through another node.
+    /// Records the accuracy of wait estimates for conversations that left the queue without a
+    /// customer stream on this node noticing, because they had no stream or went through another
+    /// node.
     fn record_outcome(&mut self, state: StateAt<'_>, queue: &QueueId, accuracy: &EwtAccuracy) {
         let waits = |index| {
             self.positions
@@ -278,8 +280,8 @@ impl GivenEstimate {
         }
     }
 
-    /// Returns the estimate to show, given the fresh estimate `wait`. It is no higher than the
-    /// previous one unless that has elapsed.
+    /// Returns the wait estimate to show the customer, given the newly computed `wait`. It is
+    /// capped at the previous estimate, unless the customer has already waited longer than that.
     pub(super) fn next(&self, now: CellTime, wait: WaitEstimate) -> WaitEstimate {
         if now > self.since.plus_ms(self.wait.p80_ms) {
             return wait;

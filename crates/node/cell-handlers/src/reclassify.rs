@@ -1,4 +1,5 @@
-//! Reclassifies a conversation that was opened without a message, once its first message arrives.
+//! Chooses the queue again for a conversation that was opened without a message, once its first
+//! message arrives.
 //!
 //! The conversation is routed as if the message had come with the `Open` request. This runs in the
 //! background and never delays a message. If the leader changes first, it runs again when the
@@ -14,8 +15,8 @@ use types::ids::{ConversationId, Sequence};
 
 use super::LeaderHandler;
 
-/// Upper bound on the duration of a classification, in milliseconds. The routing hook and archive
-/// timeouts are shorter.
+/// Upper bound on the time to choose a queue from a first message, in milliseconds. The steps
+/// involved, calling the external routing service and reading the archive, have shorter timeouts.
 const CLASSIFY_TIMEOUT_MS: u64 = 5_000;
 
 impl LeaderHandler {

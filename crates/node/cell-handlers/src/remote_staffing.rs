@@ -23,7 +23,7 @@ use super::peer_cells::{PeerCall, PeerCells};
 
 /// Timeout for querying other cells, in milliseconds: two round trips around the world.
 const QUERY_TIMEOUT_MS: u64 = 500;
-/// How long the staffing of other cells is cached.
+/// How long to cache whether other cells have agents for a queue.
 const CACHE_TTL: Duration = Duration::from_secs(1);
 
 impl LeaderHandler {
@@ -115,8 +115,8 @@ impl LeaderHandler {
     }
 }
 
-/// Maps a queue and its residency sites to whether another cell staffs it, and when that was
-/// determined.
+/// Caches whether another cell has agents for a queue, and when that was determined. The key is the
+/// queue and the sites that data residency rules allow to serve the conversation.
 pub(super) type StaffingCache = BTreeMap<(String, Vec<String>), (bool, Instant)>;
 
 impl PeerCells {
@@ -126,8 +126,8 @@ impl PeerCells {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the cached staffing result, if it is fresh. Caching avoids a query for every
-    /// customer in a burst.
+    /// Returns the cached answer to whether another cell has agents for this work, if it is fresh.
+    /// Caching avoids a query for every customer in a burst.
     fn cached_staffing(&self, kind: &WorkKind) -> Option<bool> {
         let staffed = self.lock_cache();
         let key = (kind.queue.clone(), kind.residency.clone());

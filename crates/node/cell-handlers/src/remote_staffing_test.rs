@@ -15,7 +15,7 @@ use super::test_cell::{CELL, TestCell};
 use super::test_clients::open_conversation;
 use crate::CellLocator;
 
-/// Two peer cells, of which at most one is staffed.
+/// Two fake peer cells, of which at most one has agents.
 struct FakePeers {
     staffed: Option<CellId>,
 }

@@ -14,8 +14,8 @@ use types::routing_config::Priority;
 use super::LeaderHandler;
 
 impl LeaderHandler {
-    /// Returns the routing hook's decision for a new conversation. Returns `None` if no hook is
-    /// configured, it times out, or its response is invalid.
+    /// Asks the routing hook, an external service, for a new conversation's queue and priority.
+    /// Returns `None` if no hook is configured, it times out, or its response is invalid.
     pub(super) async fn call_routing_hook(&self, open: &Open) -> Option<Box<RoutingHookResult>> {
         let service = self.hook.as_ref()?;
         let view = self.handle.view();
@@ -31,9 +31,9 @@ impl LeaderHandler {
     }
 }
 
-/// Builds the hook request, including only the customer attributes that the routing configuration
-/// declares. Returns `None` if the customer already has an open conversation or the channel account
-/// is unknown.
+/// Builds the request to the external routing service, including only the customer attributes that
+/// the routing configuration declares. Returns `None` if the customer already has an open
+/// conversation or the channel account is unknown.
 fn hook_request(state: &State, open: &Open) -> Option<DecideRequest> {
     let known = state.customer(&open.account, &open.customer);
     let current = known.and_then(|known| known.open);

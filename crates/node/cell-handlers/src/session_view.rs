@@ -25,8 +25,8 @@ use crate::convert::{self, AuthorCache, StateAt};
 /// Tracks what an agent stream has sent so far.
 pub(crate) struct AgentSessionView {
     agent: AgentId,
-    /// The stream's session. `None` for a remote agent, whose home cell is authoritative for the
-    /// session.
+    /// The agent login that the stream belongs to. `None` if the agent is logged in to another
+    /// cell, which then tracks the session.
     session: Option<Session>,
     assigned: BTreeMap<ConversationId, SentProgress>,
     offers: BTreeMap<OfferId, ConversationId>,
@@ -43,7 +43,7 @@ struct SentProgress {
     speakers: AuthorCache,
 }
 
-/// A section of the initial snapshot.
+/// A section of the snapshot of the agent's current work that is sent when a stream opens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SnapshotSection {
     /// The conversations assigned to the agent.
@@ -52,7 +52,8 @@ pub(crate) enum SnapshotSection {
     Offered,
 }
 
-/// The error returned when the stream's session is no longer the agent's current session.
+/// The error returned when the login (session) that a stream belongs to has ended or been replaced
+/// by a newer one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SessionEnded {
     /// The agent's current session, or 0 if there is none.
@@ -83,8 +84,8 @@ impl AgentSessionView {
         }
     }
 
-    /// Emits messages to signal that an interruption is over: the agent's summary or, for a remote
-    /// agent, a summary of each conversation.
+    /// Emits messages to tell the client that service has resumed after an interruption: the
+    /// agent's summary or, for an agent logged in to another cell, a summary of each conversation.
     pub(crate) fn on_resumed(&mut self, state: &State, out: &mut AgentResponses) {
         if self.session.is_some() {
             return out.extend(self.agent_summary(state));
@@ -126,8 +127,8 @@ impl AgentSessionView {
             .unwrap_or_default()
     }
 
-    /// Emits one snapshot entry: the conversation if it is assigned to the agent, or its offer to
-    /// the agent.
+    /// Emits one entry of the stream's initial list of work: the conversation if it is assigned to
+    /// the agent, or its offer to the agent.
     pub(crate) fn emit_snapshot_entry(
         &mut self,
         state: &State,

@@ -1,8 +1,8 @@
 //! Drives a client stream on the leader. Shared by customer streams and agent streams.
 //!
 //! The stream does work only when polled, so a client that stops reading cannot send either
-//! (backpressure). When the stream ends, it first delivers all definite results and then the
-//! reason.
+//! (backpressure). When the stream ends, it first delivers the result of every action whose outcome
+//! is known, and then the reason for ending.
 //!
 //! `customer` and `agent_session` produce the messages, and the `forward` crate carries them
 //! between nodes.
@@ -23,8 +23,8 @@ use tokio::time::{Sleep, sleep};
 use super::actions::{CompletedAction, InFlightActions};
 use super::direct_transfer::ActionFailure;
 
-/// Maximum number of poll iterations without output, as in a flood of indicators, before the stream
-/// yields. The executor's own budget per task is 128.
+/// Maximum number of poll iterations without output, as in a flood of typing indicators, before the
+/// stream yields to other tasks. For comparison, the executor's own budget per task is 128.
 const POLL_BUDGET: usize = 64;
 
 /// The queue of outgoing messages. It is drained before more are added.
@@ -37,8 +37,8 @@ pub(super) trait StreamHandler: Send + Unpin + 'static {
     /// The type of event that the stream receives from the cell.
     type Event;
 
-    /// Emits the next part of the backlog from before the stream opened. Returns false when none is
-    /// left.
+    /// Emits the next part of what existed before the stream opened, such as earlier transcript
+    /// items. Returns false when none is left.
     fn backlog(&mut self, out: &mut Outbox) -> bool;
     /// Polls for the next event. Returns `None` when the leader has ended the stream.
     fn poll_event(&mut self, context: &mut Context<'_>) -> Poll<Option<Self::Event>>;
@@ -77,7 +77,8 @@ enum DriverPhase {
     Open(RequestStream),
     /// The client has stopped sending. In-flight actions get responses until the timer fires.
     Stopping(Timer),
-    /// The leader has ended the stream. Definite results are delivered until the timer fires.
+    /// The leader has ended the stream. Until the timer fires, the results of actions that are
+    /// known to have succeeded or been refused are still delivered.
     Ending(Refusal, Timer),
     /// The final message has been queued.
     Finished,

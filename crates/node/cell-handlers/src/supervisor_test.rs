@@ -10,7 +10,7 @@ use super::test_cell::TestCell;
 use super::test_clients::*;
 
 /// Logs in `agent` and accepts a new conversation. Returns the agent, the conversation ID and the
-/// owner epoch.
+/// owner epoch (the fencing token for the agent's actions).
 async fn agent_with_conversation(node: &TestCell, agent: &str) -> (TestAgent, String, u64) {
     let mut test_agent = TestAgent::log_in(node, agent, &format!("device-{agent}")).await;
     let opened = open_conversation(node, "o1", "li", "hello").await;

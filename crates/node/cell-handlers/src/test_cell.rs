@@ -1,6 +1,7 @@
 //! A single-node cell for tests, in which proposals commit immediately.
 //!
-//! It runs the real ACD, actors and leader handlers, without consensus, network or disk.
+//! It runs the real ACD, per-conversation tasks (`actors`) and leader handlers, without consensus,
+//! network or disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};

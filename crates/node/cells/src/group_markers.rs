@@ -13,7 +13,8 @@ use platform::Env;
 use raft::Host;
 use storage::{GroupId, Wal, files};
 
-/// The file name prefix of a marker. The group ID follows it.
+/// The name prefix of the marker file that records that a Raft group has been started on this node.
+/// The group ID follows it.
 const MARKER_PREFIX: &str = "started-";
 
 /// The node resources needed to prepare a Raft group for starting.
@@ -82,7 +83,8 @@ fn marker_file_name(group: GroupId) -> String {
     format!("{MARKER_PREFIX}{}", group.0)
 }
 
-/// Returns true if a file name in the data directory is that of a group marker.
+/// Returns true if a file name in the data directory is that of a marker, which records that a Raft
+/// group has been started on this node.
 pub fn is_marker(file: &str) -> bool {
     file.starts_with(MARKER_PREFIX)
 }

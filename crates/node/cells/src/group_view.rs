@@ -15,7 +15,8 @@ const MAX_SKIPPED_ENTRIES: usize = 16;
 /// A member counts as reachable if it acknowledged its leader within this many milliseconds.
 pub const REACHABLE_MS: u64 = 2_000;
 
-/// Marks the member named `local_node` as halted in a group view, if its replica has halted.
+/// Marks the member named `local_node` as halted in a Raft group's status, if its replica has
+/// stopped applying entries.
 pub fn add_halt(
     view: &mut GroupView,
     local_node: &str,

@@ -45,7 +45,8 @@ pub const INTAKE_HOOK_CALLS: MetricDesc = MetricDesc {
     labels: &["outcome"],
 };
 
-/// The intake hook client shared by this node's cells.
+/// The client for the intake hook (an external service that chooses the queue for new
+/// conversations), shared by this node's cells.
 pub struct IntakeHookClient {
     connector: ServiceConnector,
     connection: Mutex<HookConnection>,

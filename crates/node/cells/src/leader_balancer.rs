@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout for a voter's status response.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Transfers this node's leaderships to the preferred leaders.
+/// Transfers leadership of the Raft groups that this node leads to the nodes that should lead them.
 pub struct LeaderBalancer {
     /// The ID of this node.
     pub node: NodeId,

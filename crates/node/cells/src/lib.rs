@@ -57,7 +57,8 @@ use crate::voters::PeerVoters;
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for a call to a cell's leader.
 const LEADER_CALL_TIMEOUT: Duration = Duration::from_secs(4);
-/// Interval for polling a remote cell until it has adopted a routing configuration.
+/// Interval for polling a cell on other nodes until it has switched to a new version of the routing
+/// configuration.
 const ADOPTION_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Manages the cell replicas on this node. Cheap to clone.
@@ -130,7 +131,7 @@ pub struct LocalCell {
 }
 
 impl LocalCell {
-    /// Returns the routing configuration version that this replica has adopted.
+    /// Returns the version of the routing configuration that this replica currently uses.
     pub fn routing_config_version(&self) -> u64 {
         self.view
             .with(|cell, _| cell.state().meta().config_version.0)
@@ -233,8 +234,8 @@ impl CellManager {
         log.last().is_some()
     }
 
-    /// Watches the control state and starts a replica of every cell that this node is a member of
-    /// or is joining.
+    /// Watches the control group's state and starts a replica of every cell that this node is a
+    /// member of or is joining.
     ///
     /// # Errors
     /// Returns only when a replica cannot or must not be started, which is fatal for the node.
@@ -278,8 +279,8 @@ impl CellManager {
         }
     }
 
-    /// Stops the local replica of an abandoned cell and deletes its log and snapshots. Returns true
-    /// if nothing remains.
+    /// Stops the local replica of an abandoned cell (one given up after permanently losing its
+    /// quorum) and deletes its log and snapshots. Returns true if nothing remains.
     ///
     /// The data is never read again, and its log entries would prevent the shared log segments from
     /// being reclaimed.
@@ -437,7 +438,7 @@ impl CellManager {
         actors::start_cell(parts_of_cell, Arc::new(registry), Arc::new(voters))
     }
 
-    /// Starts the router task, which shares work between this cell and the others.
+    /// Starts the router task, which lets waiting conversations be served by agents of other cells.
     fn start_router(
         &self,
         (id, stop): (CellId, CancellationToken),
@@ -511,9 +512,10 @@ impl CellManager {
         said.is_some()
     }
 
-    /// Waits until every cell has adopted a routing configuration version, or until the deadline.
+    /// Waits until every cell has switched to a routing configuration version, or until the
+    /// deadline.
     ///
-    /// Returns the names of the cells that have adopted it and the names of those that have not.
+    /// Returns the names of the cells that have switched and the names of those that have not.
     pub async fn wait_for_adoption(
         &self,
         version: RoutingConfigVersion,
@@ -539,7 +541,8 @@ impl CellManager {
         (adopted, behind)
     }
 
-    /// Polls the members of a cell without a local replica until one of them has adopted `version`.
+    /// Polls the members of a cell without a local replica until one of them uses routing
+    /// configuration `version`.
     async fn wait_for_remote_adoption(&self, cell: &CellRecord, version: RoutingConfigVersion) {
         let adopted = |group: &GroupView| group.routing_config_version >= version.0;
         while self.find_group_status(cell, adopted).await.is_none() {

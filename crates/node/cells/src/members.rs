@@ -84,8 +84,8 @@ impl MembershipReconciler {
         }
     }
 
-    /// Returns true if this node is drained. The leader balancer then transfers its leaderships,
-    /// once its clients have moved.
+    /// Returns true if an operator has drained this node. The leader balancer then transfers its
+    /// leaderships, once its clients have moved.
     fn is_drained(&self) -> bool {
         self.control.latest().drained(NodeId(self.node)).is_some()
     }
@@ -126,8 +126,8 @@ impl MembershipReconciler {
         })
     }
 
-    /// Returns `node` if its replica has applied the log up to index `least` and its archive is
-    /// complete.
+    /// Returns `node` if its replica has applied the log up to index `least` and it has a complete
+    /// copy of the cell's archived conversations.
     async fn check_caught_up(&self, node: u64, least: u64) -> Option<u64> {
         let caught_up = match node == self.node {
             true => self.archive.is_complete(),

@@ -81,7 +81,7 @@ impl ControlSync {
     }
 }
 
-/// Resolves the home cell of customers and agents for this node's edge.
+/// Tells this node's edge which cell serves a given customer or agent.
 pub struct ControlShardMap {
     control: ControlStateWatch,
     control_sync: Option<ControlSync>,
@@ -189,7 +189,8 @@ fn running(control: &ControlStateWatch) -> Vec<CellId> {
     running.map(|(id, _)| *id).collect()
 }
 
-/// Supplies the control state that local cell leaders copy into their cells.
+/// Supplies local cell leaders with facts from the control group: each node's state machine
+/// version, and the customer hash buckets (partitions of the customers) that each cell serves.
 pub(crate) struct ControlRegistry {
     control: ControlStateWatch,
 }
@@ -220,8 +221,8 @@ impl CellRegistry for ControlRegistry {
     }
 }
 
-/// Detects outages on the server side, based on this node's connections and the recorded health of
-/// sites.
+/// Decides whether a client's silence may be caused by a server outage, based on this node's
+/// connections and the recorded health of sites.
 pub(crate) struct OutageDetector {
     connected_edges: ConnectedEdges,
     control: ControlStateWatch,
@@ -248,7 +249,7 @@ impl FaultAttribution for OutageDetector {
     }
 }
 
-/// Gives one cell's router information about the other cells.
+/// Gives one cell's router, which requests agents from other cells, information about those cells.
 pub(crate) struct ControlPeerCells {
     control: ControlStateWatch,
     cell: CellId,
@@ -308,8 +309,9 @@ mod tests {
 
     const TWO: CellId = CellId(2);
 
-    /// Builds a control state with the sample routing configuration, in which cell 2 owns the upper
-    /// half of the buckets of the account's region.
+    /// Builds a control state with the sample routing configuration, in which cell 2 serves half of
+    /// the account's customers: the upper half of the hash buckets that partition the customers of
+    /// the account's site.
     fn two_cells(account: &str) -> ControlState {
         let plan = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
         let region = plan.channel_accounts[&AccountId::new(account).unwrap()]

@@ -1,4 +1,5 @@
-//! Fetches checkpoint hashes from a cell's other replicas over the peer connection.
+//! Fetches the log and state hashes of a cell's other replicas over the peer connection, so that
+//! divergence can be detected.
 //!
 //! A replica that does not respond in time counts as unknown, and requests are not retried here.
 //! The `actors` crate chooses which replicas to query and compares the results.
@@ -39,7 +40,8 @@ impl VoterClient for PeerVoters {
     }
 }
 
-/// Encodes the local replica's checkpoint hashes as a response to a peer.
+/// Encodes the local replica's log and state hashes as a response to a peer that is checking for
+/// divergence.
 pub fn to_response(seen: ReplicaHashes) -> ReplicaHashesResponse {
     let encoded = match seen {
         ReplicaHashes::Available { log, machine } => Said::Hashes(WireHashes {

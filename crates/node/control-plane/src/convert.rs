@@ -52,7 +52,7 @@ pub(super) fn join(request: &JoinRequest, cluster: &ClusterRecord) -> Result<Joi
     })
 }
 
-/// Builds the default profile for the site that bootstraps the cluster.
+/// Builds the default description (name and time zone) of the site that bootstraps the cluster.
 pub(crate) fn site_profile(site: SiteId) -> SiteDescriptor {
     SiteDescriptor {
         site,

@@ -16,8 +16,8 @@ pub(super) fn parse_routing_config(text: &str) -> Result<RoutingConfig, Vec<Vali
     requests::config_diff::parse(text)
 }
 
-/// Parses a routing configuration and also validates its residency rules against the cells' current
-/// voter placement.
+/// Parses a routing configuration and also checks its data residency rules against the sites where
+/// the cells currently have voters.
 pub(super) fn parse_with_placement(
     text: &str,
     parts: &ControlState,

@@ -147,11 +147,11 @@ enum PauseAction {
     Resume(String),
 }
 
-/// Computes the actions that make a new cell's pauses match those of the other cells.
+/// Computes the actions that make a new cell's queue pauses match those of the other cells.
 ///
-/// A queue that is paused only in the new cell is resumed only if this procedure paused it, as
-/// tracked in `ours`. Any other such pause is a supervisor's request that has not reached the other
-/// cells yet.
+/// A queue that is paused only in the new cell is resumed only if its pause was copied there by
+/// this module, as tracked in `ours`. Any other such pause is a supervisor's request that has not
+/// reached the other cells yet.
 fn pause_actions(
     elsewhere: &PausedQueues,
     here: &PausedQueues,

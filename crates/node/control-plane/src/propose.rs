@@ -58,7 +58,8 @@ impl Proposer {
         self.env.clock.now_ms()
     }
 
-    /// Returns the current control time. Valid only on the leader.
+    /// Returns the current time of the logical clock that timestamps control group entries. Valid
+    /// only on the leader.
     pub fn now(&self) -> CellTime {
         self.state.stamp(self.group.leadership().borrow().term)
     }

@@ -43,14 +43,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const FORMING_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Timeout for one action.
 const ACTION_TIMEOUT: Duration = Duration::from_secs(5);
-/// Backoff after a failed action on a node, and the minimum delay between region moves.
+/// Backoff after a failed action on a node. Also the minimum delay between moves of a region (one
+/// site's customers) to another cell.
 const RETRY_BACKOFF: Duration = Duration::from_secs(2);
 /// A member counts as responsive if it acknowledged the leader within this many milliseconds.
 const RESPONSIVE_WITHIN_MS: u64 = 1_000;
 /// Maximum replication lag, in entries, at which a learner can be promoted to voter.
 const MAX_PROMOTION_LAG: u64 = 1_000;
-/// Interval for asking cells to release idle agents that belong in another cell. Such agents move
-/// at the end of a shift.
+/// Interval for asking cells to give up idle agents who should belong to their own site's cell
+/// instead. Such agents move at the end of a shift.
 const AGENT_RELEASE_INTERVAL: Duration = Duration::from_secs(5);
 /// The author recorded for commands that the leader issues automatically.
 pub const SYSTEM_AUTHOR: &str = "antiphon";
@@ -84,14 +85,15 @@ pub struct Reconciler {
 pub struct ReconcilerState {
     /// Nodes for which an action failed, with the end of each node's backoff.
     backoff_until: BTreeMap<u64, Instant>,
-    /// The last time that cells were asked to release agents.
+    /// The last time that cells were asked to give up idle agents who belong in another cell.
     last_agent_release: Option<Instant>,
-    /// The earliest time for the next region move. Regions move one at a time, and a failed move is
-    /// not retried immediately.
+    /// The earliest time for the next move of a region (one site's customers) to another cell.
+    /// Regions move one at a time, and a failed move is not retried immediately.
     next_region_move: Option<Instant>,
     /// The cells that have a pending membership change.
     changing: DerivedCache<Vec<CellId>>,
-    /// The control state and observation of the last pass that found nothing to do.
+    /// The inputs (control state and observed membership) of the last reconciliation pass that
+    /// found nothing to do.
     last_idle: Option<(Arc<ControlState>, ControlObservation)>,
 }
 
@@ -236,8 +238,8 @@ impl Reconciler {
         join_all(requests).await.concat()
     }
 
-    /// Asks one cell to release agents and returns those that it released. Returns an empty list if
-    /// the call fails.
+    /// Asks one cell to give up idle agents who belong in another cell, and returns those that it
+    /// gave up. Returns an empty list if the call fails.
     async fn release_agents_from(
         &self,
         cell: CellId,
@@ -254,10 +256,10 @@ impl Reconciler {
             .collect()
     }
 
-    /// Moves a region's customers from cell `from` to cell `to`.
+    /// Moves a region (the customers of one site's channel accounts) from cell `from` to cell `to`.
     ///
-    /// If `from` was abandoned it cannot list the customers with open conversations, so the cells
-    /// that served the region earlier supply that list.
+    /// If `from` was given up after losing its quorum, it cannot list the customers with open
+    /// conversations, so the cells that served the region earlier supply that list.
     async fn move_region(&self, region: SiteId, from: CellId, to: CellId) -> Result<(), String> {
         let parts = self.proposer.state().latest();
         let give = |former_owner| HandOverRegionRequest {

@@ -66,8 +66,8 @@ pub(super) fn find_node(parts: &ControlState, name: &str) -> Result<NodeId, Refu
     })
 }
 
-/// Lists the nodes that will become voters in each group as a result of the change from `before` to
-/// `after`.
+/// Lists the nodes that will become voters in each Raft group as a result of the control state
+/// changing from `before` to `after`.
 pub(super) fn voter_replacements(
     before: &ControlState,
     after: &ControlState,

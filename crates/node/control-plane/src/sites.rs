@@ -148,8 +148,8 @@ impl SiteMonitor {
         join_all(answers).await.into_iter().flatten().collect()
     }
 
-    /// Fails back to a recovered site, as `antiphon site resume` would. Takes effect once each time
-    /// the site is declared up.
+    /// Lets leadership return to a recovered site, as `antiphon site resume` would. Takes effect
+    /// once each time the site is declared up.
     async fn fail_back(&self, parts: &ControlState, site: SiteId) {
         let name = site.to_string();
         // A site name may be too long for a request ID, so use the site's index instead.

@@ -37,10 +37,11 @@ pub(crate) struct ControlObservation {
     pub(crate) ready_cells: BTreeSet<CellId>,
     /// The current voters of each cell that has a pending membership change.
     pub(crate) cell_voters: BTreeMap<CellId, BTreeSet<u64>>,
-    /// Agents that their previous cell has released, each with the log index of the placement that
-    /// ended.
+    /// Agents that their previous cell has given up so that they can move to another. Each comes
+    /// with the log index that identifies their ended assignment to that cell.
     pub(crate) released_agents: Vec<(AgentId, LogIndex)>,
-    /// True if a region move was attempted recently, so the next one must wait.
+    /// True if moving a region (one site's customers) to another cell was attempted recently, so
+    /// the next move must wait.
     pub(crate) region_move_backoff: bool,
 }
 
@@ -63,13 +64,14 @@ pub(crate) enum ReconcileAction {
     CellRunning(CellId),
     /// Record a cell's new set of voters.
     PlaceCell(PlaceCell),
-    /// Route a region's new conversations to another cell.
+    /// Route the new conversations of a region (the customers of one site's channel accounts) to
+    /// another cell.
     MoveRegion {
-        /// The region to move, identified by its site.
+        /// The site whose customers are moved.
         region: SiteId,
-        /// The cell that currently serves the region.
+        /// The cell that currently serves these customers.
         from: CellId,
-        /// The cell that is homed at the region's site.
+        /// The cell that takes over: the one whose leader normally runs at these customers' site.
         to: CellId,
     },
     /// Record that these agents now belong to the cell of their own site.
@@ -190,7 +192,7 @@ fn mark_cell_running(
     found.map(|(id, _)| ReconcileAction::CellRunning(*id))
 }
 
-/// Returns the desired placement of each running cell whose voters need to change.
+/// Returns the desired voters of each running cell whose voters need to change.
 pub(crate) fn pending_placements(parts: &ControlState) -> impl Iterator<Item = PlaceCell> + '_ {
     let running_cells = parts.cells.iter().filter(|(_, cell)| cell.running);
     running_cells.filter_map(|(id, cell)| {
@@ -219,8 +221,8 @@ fn move_agents(observed: &ControlObservation) -> Option<ReconcileAction> {
         .then(|| ReconcileAction::MoveAgents(observed.released_agents.clone()))
 }
 
-/// Moves a region to its own cell when a site that joined later has a cell but its customers are
-/// still routed to another one.
+/// Moves a site's customers to that site's own cell, when the site joined later and its customers
+/// are still routed to another cell.
 fn region(parts: &ControlState, observed: &ControlObservation) -> Option<ReconcileAction> {
     let (region, from, to) = parts
         .region_to_move()

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use types::ids::CellTime;
 
-/// Tracks control time on one control group replica.
+/// Tracks the logical clock that timestamps control group entries, on one replica.
 pub(super) struct ControlClock {
     started: Instant,
     state: Mutex<ControlClockState>,
@@ -20,7 +20,8 @@ pub(super) struct ControlClock {
 #[derive(Default)]
 struct ControlClockState {
     clock: CellClock,
-    /// The last term in which this replica anchored the clock as leader.
+    /// The last term in which this replica, as leader, took over the clock from the previous
+    /// leader's time.
     anchored_term: Option<u64>,
 }
 

@@ -20,7 +20,8 @@ use clock::ControlClock;
 
 pub use machine::{ControlMachine, control_machine};
 
-/// Watches the control state of the local replica.
+/// Watches the control group's state (membership, placement and routing configuration) on the local
+/// replica.
 ///
 /// Reads return a snapshot of the state and never a lock guard. A reader that held a guard and read
 /// again while a writer was waiting would deadlock, and block every other thread too.

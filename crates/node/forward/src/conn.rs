@@ -29,8 +29,8 @@ use super::stream_events::{StreamEventQueue, StreamEvents};
 /// Maximum number of calls and streams in flight on one connection: a node's 20,000 streams plus
 /// its unary calls, rounded up. Further ones are refused.
 const CALLS_MAX: usize = 32_768;
-/// Capacity of a stream's downstream queue at the edge: the window granted to the leader, plus one
-/// slot for a final error.
+/// Capacity of the edge's queue for one stream's messages from the leader to the client: the
+/// flow-control window granted to the leader, plus one slot for a final error.
 const DOWNSTREAM_CAPACITY: usize = WINDOW.messages as usize + 1;
 
 /// The call or stream that is registered under a call ID.
@@ -45,7 +45,7 @@ struct StreamReader {
     /// Completed by the first response, which shows whether the leader accepted or refused the
     /// stream.
     opened: Option<oneshot::Sender<Result<(), Refusal>>>,
-    /// Flow-control credit for the upstream direction.
+    /// Flow-control credit for sending the client's messages to the leader.
     up_credit: Arc<SendCredit>,
 }
 
@@ -71,7 +71,7 @@ pub(super) struct ForwardConn {
     /// The peer's receive window for each stream.
     window: ForwardWindow,
     table: Mutex<BTreeMap<u64, PendingCall>>,
-    /// Grants and end-of-stream events that are waiting to be sent to the peer.
+    /// Flow-control credit grants and end-of-stream events that are waiting to be sent to the peer.
     pub(super) events: StreamEventQueue,
     last_call_id: AtomicU64,
     /// Signals the link's task to close the connection.

@@ -12,7 +12,8 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use types::ids::{NodeId, SiteId};
 
-/// Time that an edge must be disconnected before its clients' silence counts as a server fault.
+/// Time that an edge must be disconnected from this node before its clients' silence is attributed
+/// to a server outage and not to the clients.
 const SERVER_FAULT_AFTER: Duration = Duration::from_secs(2);
 
 /// Tracks inbound connections from the edges of other nodes. Cheap to clone.
@@ -25,7 +26,8 @@ struct Inner {
     local: EdgeLocation,
     /// One entry for each node that has ever connected or been queried.
     edges: Mutex<BTreeMap<NodeId, EdgeState>>,
-    /// Time of the first query for each site from which no edge has ever connected.
+    /// For each site from which no edge has ever connected, when `is_server_fault` was first asked
+    /// about it. The site counts as disconnected since then.
     unseen: Mutex<BTreeMap<SiteId, Instant>>,
 }
 
@@ -85,8 +87,9 @@ impl ConnectedEdges {
         }
     }
 
-    /// Returns true if this node has had no connection from the client's edge for two seconds. For
-    /// an edge that has never connected, the time counts from the first query.
+    /// Returns true if a client's silence should be attributed to a server outage, because this
+    /// node has had no connection from the client's edge for two seconds. For an edge that has
+    /// never connected, the time counts from the first call that asked about it.
     pub fn is_server_fault(&self, edge: &ClientEdge) -> bool {
         match edge {
             ClientEdge::Node(node) => self.is_lost(*node),

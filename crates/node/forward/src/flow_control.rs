@@ -125,7 +125,8 @@ impl SendCredit {
 /// Capacity that the queue of in-flight message sizes keeps while a stream is idle.
 const IDLE_CAPACITY: usize = 8;
 
-/// The receiver's count of messages and bytes that it has read but not yet granted back.
+/// The receiver's count of messages and bytes that it has read but not yet returned to the sender
+/// as flow-control credit.
 #[derive(Default)]
 pub(super) struct GrantTracker {
     messages: u32,

@@ -25,10 +25,10 @@ use super::flow_control::{CreditStatus, GrantTracker, SendCredit};
 pub(super) struct ForwardedStream {
     pub(super) conn: Arc<ForwardConn>,
     pub(super) call: u64,
-    /// Upstream credit granted by the leader.
+    /// Flow-control credit that the leader has granted for sending it the client's messages.
     pub(super) credit: Arc<SendCredit>,
     pub(super) down: mailbox::Receiver<StreamResponse>,
-    /// Downstream messages that were read but not yet granted back to the leader.
+    /// Messages from the leader that were read but not yet returned to it as flow-control credit.
     pub(super) grants: GrantTracker,
     pub(super) client: ClientSide,
     /// A pending send that is waiting for space in the connection's queue.
@@ -79,7 +79,7 @@ impl ForwardedStream {
         }
     }
 
-    /// Sends a message upstream, or holds it until the connection's queue has space.
+    /// Sends a client's message to the leader, or holds it until the connection's queue has space.
     fn send(&mut self, message: StreamRequest) {
         self.credit.spend(message.estimated_bytes());
         let Some(up) = message.into_forward() else {
@@ -108,7 +108,8 @@ impl ForwardedStream {
     }
 }
 
-/// Downstream messages take priority. One poll sends no more upstream than the leader has granted.
+/// Messages from the leader take priority. One poll sends no more client messages than the leader
+/// has granted credit for.
 impl Stream for ForwardedStream {
     type Item = StreamResponse;
 

@@ -203,8 +203,9 @@ impl Forwarder {
         cell.voters().filter(is_reachable).count() > cell.voters().count() / 2
     }
 
-    /// Returns true if this node has tried long enough to conclude that it is partitioned from a
-    /// cell. Its clients should then try another node instead of waiting here for a leader.
+    /// Returns true if this node has tried long enough to conclude that a network partition
+    /// separates it from a cell. Its clients should then try another node instead of waiting here
+    /// for a leader.
     fn is_partitioned_from(&self, group: u32, retry: &RetryState) -> bool {
         let (parts, id) = (self.shared.routes.control_state(), CellId(group));
         let cell = parts.cells.get(&id);
@@ -468,8 +469,8 @@ pub fn call_timeout(call: &ForwardCall) -> Duration {
     }
 }
 
-/// Returns true if an active mutant makes the local replica answer the call, even when it is not
-/// the leader.
+/// Returns true if a mutant (a deliberate bug enabled to test the simulation) makes the local
+/// replica answer the call, even when it is not the leader.
 fn mutant_answers_locally(call: &ForwardCall) -> bool {
     let is_list = call.is::<proto_api::v1::ListConversationsRequest>();
     (mutant!(ListAtFollower) && is_list) || (mutant!(ReadAtFollower) && call.read_only)

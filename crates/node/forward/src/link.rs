@@ -53,7 +53,7 @@ pub struct LinkIdentity {
 /// Handle to the task that keeps one peer connected.
 pub(super) struct PeerLink {
     state: watch::Receiver<Option<Arc<ForwardConn>>>,
-    /// The relay to use while the peer is disconnected.
+    /// The third node through which to relay traffic while the peer is disconnected.
     pub(super) relay: Arc<RelayState>,
 }
 
@@ -248,7 +248,8 @@ fn endpoint() -> Endpoint {
         .initial_connection_window_size(WINDOW_BYTES)
 }
 
-/// Opens a dedicated HTTP/2 connection to the services that run on another node's `edge` executor.
+/// Opens a dedicated HTTP/2 connection to another node's request forwarding services, which run on
+/// its `edge` executor, apart from Raft traffic.
 pub async fn channel(
     network: Arc<dyn Network>,
     address: String,

@@ -40,8 +40,8 @@ impl Forwarder {
         self.call_node(node, cell, request, within).await
     }
 
-    /// Fetches the hashes that a node's replica of a cell has at a log index, with `within` as the
-    /// timeout.
+    /// Fetches the hashes of the log and the state that a node's replica of a cell has at a log
+    /// index, for detecting divergence. `within` is the timeout.
     pub async fn cell_hashes(
         &self,
         node: u64,
@@ -77,7 +77,8 @@ impl Forwarder {
         }
     }
 
-    /// Requests that a node, as the cell's Raft leader, append a skip marker for a log entry.
+    /// Requests that a node, as the cell's Raft leader, append a skip marker: an entry that tells
+    /// all replicas to skip an earlier entry that they cannot apply.
     pub async fn append_skip_marker(
         &self,
         node: u64,

@@ -27,12 +27,14 @@ use super::link::PeerLink;
 use super::route::Route;
 use super::{Forwarder, OPEN_DEADLINE, RETRY_DELAY, as_answer, call_timeout, is_retryable, millis};
 
-/// Interval between probes for a relay while calls are waiting for a disconnected peer.
+/// Interval between searches for a third node that can reach a disconnected peer, while calls are
+/// waiting for that peer.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
-/// Timeout for a relay probe: twice the time of two 250 ms round trips.
+/// Timeout for testing whether a third node can reach a peer: twice the time of two 250 ms round
+/// trips.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Relay state for one peer.
+/// Tracks which third node, if any, can relay traffic to one disconnected peer.
 #[derive(Default)]
 pub(super) struct RelayState {
     /// The node through which the peer responded to a probe.

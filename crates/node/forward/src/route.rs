@@ -48,8 +48,8 @@ struct LeaderHint {
     leader: Option<u64>,
     /// Number of members tried without success. Selects the next member in round-robin order.
     failed_attempts: usize,
-    /// A term whose leader has pointed to a successor. A local replica that is partitioned from
-    /// both nodes keeps reporting the old leader for this term.
+    /// A term whose leader has named another node as the new leader. A local replica that is
+    /// partitioned from both nodes keeps reporting the old leader for this term.
     stale_term: Option<u64>,
 }
 
@@ -141,7 +141,8 @@ impl LeaderRoutes {
         group != 0 && is_none && (self.is_current)()
     }
 
-    /// Refuses requests for an abandoned cell, even if one of its replicas is still running.
+    /// Refuses requests for a cell that an operator has permanently given up, even if one of its
+    /// replicas is still running.
     pub(super) fn check_not_abandoned(&self, group: u32) -> Result<(), Refusal> {
         let parts = self.control.latest();
         match parts.abandoned_cells.get(&CellId(group)) {

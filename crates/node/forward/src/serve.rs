@@ -79,16 +79,19 @@ pub trait NodeStatusSource: Send + Sync + 'static {
         cell: u32,
         request: VerifyReplicaRequest,
     ) -> Option<ReplicaVerification>;
-    /// Appends a skip marker to a cell's log. The local replica must be the leader.
+    /// Appends a skip marker, which tells all replicas to skip an earlier entry, to a cell's log.
+    /// The local replica must be the leader.
     async fn skip(
         &self,
         cell: u32,
         marker: SkipMarkerRequest,
     ) -> Result<SkipMarkerResponse, Refusal>;
-    /// Stores a copy of a spooled customer message for another node at the same isolated site.
+    /// Stores a second copy of a customer message that another node at the same isolated site is
+    /// keeping for later delivery.
     async fn store_spool_copy(&self, message: SpoolRecord) -> Result<SpoolResponse, Refusal>;
-    /// Responds to a poll from a site whose drill has been running for `ran`. Returns `None` if
-    /// this node's log is unhealthy, because the node then cannot count toward a quorum.
+    /// Responds to a poll from a site whose drill (simulated outage) has been running for `ran`.
+    /// That site polls to learn whether it must end the drill. Returns `None` if this node's log is
+    /// unhealthy, because the node then cannot count toward a quorum.
     fn watch_drill(&self, site: &str, ran: Duration) -> Option<WatchDrillResponse>;
 }
 

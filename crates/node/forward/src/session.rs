@@ -59,19 +59,21 @@ struct StreamState {
     backlog: VecDeque<StreamRequest>,
     /// True while a task is moving the backlog into the mailbox.
     draining: bool,
-    /// Messages that were delivered to the handler but not yet granted back to the edge.
+    /// Messages that were delivered to the handler but not yet returned to the edge as flow-control
+    /// credit.
     grants: GrantTracker,
-    /// Flow-control credit for the downstream direction.
+    /// Flow-control credit for sending responses to the edge.
     down_credit: Arc<SendCredit>,
 }
 
 type Streams = Arc<Mutex<BTreeMap<u64, StreamState>>>;
 
-/// Result of delivering an upstream message.
+/// Result of delivering a client's message to the stream's handler on the leader.
 enum UpstreamDelivery {
     /// No action is needed: the message was delivered or queued, or the handler is gone.
     Done,
-    /// The message was delivered, and this many messages should be granted to the edge.
+    /// The message was delivered, and the edge should be granted flow-control credit for this many
+    /// messages.
     Grant(u32),
     /// The message was queued, and the caller must start a task that drains the backlog into this
     /// mailbox.
@@ -117,7 +119,8 @@ impl StreamState {
             .map_or(UpstreamDelivery::Done, UpstreamDelivery::Grant)
     }
 
-    /// Requests a drain task if there is a backlog and no such task is running.
+    /// Requests a task that moves waiting messages into the handler's mailbox, if there are any and
+    /// no such task is running.
     fn request_drain(&mut self) -> UpstreamDelivery {
         match &self.up {
             Some(up) if !self.backlog.is_empty() && !self.draining => {
@@ -329,8 +332,8 @@ impl ForwardSession {
         None
     }
 
-    /// Ends all streams after the edge has disconnected, and reports this to their handlers as a
-    /// server fault.
+    /// Ends all streams after the edge has disconnected, and tells their handlers that the server,
+    /// not the client, caused the disconnect.
     pub(super) fn end(&self) {
         let streams = std::mem::take(&mut *self.streams.lock());
         for stream in streams.into_values() {
@@ -338,8 +341,9 @@ impl ForwardSession {
         }
     }
 
-    /// Ends an unregistered stream as a server fault. Messages that were already received still
-    /// reach the handler, however slow it is.
+    /// Ends a stream that was removed from this connection, telling its handler that the server,
+    /// not the client, caused it. Messages that were already received still reach the handler,
+    /// however slow it is.
     fn finish(&self, stream: StreamState) {
         stream.down_credit.close();
         let Some(up) = stream.up else {

@@ -43,8 +43,8 @@ pub use health::Health;
 
 /// Delay after a failed accept, for example when the process is out of file descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
-/// Minimum interval between warnings about connections with an invalid preamble. Such callers
-/// usually redial in a loop.
+/// Minimum interval between warnings about peer connections with an invalid preamble (the first
+/// bytes, which state the connection's purpose). Such callers usually redial in a loop.
 const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Jitter applied to the maximum connection age, so that clients do not all reconnect together.
 const AGE_JITTER: f64 = 0.1;

@@ -24,20 +24,22 @@ use topology::ControlState;
 use topology::sites::{DEGRADE_AFTER_MS, StalledGroup, stalled_without};
 use types::ids::{NodeId, SiteId};
 
-/// Interval for polling the other sites.
+/// Interval at which a node that a drill has isolated asks the other sites whether the drill must
+/// end.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout after which a node counts as unreachable. Connecting and making one call takes three
 /// round trips of 250 ms.
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a group may lack a quorum before the drill is aborted. This is enough for an election
-/// or a node restart, and equals the delay before a site is declared degraded or down.
+/// How long a Raft group may lack a quorum before the drill (a simulated site outage) is aborted.
+/// This is enough for an election or a node restart, and equals the delay before a site is declared
+/// degraded or down.
 const QUORUM_LOSS_GRACE: Duration = Duration::from_millis(DEGRADE_AFTER_MS);
 
-/// Upper bound on the delay of a start request that was in flight when the drill ended. After this
-/// time it has either arrived or been dropped with its connection.
+/// Upper bound on the delay of a request to start a drill that was still in flight when that drill
+/// ended. After this time it has either arrived or been dropped with its connection.
 const MAX_START_DELAY: Duration = Duration::from_secs(10);
 
-/// This node's record of drills. Cheap to clone.
+/// This node's record of drills (simulated site outages). Cheap to clone.
 #[derive(Clone, Default)]
 pub struct DrillRegistry(Arc<Mutex<DrillRecords>>);
 

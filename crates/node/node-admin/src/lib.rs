@@ -45,7 +45,8 @@ use crate::isolation::NetworkIsolation;
 /// Timeout for a request forwarded to another node. Its part of a support bundle can be several
 /// MiB, and collecting its metrics can take 2 s.
 const PEER_TIMEOUT: Duration = Duration::from_secs(8);
-/// Delay before a drill isolates the node, which gives the response time to be sent.
+/// Delay before a drill (a simulated site outage) cuts this node off the network, so that the
+/// response to the drill request can still be sent.
 const ISOLATION_DELAY: Duration = Duration::from_millis(300);
 /// Default duration of a log filter override.
 const DEFAULT_OVERRIDE_DURATION: Duration = Duration::from_secs(15 * 60);
@@ -91,7 +92,8 @@ pub struct NodeAdminDeps {
     pub forwarder: Forwarder,
     /// The switch that cuts the node off from the network during a drill.
     pub isolation: NetworkIsolation,
-    /// The last drill of this site, and the requests to end drills of other sites.
+    /// The last drill (simulated outage) of this site, and the requests to end drills of other
+    /// sites.
     pub drills: DrillRegistry,
     /// Customer messages that are waiting for the site to reconnect.
     pub spool: Spool,
@@ -191,8 +193,8 @@ impl ports::NodeAdmin for LocalNodeAdmin {
 }
 
 impl NodeAdminDeps {
-    /// Waits for a drill to end and returns its summary. `started` is the time at which the drill
-    /// was requested, so any request to end it comes later.
+    /// Waits for a drill (a simulated site outage) to end and returns its summary. `started` is the
+    /// time at which the drill was requested, so any request to end it comes later.
     async fn wait_for_drill_end(&self, started: Instant, duration: Duration) -> DrillView {
         let started_wall_ms = self.env.clock.now_ms();
         let watchdog = DrillWatchdog {

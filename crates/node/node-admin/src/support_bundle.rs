@@ -20,7 +20,7 @@ use super::{NodeAdminDeps, metrics_scrape};
 /// Timeout for the free space query, so that a hung disk does not block the rest of the bundle.
 const DISK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Collects this node's files and lists those that could not be collected.
+/// Collects this node's files for a support bundle and lists those that could not be collected.
 pub(super) async fn collect(deps: &NodeAdminDeps) -> GetSupportBundleResponse {
     let mut files = vec![
         json_file("node.json", &node(deps)),

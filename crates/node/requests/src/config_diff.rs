@@ -31,8 +31,8 @@ pub fn parse(text: &str) -> Result<RoutingConfig, Vec<ValidationError>> {
     parse_with_placement(text, |_| Vec::new())
 }
 
-/// Parses and validates a routing configuration, also reporting the cell placement errors that
-/// `misplaced` returns.
+/// Parses and validates a routing configuration. Also reports the errors that `misplaced` returns,
+/// for data that the current cells would store at sites that the configuration forbids.
 ///
 /// # Errors
 ///
@@ -69,8 +69,9 @@ pub fn summarize(before: Option<&RoutingConfig>, after: &RoutingConfig) -> Vec<S
     lines
 }
 
-/// Returns warnings about a new routing configuration: customer attributes or values that will no
-/// longer be accepted from clients, and outsourcer limits that apply to no agent.
+/// Returns warnings about a new routing configuration. They cover customer attributes or values
+/// that will no longer be accepted from clients, and sites that cap the conversations of outsourced
+/// agents but have no such agents.
 pub fn warnings(before: Option<&RoutingConfig>, after: &RoutingConfig) -> Vec<String> {
     let declared = before.into_iter().flat_map(|plan| &plan.attributes);
     let entry = declared.filter_map(|(name, attribute)| {
@@ -86,8 +87,8 @@ pub fn warnings(before: Option<&RoutingConfig>, after: &RoutingConfig) -> Vec<St
         .collect()
 }
 
-/// Returns a warning for each site that has an outsourcer limit but no outsourced agents. This
-/// usually means that the agents' pool was not set.
+/// Returns a warning for each site that caps the concurrent conversations of outsourced agents but
+/// has no such agents. This usually means that the agents were not put in the `outsourcer` pool.
 fn unused_outsourcer_limits(plan: &RoutingConfig) -> impl Iterator<Item = String> {
     let limited = plan.sites.iter();
     let limited = limited.filter_map(|(name, site)| {
@@ -290,8 +291,8 @@ mod tests {
         );
     }
 
-    /// Returns a configuration with one channel account and one intake rule that have the given
-    /// boosts.
+    /// Returns a configuration with one channel account and one intake rule that give conversations
+    /// these head starts in the queue, in milliseconds of waiting time.
     fn boosted(account_ms: u64, rule_ms: u64) -> RoutingConfig {
         let queue = QueueId::new("help").expect("valid name");
         let account = ChannelAccountConfig {

@@ -187,7 +187,8 @@ impl RpcMetrics {
     }
 }
 
-/// The status code that the listener returns in place of the service's response.
+/// The status code to count for a call that the API listener ended itself, in place of the
+/// service's response.
 ///
 /// It is stored in the request extensions and must be set before the service future is dropped.
 /// Otherwise a dropped call is counted as canceled by the client.
@@ -284,7 +285,7 @@ struct CallTracker {
     counted: bool,
     /// True if the client sent a valid `traceparent` header.
     has_trace_parent: bool,
-    /// The status code that the listener may set in place of the service's.
+    /// The status code to count instead of the service's if the API listener ends the call itself.
     status_override: Option<StatusOverride>,
     /// The span of a traced unary call. Streams have one span per message instead.
     span: Option<ActiveSpan>,

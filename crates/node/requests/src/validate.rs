@@ -93,8 +93,12 @@ pub fn name_or_empty(field: &'static str, text: &str) -> Result<(), Refusal> {
 /// value, may be longer than other names.
 pub fn report(request: &GetReportRequest) -> Result<(), Refusal> {
     let by = ReportDimension::try_from(request.group_by);
-    let by =
-        by.map_err(|_| field_invalid("group_by", "is not a report grouping that this node supports"))?;
+    let by = by.map_err(|_| {
+        field_invalid(
+            "group_by",
+            "is not a report grouping that this node supports",
+        )
+    })?;
     match by {
         ReportDimension::Topic | ReportDimension::Attribute => {
             max_bytes("name", &request.name, TOPIC_BYTES_MAX)

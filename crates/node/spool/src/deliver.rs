@@ -101,8 +101,8 @@ impl Spool {
         }
     }
 
-    /// Delivers one customer's messages in order and stops at the first failure. Returns that
-    /// message if its refusal is non-retryable or the queue is full.
+    /// Delivers one customer's spooled messages in order and stops at the first failure. Returns
+    /// the failed message if its refusal is non-retryable or the contact center queue is full.
     pub(super) async fn deliver_in_order(
         &self,
         messages: Vec<(u64, Arc<SpoolRecord>)>,

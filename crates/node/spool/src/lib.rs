@@ -41,14 +41,15 @@ use store::SpoolError;
 
 pub use store::SpoolStore;
 
-/// How long a node without a reachable quorum still tries the leader before spooling, in case it
-/// has just come back. This covers a round trip between distant sites and a commit.
+/// How long a node without a reachable quorum still tries the leader, in case it has just come
+/// back, before it stores a customer message for later delivery. This covers a round trip between
+/// distant sites and a commit.
 const LEADER_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
-/// Total timeout for copying to another node in the site. Each node gets half of it, so that a hung
-/// node leaves time to try another.
+/// Total timeout for copying a spooled message to a second node in the site. Each node that is
+/// tried gets half of it, so that a hung node leaves time to try another.
 const COPY_TIMEOUT: Duration = Duration::from_secs(1);
-/// Timeout for delegating a message to another node in the site. It includes the time that node
-/// needs to make its own copy.
+/// Timeout for asking another node in the site to spool a message on this node's behalf. It
+/// includes the time that node needs to copy the message to a second node.
 const DELEGATE_TIMEOUT: Duration = COPY_TIMEOUT.saturating_mul(2);
 /// Retry hint in a `SPOOLED` response, in milliseconds. The site may have reconnected by then.
 const RETRY_AFTER_MS: u64 = 2_000;
@@ -78,8 +79,8 @@ pub struct SpoolDeps {
     pub warn_throttle: Throttle,
 }
 
-/// Forwards this node's client requests to leaders, and spools customer messages that cannot be
-/// delivered. Cheap to clone.
+/// Forwards this node's client requests to leaders. Customer messages that cannot be delivered are
+/// spooled: stored on disk for later delivery. Cheap to clone.
 #[derive(Clone)]
 pub struct Spool(Arc<SpoolDeps>);
 
@@ -128,7 +129,8 @@ impl Spool {
         self.0.store.pending_count()
     }
 
-    /// Returns the number of spooled messages that got a non-retryable refusal.
+    /// Returns the number of spooled messages whose delivery the cell refused with a non-retryable
+    /// error.
     pub fn refused_count(&self) -> usize {
         self.0.store.refused_count()
     }

@@ -20,7 +20,8 @@ use super::{LEADER_ATTEMPT_TIMEOUT, Spool};
 /// allow four seconds for a stream to start.
 const STREAM_FLUSH_TIMEOUT: Duration = Duration::from_millis(1_500);
 
-/// A customer's channel account and customer key.
+/// Identifies a customer: the channel account (the widget, mailbox or number that they contact) and
+/// their key within it.
 type CustomerRef = (String, String);
 
 impl Spool {

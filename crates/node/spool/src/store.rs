@@ -69,7 +69,8 @@ pub struct SpoolStore {
     env: Env,
     dir: PathBuf,
     index: Mutex<SpoolIndex>,
-    /// Held while a file is written, so that file numbers follow the order of acknowledgments.
+    /// Held while a file is written, so that files are numbered in the order in which their
+    /// messages are acknowledged to clients.
     write_lock: tokio::sync::Mutex<()>,
     pending_count: watch::Sender<usize>,
 }

@@ -169,8 +169,8 @@ impl PeerReport {
         Some((site, site_rtts(&self.node_status.site_rtts).ok()?))
     }
 
-    /// Returns the last control group index that the peer has applied. It does not advance on a
-    /// halted replica.
+    /// Returns the last control group index that the peer has applied. It stays fixed if the peer's
+    /// replica has halted on an entry.
     fn control_applied(&self) -> u64 {
         let mut groups = self.node_status.groups.iter();
         let control = groups.find(|group| group.group == CONTROL_NAME);
@@ -430,7 +430,8 @@ fn add_unreported_cells(mut groups: Vec<GroupView>, control: &ControlState) -> V
     groups
 }
 
-/// Merges a node's halted replicas into the group views. Each node reports only its own.
+/// Merges into the Raft groups' statuses which of a node's replicas have stopped applying entries.
+/// Each node reports only its own.
 fn merge_halts(groups: &mut [GroupView], node_status: &NodeStatusResponse) {
     for theirs in &node_status.groups {
         let known = groups.iter_mut().find(|known| known.group == theirs.group);

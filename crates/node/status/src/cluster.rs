@@ -48,12 +48,12 @@ impl ClusterView {
         }
     }
 
-    /// Returns the latest control state applied by the local replica.
+    /// Returns the control group's latest state, as applied by the local replica.
     pub fn control(&self) -> Arc<ControlState> {
         self.control.latest()
     }
 
-    /// Returns a watch on the control state.
+    /// Returns a watch on the control group's state.
     pub fn watch_control(&self) -> ControlStateWatch {
         self.control.clone()
     }

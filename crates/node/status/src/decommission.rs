@@ -8,7 +8,8 @@ use topology::ControlState;
 use topology::placement::{cells_of_node, desired_voters};
 use types::ids::NodeId;
 
-/// Returns a message for each decommissioning node whose successor is unreachable.
+/// Returns a message for each node that is being decommissioned but whose replacement as a voter is
+/// unreachable.
 pub(super) fn problems(
     control: &ControlState,
     is_reachable: impl Fn(NodeId) -> bool,

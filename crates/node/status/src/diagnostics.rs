@@ -17,10 +17,11 @@ use super::fault_tolerance::{FaultTolerance, Voter, fault_tolerance};
 pub(crate) const CLOCK_OFFSET_MS_MAX: i64 = 500;
 /// Minimum number of sites needed to survive the loss of one.
 const SITES_MIN: usize = 3;
-/// Maximum number of lost conversations listed by ID.
+/// Maximum number of lost conversations (archived, but unreadable on every node) listed by ID.
 const MAX_LOST_LISTED: usize = 16;
-/// The archive backlog that is reported as a problem, as a percentage of the limit at which new
-/// conversations are refused. A backlog of up to half the limit is normal.
+/// The backlog of ended conversations awaiting archiving that is reported as a problem, as a
+/// percentage of the limit at which new conversations are refused. A backlog of up to half the
+/// limit is normal.
 const BACKLOG_WARNING_PERCENT: u64 = 80;
 
 /// Completes a status with each group's fault tolerance, the list of problems, the overall health
@@ -284,8 +285,8 @@ fn archive_size_problem(node: &str, archive: &ArchiveView) -> Option<String> {
     })
 }
 
-/// Returns a message if a cell's archive backlog is approaching the limit at which new
-/// conversations are refused.
+/// Returns a message if a cell's backlog of ended conversations awaiting archiving is approaching
+/// the limit at which new conversations are refused.
 fn archive_backlog_problem(group: &GroupView) -> Option<String> {
     let (count, bytes) = (group.archive_backlog, group.archive_backlog_bytes);
     let near = |now: u64, max: u64| now.saturating_mul(100) >= max * BACKLOG_WARNING_PERCENT;
@@ -376,8 +377,8 @@ fn site_command(view: &SiteView, nodes: &[NodeView]) -> Option<String> {
     }
 }
 
-/// If a majority of the voters halted at the same skippable entry, returns that entry's index and
-/// the number of halted voters.
+/// If a majority of the voters stopped at the same log entry and an operator could skip it, returns
+/// that entry's index and the number of those voters.
 fn majority_halt(group: &GroupView) -> Option<(u64, usize)> {
     let voters = group.members.iter().filter(|member| member.voter);
     let halts = group.members.iter().filter(|member| member.voter);

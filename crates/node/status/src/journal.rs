@@ -9,7 +9,8 @@ use storage::{GroupId, Journal};
 use topology::ControlState;
 use types::ids::CellId;
 
-/// Returns the journal's current status. The entry ranges are as of the last scan.
+/// Returns the audit journal's current status. The range of log indexes that it holds for each Raft
+/// group is as of the last scan of its files.
 pub(super) fn view(journal: &Journal, control: &ControlState) -> JournalView {
     let status = journal.status();
     let bounds = journal.options();

@@ -81,7 +81,8 @@ pub struct NodeStatus {
     pub calendar: CalendarClock,
     /// Customer messages that are waiting for the site to reconnect.
     pub spool: Spool,
-    /// The last drill of this site, and the requests to end drills of other sites.
+    /// The last drill (simulated outage) of this site, and the requests to end drills of other
+    /// sites.
     pub drills: DrillRegistry,
     /// The verifications of this node's replicas.
     pub verifications: LocalVerification,

@@ -452,8 +452,8 @@ impl MetricsCollector {
     }
 }
 
-/// Writes the pending region migration, if any. The control state is `Some` only on the control
-/// group's leader.
+/// Writes the metric for a pending move of one site's customers to another cell, if there is one.
+/// The control state `led` is `Some` only on the control group's leader.
 fn write_region_migration(page: &mut MetricsPage, led: Option<&ControlState>) {
     let mut regions = page.metric(&REGION_MIGRATION_PENDING);
     let Some(control) = led else { return };

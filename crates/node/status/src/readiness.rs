@@ -42,7 +42,8 @@ const SHUTTING_DOWN: &str = "the node is shutting down";
 
 /// The problem reported by a node that started while the control group had no quorum.
 const CONTROL_NOT_SYNCED: &str = "no contact with a control group quorum since startup, so this node cannot tell whether a cell was abandoned";
-/// The problem reported by a node whose control replica has halted while other replicas continued.
+/// The problem reported by a node whose control group replica has stopped applying entries while
+/// other replicas continued.
 const CONTROL_STALE: &str = "the local control group replica is halted and other nodes have moved ahead, so this node's \
  shard map is stale";
 
@@ -296,10 +297,11 @@ fn too_few_sites(parts: &ControlState) -> Option<String> {
     })
 }
 
-/// Returns true if a peer has applied the entry that halted the local control replica.
+/// Returns true if a peer has applied the entry at which the local control group replica stopped
+/// applying entries.
 ///
-/// If an entry halts every replica, all nodes have the same shard map, so sending clients to
-/// another node would not help.
+/// If an entry stops every replica, all nodes have the same map of customers to cells, so sending
+/// clients to another node would not help.
 fn is_stale(halted: Option<&Halt>, others_applied: u64) -> bool {
     halted.is_some_and(|halt| halt.index <= others_applied)
 }

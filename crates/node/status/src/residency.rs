@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use topology::ControlState;
 use topology::placement::desired_members;
 
-/// Returns a message for each account that has no compliant cell, and for each voter that residency
-/// rules prevent from moving.
+/// Returns a message for each channel account whose data residency rule no cell satisfies, and for
+/// each voter that such rules prevent from moving to another site.
 pub(super) fn problems(control: &ControlState) -> Vec<String> {
     let unplaced = control.accounts_without_home().map(|(account, residency)| {
         format!(

@@ -48,7 +48,8 @@ impl PeerRtts {
         }
     }
 
-    /// Returns a warning if the RTT to the slowest peer exceeds the timing profile's limit.
+    /// Returns a warning if the RTT to the slowest peer exceeds what the cluster's Raft timeouts
+    /// (its timing profile) tolerate.
     pub(super) fn problem(&self, profile: Profile) -> Option<String> {
         let (took, (_, peer)) = self.min_rtts().max()?;
         let limit = profile.round_trip_max();

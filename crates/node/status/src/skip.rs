@@ -31,7 +31,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Timeout for one request to one node.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Appends a skip marker to a cell's log. The local replica must be the leader.
+/// Appends a skip marker, which tells all replicas to skip an earlier entry, to a cell's log. The
+/// local replica must be the leader.
 pub async fn write_marker(
     cell: &LocalCell,
     marker: SkipMarkerRequest,
@@ -98,9 +99,11 @@ fn replica_reports<'a>(cell: &str, all: &'a [NodeStatusResponse]) -> Vec<Replica
 /// The outcome of validating a request to skip an entry.
 #[derive(Debug, PartialEq, Eq)]
 enum SkipDecision {
-    /// The skip marker must be written.
+    /// The entry may be skipped, and the log entry that tells replicas to skip it (the skip marker)
+    /// must be written.
     Write,
-    /// The skip marker was already written, at this log index.
+    /// The log entry that tells replicas to skip (the skip marker) was already written, at this log
+    /// index.
     Written(u64),
 }
 

@@ -20,8 +20,8 @@ use super::StatusAggregator;
 
 /// Timeout for the request to one node.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-/// The allowed drill duration in milliseconds: long enough for the site to be declared down, but
-/// too short for its votes to move to other sites.
+/// The allowed duration of a drill (a simulated site outage) in milliseconds: long enough for the
+/// site to be declared down, but too short for its voters to be replaced by nodes at other sites.
 const DURATION_RANGE_MS: std::ops::RangeInclusive<u64> = 10_000..=480_000;
 
 impl StatusAggregator {
@@ -30,7 +30,10 @@ impl StatusAggregator {
         request: &StartDrillRequest,
     ) -> Result<StartDrillResponse, Refusal> {
         if !DURATION_RANGE_MS.contains(&request.duration_ms) {
-            return Err(field_invalid("duration_ms", "must be between 10 s and 8 min"));
+            return Err(field_invalid(
+                "duration_ms",
+                "must be between 10 s and 8 min",
+            ));
         }
         let status = self.status().await;
         let nodes = site_nodes(&status, &request.site)?;
@@ -91,8 +94,8 @@ fn combine_responses(
     Err(refusal(ErrorReason::NodeUnreachable, message).with("site", site))
 }
 
-/// Returns the ID and name of each node at a site. Refuses the reporting node's own site, because
-/// that node must stay connected throughout the drill.
+/// Returns the ID and name of each node at the site to isolate. Refuses the site of the node that
+/// handles the request, because that node must stay connected throughout the drill.
 fn site_nodes(status: &GetStatusResponse, site: &str) -> Result<Vec<(u64, String)>, Refusal> {
     let at_site = || status.nodes.iter().filter(|node| node.site == site);
     if at_site().next().is_none() {

@@ -492,7 +492,8 @@ impl GroupReplay {
     }
 }
 
-/// Checks that a snapshot can be decoded and that its log chain hash matches the log.
+/// Checks that a snapshot can be decoded and that the running hash of the log that it records
+/// matches the actual log.
 fn check_snapshot(loaded: &LoadedSnapshot, survey: &LogSurvey) -> Option<RuleViolation> {
     if let SnapshotState::Unreadable(reason) = &loaded.state {
         let detail = format!("cannot decode the snapshot: {reason}");

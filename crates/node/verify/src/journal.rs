@@ -20,8 +20,8 @@ pub struct JournalReport {
     pub segments: u64,
     /// Total size of the segments, in bytes.
     pub bytes: u64,
-    /// The earliest UTC day on which a segment moved from the log to the journal, in days since
-    /// 1970-01-01. `None` if the journal is empty.
+    /// The earliest UTC day on which a compacted segment moved from the write-ahead log to the
+    /// audit journal, in days since 1970-01-01. `None` if the journal is empty.
     pub oldest_day: Option<u32>,
     /// The latest UTC day on which a segment moved to the journal.
     pub newest_day: Option<u32>,

@@ -106,7 +106,8 @@ pub struct VerifyReport {
     pub last: u64,
     /// Number of replayed entries.
     pub entries: u64,
-    /// Number of entries after the last known commit index. Only their hash chain was checked.
+    /// Number of entries after the last known commit index. They were checked only against the
+    /// log's running hash.
     pub uncommitted: u64,
     /// Index of the snapshot that the replay started from, or `None` if it started from the empty
     /// state.
@@ -125,7 +126,7 @@ pub struct VerifyReport {
     pub last_wall_ms: u64,
     /// The log chain hash at the last replayed entry, in hexadecimal.
     pub log_chain: String,
-    /// The state machine chain hash at the last replayed entry, in hexadecimal. Empty for the
+    /// The state machine's running hash at the last replayed entry, in hexadecimal. Empty for the
     /// control group.
     pub machine_chain: String,
     /// Hash of the entire final state, in hexadecimal. Empty for the control group.

@@ -25,10 +25,11 @@ use super::survey::parse_skip_marker;
 use super::verifier::Verifier;
 use super::{RuleViolation, hex, rules};
 
-/// Size of the log entries in one slice, in bytes. This is a few thousand messages, which replay
-/// within 50 ms.
+/// Bytes of log entries that are replayed in one job on the compute pool before other work gets a
+/// turn. This is a few thousand messages, which replay within 50 ms.
 const SLICE_BYTES: usize = 1 << 20;
-/// How long to wait for a lagging replica to apply the log up to the comparison index.
+/// How long to wait for a lagging replica to apply the log up to the index at which all replicas
+/// are compared.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval at which a lagging replica is polled.
 const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -203,8 +204,8 @@ impl VerifyTask {
         result.map(drop)
     }
 
-    /// Returns a copy of the replica's live state once it has applied at least the comparison
-    /// index.
+    /// Returns a copy of the replica's live state once it has applied at least the index at which
+    /// all replicas are compared.
     async fn freeze(&self) -> Result<CellSnapshot, VerifyFailure> {
         let until = Instant::now() + CATCH_UP_TIMEOUT;
         loop {
@@ -279,7 +280,8 @@ impl VerifyTask {
         })
     }
 
-    /// Returns the log indexes that committed skip markers refer to.
+    /// Returns the indexes of the log entries that operators have marked to be skipped with
+    /// committed markers.
     async fn skips(&self, first: u64) -> Result<BTreeSet<u64>, VerifyFailure> {
         let end = self.cell.group.committed() + 1;
         let mut skips = BTreeSet::new();

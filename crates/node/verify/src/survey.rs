@@ -14,14 +14,16 @@ use storage::{ChainHash, FoundAt, LogRecord, ScannedRecord};
 
 use super::{RuleViolation, rules};
 
-/// Number of recent chain hashes kept for handling a truncation. Only uncommitted entries are
-/// truncated, and a leader has at most a few thousand of those. At 24 bytes each, they take 1.5 MiB
-/// per group.
+/// Number of recent values of the log's running hash that are kept, so that it can be rewound at a
+/// truncation. Only uncommitted entries are truncated, and a leader has at most a few thousand of
+/// those. At 24 bytes each, they take 1.5 MiB per group.
 const CHAINS_MAX: usize = 65_536;
-/// The first byte of an encoded entry body that is a skip marker.
+/// The first byte of an encoded entry body that is a skip marker (an operator's instruction to skip
+/// an earlier entry).
 const TAG_SKIP: u8 = 0x1a;
 
-/// Results of the first pass for one Raft group.
+/// What the first pass over the log found for one Raft group: its truncations, commit index and
+/// entries to skip.
 #[derive(Default)]
 pub(crate) struct LogSurvey {
     /// True if the log was compacted, so that it cannot be replayed from the beginning.
@@ -40,9 +42,9 @@ pub(crate) struct LogSurvey {
     has_records: bool,
     tail: ChainHash,
     chains: VecDeque<(u64, ChainHash)>,
-    /// The chain hash at the index of the group's snapshot, if the log covers it.
+    /// The log's running hash at the index of the group's snapshot, if the log covers it.
     pub(crate) at_snapshot: Option<ChainHash>,
-    /// The chain hash at the last committed entry.
+    /// The log's running hash at the last committed entry.
     pub(crate) at_committed: Option<ChainHash>,
     pub(crate) violation: Option<RuleViolation>,
 }

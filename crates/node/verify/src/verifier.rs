@@ -23,8 +23,8 @@ use types::ids::{CellId, LogIndex};
 
 use super::{AffectedEntity, RuleViolation, rules};
 
-/// Number of recent entries whose chain hashes are kept for comparison with later checkpoints. A
-/// replica keeps the same number.
+/// Number of recent entries whose running hashes are kept for comparison with later checkpoints
+/// (log entries that record the hashes a majority reported). A replica keeps the same number.
 const RECENT_HASHES_MAX: usize = 16_384;
 /// Minimum number of entries between invariant checks of the whole state. The interval is at least
 /// four times the number of conversations, which bounds the amortized cost per entry.
@@ -39,15 +39,16 @@ pub struct ReplayStats {
     pub commands: u64,
     /// Number of messages stored.
     pub messages: u64,
-    /// Number of checkpoints that could be compared.
+    /// Number of checkpoints (log entries that record the replicas' hashes) that could be compared
+    /// with this replay.
     pub checkpoints: u64,
     /// The leader's wall-clock time in the first entry that has one, in Unix milliseconds, or 0 if
     /// none does.
     pub first_wall_ms: u64,
     /// The leader's wall-clock time in the last entry that has one, in Unix milliseconds.
     pub last_wall_ms: u64,
-    /// Total milliseconds by which new leaders advanced cell time, based on their wall clocks,
-    /// after all voters had restarted.
+    /// Total milliseconds by which new leaders advanced the cell's logical clock, based on their
+    /// wall clocks, after all voters had restarted.
     pub moved_ms: u64,
 }
 
@@ -70,8 +71,8 @@ enum ReplayMachine {
 }
 
 impl Verifier {
-    /// Creates a verifier for a cell. `from` is a snapshot's state, log index and log chain hash,
-    /// or `None` to start from the empty state.
+    /// Creates a verifier for a cell. `from` is a snapshot's state, its log index and the log's
+    /// running hash at that index, or `None` to start from the empty state.
     pub fn cell(
         id: CellId,
         from: Option<(Cell, u64, Option<ChainHash>)>,
@@ -273,7 +274,8 @@ impl CellVerifier {
         Ok(())
     }
 
-    /// Records the chain hashes at a log index for comparison with later checkpoints.
+    /// Records the running hashes of the log and the state machine at a log index, for comparison
+    /// with the hashes that replicas reported in later checkpoint entries.
     fn record_hashes(&mut self, index: u64, chain: ChainHash) {
         if self.recent_hashes.len() == RECENT_HASHES_MAX {
             self.recent_hashes.pop_front();

@@ -39,7 +39,7 @@ fn record(index: u64, command: Command) -> LogRecord {
     }
 }
 
-/// Returns a snapshot at index 1 and its state machine chain hash.
+/// Returns a snapshot at index 1 and the state machine's running hash at that point.
 fn snapshot() -> (Cell, Digest) {
     let mut cell = Cell::new(CellId(1));
     let first = entry(1, Command::MatchMore);

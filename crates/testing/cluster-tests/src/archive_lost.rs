@@ -25,7 +25,8 @@ use crate::stubs::Stubs;
 /// Time after which a node searches its peers for lost records again.
 const LOST_RETRY_INTERVAL: Duration = Duration::from_secs(700);
 
-/// Three nodes whose archives each hold three conversations, in three blocks of one segment.
+/// Three nodes whose archives each hold three conversations, in three compressed blocks of one
+/// segment file.
 struct ArchivedCluster {
     env: Env,
     dev: DevCluster,
@@ -98,7 +99,8 @@ impl ArchivedCluster {
         );
     }
 
-    /// Waits until an archive is complete, then checks all records and the digest of their range.
+    /// Waits until an archive has every conversation, then checks each record and the digest over
+    /// all of them.
     async fn assert_complete(&self, archive: &CellArchive) {
         until_complete(archive).await;
         for (id, expected) in self.ids.iter().zip(&self.records) {

@@ -27,8 +27,8 @@ use crate::conversations::{
 };
 use crate::divergence::{cell, halted, wait_for_hash_chain};
 
-/// Creates a conversation whose last message is `text`, closes it and waits until it is sealed.
-/// Returns its ID.
+/// Creates a conversation whose last message is `text`, closes it and waits until it is sealed
+/// (immutable and ready to archive). Returns its ID.
 pub(crate) async fn sealed_conversation(client: &Client, text: &str) -> String {
     close_at_intervals(client, [text]).await.remove(0)
 }

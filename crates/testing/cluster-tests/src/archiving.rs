@@ -20,7 +20,8 @@ use crate::conversations::{
     WAIT, client_of, formed_with, open_conversation, slow_heartbeat_options, texts,
 };
 
-/// Time until a closed conversation is sealed, plus a margin for archiving.
+/// Time until a closed conversation becomes immutable (ten minutes), plus a margin for archiving
+/// it.
 pub(crate) const SEAL_WAIT: Duration = Duration::from_secs(660);
 
 pub(crate) fn archives(dev: &DevCluster) -> Vec<CellArchive> {

@@ -98,7 +98,7 @@ pub(crate) fn desks(client: &Client) -> Vec<AgentSession> {
 }
 
 /// Waits until one of the agents accepts the conversation. Returns that agent's session and the
-/// owner epoch.
+/// conversation's owner epoch (its fencing token).
 pub(crate) async fn accept_by_any(
     desks: Vec<AgentSession>,
     env: &Env,

@@ -17,7 +17,8 @@ use crate::conversations::{
 };
 use crate::dev_cluster::status_until;
 
-/// Timeout for a checkpoint, which is due after every minute with activity.
+/// Timeout for a checkpoint (a log entry with the replicas' state hashes, used to detect
+/// divergence), which is due after every minute with activity.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Returns the only cell of the node with index `at`.

@@ -36,7 +36,8 @@ async fn start_cluster_in_drill(env: &Env) -> (DevCluster, Stubs) {
     (dev, operator)
 }
 
-/// Returns why Frankfurt's drill ended early, once the site is reachable again.
+/// Returns why the simulated outage of the Frankfurt site ended early, once the site is reachable
+/// again.
 fn ended_early(status: &GetStatusResponse) -> Option<&str> {
     let mut nodes = status.nodes.iter();
     let there = nodes.find(|node| node.site == "fra" && node.reachable)?;

@@ -98,7 +98,8 @@ scenes! {
 const STREAMS: &str = include_str!("../../../../tests/streams.rs");
 const SLOW: &str = "slow_consumer_is_disconnected_and_others_are_served";
 
-/// Declares the table. Each row has a reason, a gRPC code, a retry hint and a trigger.
+/// Declares the table of API error reasons. Each row has a reason, its gRPC code, its retry hint
+/// and the test that triggers it.
 macro_rules! rows {
     (@by ($by:expr)) => { $by };
     (@by $scene:ident) => { Scenario(Scene::$scene) };

@@ -38,8 +38,8 @@ pub(super) fn options() -> DevOptions {
     }
 }
 
-/// Starts a cluster with the sample routing configuration, whose test queue spools messages at an
-/// isolated site.
+/// Starts a cluster with the sample routing configuration. Its test queue allows spooling: a site
+/// without a quorum stores customer messages and delivers them later.
 pub(super) async fn formed(env: &Env) -> DevCluster {
     let dev = dev(env.clone(), options()).await.unwrap();
     wait_ready(&dev).await;
@@ -56,8 +56,8 @@ pub(super) async fn restart_nodes<const N: usize>(env: &Env, indexes: [usize; N]
         .unwrap_or_else(|_| panic!("expected one node per index"))
 }
 
-/// Sends a message at an isolated site and asserts that it is spooled. Returns the stream and the
-/// request ID.
+/// Sends a message at an isolated site and asserts that it is spooled (stored locally for later
+/// delivery). Returns the stream and the request ID.
 async fn send_expecting_spool(client: &Client, id: &str, text: &str) -> (Conversation, String) {
     let mut conversation = client.customer().stream_conversation(id, 0);
     let unsent = conversation.send(text).await.unwrap_err();
@@ -129,7 +129,8 @@ async fn isolated_site_spools_message_and_delivers_it_once_after_recovery() {
     }
 }
 
-/// Sends a customer message through `node` at the isolated site and asserts that it is spooled.
+/// Sends a customer message through `node` at the isolated site and asserts that it is spooled
+/// (stored locally for later delivery).
 pub(super) async fn assert_spooled_by(env: &Env, node: &Node, conversation: &str) {
     let is_isolated = |status: &GetStatusResponse| site_state(status, "sha") == SiteState::Isolated;
     status_until(env, node, is_isolated).await;

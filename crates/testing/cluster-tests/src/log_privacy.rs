@@ -64,7 +64,8 @@ fn capture_logs(level: &str, format: LogFormat) -> (LogBuffer, tracing::subscrib
     (memory, tracing::subscriber::set_default(subscriber))
 }
 
-/// Runs a complete conversation with a canary string in every text and name field.
+/// Runs a complete conversation with a canary (a marker string that must never appear in logs) in
+/// every text and name field.
 pub(crate) async fn dialogue(env: &Env, customers: &Client, agents: &Client) {
     let [
         key,
@@ -124,7 +125,8 @@ pub(crate) async fn dialogue(env: &Env, customers: &Client, agents: &Client) {
     run_supervisor_actions(agents, (note, reason)).await;
 }
 
-/// Runs accepted and refused supervisor actions whose reasons contain canaries.
+/// Runs accepted and refused supervisor actions whose reasons contain marker strings that must
+/// never appear in logs.
 async fn run_supervisor_actions(client: &Client, (first, second): (&str, &str)) {
     let supervisor = client.supervisor();
     let listed = supervisor.list_queues(ListQueuesRequest {}).await.unwrap();

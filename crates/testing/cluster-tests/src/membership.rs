@@ -37,8 +37,8 @@ pub(super) fn voters(status: &GetStatusResponse, group: &str) -> BTreeSet<String
     voters.map(|voter| voter.node.clone()).collect()
 }
 
-/// Returns true if `sha-n1` was removed from the cluster and all groups, and `sha-n2` has taken
-/// over its votes.
+/// Returns true if node `sha-n1` was removed from the cluster and all Raft groups, and node
+/// `sha-n2` has replaced it as a voter.
 fn is_replaced(status: &GetStatusResponse) -> bool {
     let wanted = BTreeSet::from(["sha-n2", "fra-n1", "iad-n1"].map(str::to_owned));
     let mut members = status.groups.iter().flat_map(|group| &group.members);

@@ -24,7 +24,8 @@ use crate::conversations::{
 use crate::dev_cluster::{status, status_until};
 use crate::divergence::{cell, halted, message, wait_for_hash_chain};
 
-/// A message with this text panics in `evolve`. The next constant panics in `decide`.
+/// A message with this text makes the state machine panic while applying events (`evolve`). The
+/// next constant makes it panic while validating the command (`decide`).
 const POISON: &str = "\u{2620} evolve";
 const DECIDE_POISON: &str = "\u{2620} decide";
 
@@ -48,8 +49,8 @@ async fn skip(
         .map_err(|refused| refused.message().to_owned())
 }
 
-/// Returns the message that halts every replica. It has a fixed request ID, so sending it again is
-/// a retry.
+/// Returns the message that makes every replica panic and stop applying entries. It has a fixed
+/// request ID, so sending it again is a retry.
 fn poison(id: &str) -> SendRequest {
     SendRequest {
         conversation_id: id.to_owned(),
@@ -59,8 +60,8 @@ fn poison(id: &str) -> SendRequest {
     }
 }
 
-/// Sends the poison message, waits until every replica has halted, and returns the index of its
-/// entry.
+/// Sends the message that makes the state machine panic, waits until every replica has stopped
+/// applying entries, and returns the index of its entry.
 async fn halt_all_replicas(dev: &DevCluster, client: &Client, id: &str) -> u64 {
     acd::arm_defects();
     let customer = client.customer();

@@ -29,7 +29,8 @@ async fn isolate_first_site(env: &Env, dev: &DevCluster) -> Stubs {
     Stubs::at(env, &dev.nodes()[0]).await
 }
 
-/// Sends the `nth` message as Joan, who has no conversation yet, and asserts that it is spooled.
+/// Sends the `nth` message as the customer Joan, who has no conversation yet, and asserts that it
+/// is stored locally for later delivery.
 async fn assert_spooled(here: &mut Stubs, nth: usize) {
     let refused = here
         .customers

@@ -73,7 +73,8 @@ async fn verify_site(disk: &Arc<MemoryDisk>, site: &str) -> Vec<VerifyReport> {
     verify_directory(disk, &dir).await.unwrap().groups
 }
 
-/// Replays a site's data directory and returns the number of messages that the observer sees.
+/// Replays a site's data directory and returns the number of messages that are passed to the
+/// replay's per-entry callback.
 async fn observed_messages(disk: &Arc<MemoryDisk>, site: &str) -> usize {
     let disk: Arc<dyn Disk> = disk.clone();
     let dir = Path::new("/data").join(site);

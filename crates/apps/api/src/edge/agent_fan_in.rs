@@ -1,8 +1,10 @@
 //! Merges an agent's streams from all cells into the single stream that the client sees.
 //!
+//! The agent logs in to one cell (the home cell) and may also have work in others (remote cells).
 //! Each action is routed to the cell that handles it and always gets a response, even if the
-//! connection to that cell fails. The initial snapshot is complete when every cell has sent its
-//! part or a timeout expires. State is bounded by the number of cells.
+//! connection to that cell fails. The initial snapshot of the agent's conversations and offers is
+//! complete when every cell has sent its part or a timeout expires. State is bounded by the number
+//! of cells.
 //!
 //! Each cell's stream comes from `leader::agent_session`. `agent_stream` numbers the responses, and
 //! `delivered` tracks what the client has received.
@@ -36,20 +38,20 @@ use types::ids::CellId;
 use super::Edge;
 use super::delivered::DeliveredWork;
 
-/// Maximum number of actions for remote cells that are buffered in one pass over the client's
-/// messages.
+/// Maximum number of an agent's actions that are buffered, in one pass over the client's messages,
+/// for cells other than the one where the agent is logged in.
 const REMOTE_ACTIONS_MAX: usize = 64;
 /// Maximum number of poll iterations without output before the stream yields to other tasks.
 const POLL_BUDGET: usize = 64;
-/// How long to wait for remote cells before declaring the snapshot complete without them. Longer
-/// than a leader election.
+/// How long a new agent stream waits for other cells to list the agent's conversations and offers
+/// before it continues without them. Longer than a leader election.
 const SNAPSHOT_WAIT: Duration = Duration::from_secs(5);
 /// Initial and maximum backoff before reconnecting to an unreachable cell, in milliseconds. The
 /// delay doubles with each attempt.
 const BACKOFF_MS: (u64, u64) = (250, 2_000);
 
-/// Wraps the stream from an agent's home cell so that it also carries the agent's work in other
-/// cells.
+/// Wraps the stream from the cell where an agent is logged in, so that it also carries the agent's
+/// work in other cells.
 pub(super) fn join(edge: &Edge, (agent, home): (&str, CellId), own: OpenedStream) -> OpenedStream {
     let (edge, agent) = (edge.clone(), agent.to_owned());
     OpenedStream::new(move |client| {
@@ -80,7 +82,8 @@ pub(super) fn join(edge: &Edge, (agent, home): (&str, CellId), own: OpenedStream
     })
 }
 
-/// Buffers the client's actions that are destined for cells other than the home cell.
+/// Buffers an agent's actions that are destined for cells other than the one where the agent is
+/// logged in.
 #[derive(Default)]
 struct RemoteActionBuffer {
     acts: Mutex<VecDeque<(CellId, StreamRequest)>>,
@@ -111,8 +114,8 @@ impl RemoteActionBuffer {
     }
 }
 
-/// The request stream to the home cell. Diverts actions for other cells into a
-/// `RemoteActionBuffer`.
+/// The request stream to the cell where the agent is logged in. Diverts actions for other cells
+/// into a `RemoteActionBuffer`.
 struct HomeRequests {
     client: RequestStream,
     home: CellId,
@@ -121,8 +124,8 @@ struct HomeRequests {
 }
 
 impl HomeRequests {
-    /// Returns the remote cell that handles an action, if any. Includes cells that this node does
-    /// not yet know to be running.
+    /// Returns the cell that handles an action, unless it is the cell where the agent is logged in.
+    /// The result may be a cell that this node does not yet know to be running.
     fn remote_cell(&self, up: &StreamRequest) -> Option<CellId> {
         let cell = action_of(up).and_then(validate::target_cell)?;
         (cell != self.home && self.edge.locator().all_cells().contains(&cell)).then_some(cell)
@@ -222,11 +225,14 @@ impl CellConnector {
 struct RemoteCellStream {
     cell: CellId,
     state: RemoteStreamState,
-    /// True if the home cell has reserved agent capacity for work in this cell.
+    /// True if the cell where the agent is logged in has reserved some of the agent's capacity for
+    /// a conversation in this cell.
     expected: bool,
-    /// The value of `expected` that was sent when the stream was last opened.
+    /// The value of `expected` that the cell was told when this stream was last opened, that is,
+    /// whether to expect work for the agent.
     expected_sent: bool,
-    /// True once the cell has sent a complete snapshot.
+    /// True once the cell has sent the complete initial list of the agent's conversations and
+    /// offers.
     has_snapshot: bool,
     tries: u32,
     delivered: DeliveredWork,
@@ -358,8 +364,8 @@ impl RemoteCellStream {
         out.push_back(work_message(response));
     }
 
-    /// Handles an abandoned cell by withdrawing all of its conversations and offers from the
-    /// client.
+    /// Handles the permanent loss of the cell by withdrawing all of its conversations and offers
+    /// from the agent's client.
     fn on_cell_lost(&mut self, out: &mut VecDeque<StreamResponse>) {
         self.fail_pending(out);
         self.delivered.begin_snapshot();
@@ -461,15 +467,18 @@ struct AgentFanIn {
     remote_actions: Arc<RemoteActionBuffer>,
     remotes: BTreeMap<CellId, RemoteCellStream>,
     out: VecDeque<StreamResponse>,
-    /// Set once the home cell's snapshot is complete. The timer bounds the wait for the remote
-    /// cells.
+    /// Set once the cell where the agent is logged in has listed the agent's conversations and
+    /// offers. The timer bounds the wait for the other cells' lists.
     ready: Option<Pin<Box<Sleep>>>,
-    /// The cells whose part was missing when the snapshot was declared complete.
+    /// The cells that had not yet listed the agent's conversations and offers when the client was
+    /// told that its initial snapshot was complete.
     silent: BTreeSet<CellId>,
-    /// The home cell's final message, withheld until all actions in remote cells have a response.
+    /// The stream-ending message from the cell where the agent is logged in. It is withheld until
+    /// all actions sent to other cells have a response.
     last: Option<StreamResponse>,
     finished: bool,
-    /// Alternates the polling order so that neither the home cell nor the remote cells are starved.
+    /// Alternates which is polled first, the cell where the agent is logged in or the other cells,
+    /// so that neither is starved.
     remotes_first: bool,
 }
 
@@ -569,8 +578,8 @@ impl AgentFanIn {
             .push_back(work_message(Response::SnapshotComplete(ready)));
     }
 
-    /// Emits the `Ready` or final message once it no longer has to wait for remote cells. Returns
-    /// true if it emitted one.
+    /// Emits a withheld `Ready` (end of the initial snapshot) or stream-ending message once it no
+    /// longer has to wait for other cells. Returns true if it emitted one.
     fn emit_deferred(&mut self, context: &mut Context<'_>) -> bool {
         if let Some(wait) = &mut self.ready {
             let silent = self.remotes.values().filter(|remote| !remote.has_snapshot);

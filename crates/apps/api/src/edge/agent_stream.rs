@@ -1,7 +1,8 @@
 //! Edge handling of an agent's session stream.
 //!
-//! A refused action does not end the stream, and its text is returned as a draft. Responses are
-//! numbered from 1 in delivery order. `stream` moves the messages and `leader` handles them.
+//! A refused action does not end the stream. The text of a refused reply or note is returned, so
+//! that the client can keep it as a draft. Responses are numbered from 1 in delivery order.
+//! `stream` moves the messages and `leader` handles them.
 
 use cell_handlers::action_refused;
 use ports::OpenedStream;
@@ -27,7 +28,7 @@ pub(crate) struct AgentStreamKind {
 /// The parameters from the stream's `hello` message.
 pub(crate) struct AgentStreamParams {
     agent: String,
-    /// The agent's home cell.
+    /// The cell that the agent logs in to.
     home: CellId,
 }
 

@@ -1,7 +1,7 @@
 //! Tracks which of a cell's conversations and offers an agent's client has received.
 //!
-//! When a new snapshot omits something that the client has, its removal is reported exactly once.
-//! Used by `agent_fan_in`.
+//! After a reconnect, the cell sends a new snapshot of the agent's work. If it omits something that
+//! the client has, the removal is reported exactly once. Used by `agent_fan_in`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,8 @@ pub(super) struct DeliveredWork {
     assigned: BTreeSet<String>,
     /// Maps each offer ID to its conversation ID.
     offers: BTreeMap<String, String>,
-    /// The conversation and offer IDs in the snapshot that is being received.
+    /// The conversation and offer IDs seen so far in the cell's snapshot of the agent's work, which
+    /// is still being received.
     in_snapshot: BTreeSet<String>,
 }
 
@@ -23,7 +24,8 @@ impl DeliveredWork {
         self.assigned.is_empty() && self.offers.is_empty()
     }
 
-    /// Starts a new snapshot.
+    /// Starts tracking a new snapshot, in which the cell lists all of the agent's conversations and
+    /// offers.
     pub(super) fn begin_snapshot(&mut self) {
         self.in_snapshot.clear();
     }
@@ -50,8 +52,8 @@ impl DeliveredWork {
         }
     }
 
-    /// Finishes the snapshot and returns a removal message for each conversation and offer that it
-    /// omitted.
+    /// Finishes the cell's snapshot of the agent's work. Returns a removal message for each
+    /// conversation and offer that the client has but the snapshot omitted.
     pub(super) fn finish_snapshot(&mut self) -> Vec<Response> {
         let in_snapshot = std::mem::take(&mut self.in_snapshot);
         let (assigned, gone) = std::mem::take(&mut self.assigned)

@@ -1,8 +1,9 @@
 //! Explains why an agent is not receiving work, using data from all cells.
 //!
-//! The agent's home cell reports what the agent can accept, and every cell reports what is waiting
-//! in its queues. Cells that do not respond are listed in `missing_cells`. The ACD determines the
-//! causes within one cell and the CLI turns them into sentences.
+//! The agent's home cell (where the agent logs in) reports what the agent can accept, and every
+//! cell reports what is waiting in its queues. Cells that do not respond are listed in
+//! `missing_cells`. The ACD determines the causes within one cell and the CLI turns them into
+//! sentences.
 
 use std::cmp::Reverse;
 
@@ -19,8 +20,8 @@ use super::Edge;
 const DECISIONS_MAX: usize = acd::explain::MENTIONS_MAX;
 
 impl Edge {
-    /// Queries the agent's home cell, then all other cells for their waiting work, and merges the
-    /// responses.
+    /// Queries the cell where the agent logs in, then all other cells for their waiting work, and
+    /// merges the responses.
     pub(super) async fn explain_agent(
         &self,
         request: &ExplainAgentRequest,
@@ -51,7 +52,8 @@ impl Edge {
     }
 }
 
-/// Merges the other cells' waiting work and routing decisions into the home cell's response.
+/// Merges the other cells' waiting work and routing decisions into the response from the cell where
+/// the agent logs in.
 fn merge_explanations(
     mut own: ExplainAgentResponse,
     others: Vec<(String, ExplainAgentResponse)>,
@@ -95,7 +97,7 @@ fn merge_explanations(
 }
 
 /// Corrects the reason why an agent cannot take another cell's work. That cell sees the agent as
-/// unreachable, because only the home cell knows the agent's availability.
+/// unreachable, because only the cell where the agent is logged in knows the agent's availability.
 fn apply_home_availability(own: &ExplainAgentResponse, mut work: WaitingWork) -> WaitingWork {
     if work.ineligible_reason() != IneligibleReason::Unreachable {
         return work;

@@ -29,7 +29,8 @@ use types::ids::CellId;
 
 use super::{Edge, EdgeDeps, StreamRegistry};
 
-/// The leader's ends of a forwarded stream.
+/// The leader's side of a stream that the edge forwarded, through which a test receives requests
+/// and sends responses.
 pub(crate) struct LeaderEnds {
     pub first: ForwardStreamRequest,
     pub up: mailbox::Receiver<StreamRequest>,

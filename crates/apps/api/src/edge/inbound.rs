@@ -43,7 +43,8 @@ impl<Down> EdgeRefusals<Down> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Removes and returns the oldest refusal. Wakes the request direction if the queue was full.
+    /// Removes and returns the oldest refusal. If the queue was full, wakes the task that reads the
+    /// client's requests.
     pub(crate) fn take(&self) -> Option<Down> {
         let mut waiting = self.waiting();
         let was_full = waiting.len() >= limits::STREAM_REFUSALS_MAX;
@@ -92,8 +93,8 @@ impl StreamTracing {
     }
 }
 
-/// Returns the span name for a message that produces a log entry, or `None` for heartbeats and
-/// indicators.
+/// Returns the span name for a message that produces a Raft log entry, or `None` for heartbeats and
+/// typing or read indicators.
 fn span_name(message: &forward_stream_request::Request) -> Option<&'static str> {
     use proto_api::v1::{agent_session_request, stream_conversation_request};
     match message {

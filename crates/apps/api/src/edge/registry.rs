@@ -170,8 +170,8 @@ impl StreamSignal {
         self.violation.get()
     }
 
-    /// Resolves when the node starts draining. Used by server-streaming calls, which have no
-    /// request direction.
+    /// Resolves when the node starts draining. Used by server-streaming calls, in which the client
+    /// sends only one request.
     pub(crate) async fn draining(&self) {
         let reached = |context: &mut Context<'_>| match self.watch(Direction::Down, context) {
             ClientStreamPhase::Draining => Poll::Ready(()),
@@ -181,8 +181,8 @@ impl StreamSignal {
     }
 }
 
-/// A stream's registration. Dropping it frees capacity in the registry and notifies the other
-/// direction.
+/// A stream's slot in the registry of open streams. Dropping it frees the slot and wakes the task
+/// that handles the stream's other direction.
 pub(crate) struct StreamPermit {
     streams: StreamRegistry,
     key: u64,

@@ -75,8 +75,8 @@ struct StatsWatcher {
     every: Duration,
     /// When the next update is due.
     next: Instant,
-    /// The applied index of the last update. `None` before the first update, which also carries the
-    /// endpoints.
+    /// The applied log index that the last update reflected. `None` before the first update, which
+    /// also lists the node addresses that clients can use.
     last_index: Option<u64>,
 }
 
@@ -131,8 +131,9 @@ impl StatsWatcher {
         }
     }
 
-    /// Returns true if an update should be sent. With a local replica, the stream has already
-    /// waited for a change. With a remote one, the applied index must have changed.
+    /// Returns true if a statistics update should be sent. With a local replica, it always should,
+    /// because the stream has already waited for a change. With a replica on another node, its
+    /// applied index must have changed.
     fn should_send(&self, view: &RealtimeStats) -> bool {
         self.applied.is_some() || self.last_index != Some(view.applied_index)
     }

@@ -82,8 +82,9 @@ pub(crate) trait StreamKind: Send + Unpin + Sized + 'static {
     }
     /// Validates a client message after the first.
     fn on_request(params: &Self::Params, message: Self::Up) -> InboundVerdict<Self::Down>;
-    /// Processes a message from the leader: updates the cursor and fills in edge-only fields.
-    /// Returns `None` if the message is for another kind of stream.
+    /// Processes a message from the leader: advances the position from which the client would
+    /// resume, and fills in the fields that only the edge knows. Returns `None` if the message is
+    /// for another kind of stream.
     fn on_response(
         &mut self,
         edge: &Edge,
@@ -98,11 +99,12 @@ pub(crate) trait StreamKind: Send + Unpin + Sized + 'static {
     fn ended(ended: StreamEnded) -> Self::Down;
     /// Returns how `message` ends the stream, or `None` if it is not a final message.
     fn end_kind(message: &Self::Down) -> Option<EndKind>;
-    /// Returns the cursor from which the client would resume if it has not received anything yet.
+    /// Returns the sequence number after which the client would resume if it has not received
+    /// anything on this stream yet.
     fn first_cursor(params: &Self::Params) -> u64;
-    /// Sets the initial resume cursor.
+    /// Sets the initial cursor: the sequence number after which the client would resume.
     fn set_cursor(&mut self, cursor: u64);
-    /// Returns the cursor from which the client would resume.
+    /// Returns the sequence number after which the client would resume if it reconnected.
     fn cursor(&self) -> u64;
 }
 
@@ -188,8 +190,8 @@ enum UpstreamState {
     Opening(Opening),
     /// The stream is open.
     Open(ResponseStream),
-    /// The node is draining. The leader has been asked to stop, and its responses are forwarded
-    /// until the timer fires.
+    /// The node is draining. The leader has been asked to end this stream, and its last responses
+    /// are forwarded until the timer fires.
     Draining(ResponseStream, Pin<Box<Sleep>>),
     /// Only the queued final messages remain.
     Finished,
@@ -216,7 +218,7 @@ enum EdgeStreamEvent<Down> {
     Violated,
     /// The node started draining.
     Draining,
-    /// The grace period for the leader's last responses expired.
+    /// The time that a draining node waits for the leader's last responses has run out.
     DrainTimeout,
 }
 
@@ -407,8 +409,8 @@ impl<K: StreamKind> ClientResponseStream<K> {
     }
 }
 
-/// Returns true if a stream that ended for this reason can be resumed from its cursor on another
-/// node.
+/// Returns true if a client whose stream ended for this reason can continue where it left off on
+/// another node.
 fn is_resumable(reason: ErrorReason) -> bool {
     matches!(
         reason,

@@ -80,8 +80,9 @@ pub(super) struct CellResponses<T> {
 }
 
 impl Edge {
-    /// Returns all running cells, waiting until this node knows them. While the cluster is forming,
-    /// returns the first cell, which then reports that condition.
+    /// Returns all running cells, waiting until this node knows them. While the cluster is still
+    /// forming, returns only the first cell, whose response tells the caller that the cluster is
+    /// not ready.
     pub(super) async fn cells(&self) -> Vec<CellId> {
         self.locator().wait_until_synced().await;
         self.at_least_one(self.locator().cells())

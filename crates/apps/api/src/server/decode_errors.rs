@@ -13,8 +13,8 @@ use tonic::codegen::http::{HeaderMap, Request, Response};
 use tonic::{Code, Status};
 use tower::{Layer, Service};
 
-/// The header in which tonic sends status details. A response that has it is already a typed
-/// refusal.
+/// The header in which tonic sends status details. A response that has it already carries one of
+/// the API's error reasons.
 const DETAILS: &str = "grpc-status-details-bin";
 
 /// A layer that applies `DecodeErrors` to the API services.
@@ -68,7 +68,7 @@ fn map_default_response<B>(mut response: Response<B>) -> Response<B> {
     response
 }
 
-/// Adds a reason to a status that has no details.
+/// Adds one of the API's error reasons to a gRPC status that tonic generated without details.
 ///
 /// A failed call has its status in the response headers. tonic itself uses `OUT_OF_RANGE` and
 /// `INTERNAL` there only for problems with the request's size, framing or encoding.

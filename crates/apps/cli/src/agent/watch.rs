@@ -20,9 +20,9 @@ use crate::terminal::Terminal;
 const MAX_UPDATE_INTERVAL: Duration = Duration::from_secs(12);
 /// How long to wait for an update before reporting an error.
 ///
-/// The client leaves a stalled stream after `MAX_UPDATE_INTERVAL` plus one attempt timeout (5 s)
-/// and then fails over to another node. A shorter timeout here would cancel that failover and wait
-/// on the same stalled stream forever.
+/// The API client gives up on a stalled stream after `MAX_UPDATE_INTERVAL` plus its 5 s timeout per
+/// attempt, and then fails over to another node. A shorter timeout here would cancel that failover
+/// and wait on the same stalled stream forever.
 const UPDATE_TIMEOUT: Duration = MAX_UPDATE_INTERVAL.saturating_add(Duration::from_secs(8));
 /// The delay before retrying after a failed update.
 const RETRY_DELAY: Duration = Duration::from_secs(1);

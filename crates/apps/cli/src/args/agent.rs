@@ -32,8 +32,8 @@ pub enum AgentCommand {
     },
     /// Watch logged-in agents in real time.
     ///
-    /// Shows each agent's occupancy, personal queue and handled conversations. Press Ctrl-C to
-    /// stop.
+    /// Shows each agent's occupancy, the conversations waiting for that specific agent, and the
+    /// conversations handled. Press Ctrl-C to stop.
     Watch {
         /// Filter by site.
         #[arg(long, default_value = "", hide_default_value = true)]
@@ -75,14 +75,15 @@ pub struct AgentMoveArgs {
     pub conn: ConnectionArgs,
 }
 
-/// The agent's new assignment. At least one option is required.
+/// The agent's new team, pool or skills. At least one option is required.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = true)]
 pub struct AssignmentArgs {
     /// Move to this team. The team must exist in the routing configuration.
     #[arg(long)]
     pub team: Option<String>,
-    /// Move to this in-house pool. Outsourced agents cannot change pools.
+    /// Move to this in-house workforce pool, such as `reserve`. Outsourced agents cannot change
+    /// pools.
     #[arg(long, value_parser = ["frontline", "reserve", "back-office"])]
     pub pool: Option<String>,
     /// Set a skill level. Level 0 removes the skill. Can be repeated.

@@ -1,4 +1,5 @@
-//! Arguments of the commands that manage cells, nodes, sites, layouts, drills and the spool.
+//! Arguments of the commands that manage cells, nodes, sites, voter placement (`layout`), failover
+//! drills and undelivered messages (`spool`).
 //!
 //! Irreversible operations require a confirmation or an explicit flag. The arguments of `init` and
 //! `join` are in the parent module.
@@ -55,12 +56,12 @@ pub enum CellCommand {
         #[command(flatten)]
         conn: ConnectionArgs,
     },
-    /// Skip a log entry that halts every replica of a cell.
+    /// Skip a Raft log entry that no replica of a cell can apply.
     Skip {
         /// Cell name, as shown by `antiphon status`.
         #[arg(long)]
         cell: String,
-        /// Log index at which the replicas halted.
+        /// Index of the log entry at which the replicas stopped applying the log.
         #[arg(long)]
         index: u64,
         /// Reason for skipping the entry. It is recorded for auditing.
@@ -98,13 +99,13 @@ pub enum NodeCommand {
         #[arg(long, default_value = "30s", value_parser = super::tools::parse_duration, value_name = "DURATION")]
         spread: Duration,
     },
-    /// Return a drained node to service, so that it can lead groups and accept clients.
+    /// Return a drained node to service, so that it can lead Raft groups and accept clients.
     Resume(ResumeArgs),
     /// Permanently remove a node, whether it is running or not.
     ///
     /// Other nodes replace it as a voter first.
     Remove(NodeRemoveArgs),
-    /// Permanently remove a node and make a specific node the voter in its groups.
+    /// Permanently remove a node and make a specific node the voter in its Raft groups.
     Replace {
         #[command(flatten)]
         remove: NodeRemoveArgs,
@@ -122,14 +123,14 @@ pub struct SpoolArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum SpoolCommand {
-    /// List customer messages that are spooled on nodes and not yet delivered.
+    /// List undelivered customer messages that nodes stored while their site was isolated.
     List {
         /// Node name. Defaults to all reachable nodes.
         node: Option<String>,
         #[command(flatten)]
         conn: ConnectionArgs,
     },
-    /// Delete a spooled message that cannot be delivered.
+    /// Delete a customer message that a node stored but cannot deliver.
     ///
     /// The customer's message is permanently lost.
     Drop(SpoolDropArgs),
@@ -142,7 +143,8 @@ pub struct SpoolDropArgs {
     /// Customer ID. Required if several customers used the same message ID.
     #[arg(long, value_name = "CUSTOMER")]
     pub customer: Option<String>,
-    /// Channel account. Required if the customer ID exists in several accounts.
+    /// Channel account (chat widget, mailbox or phone number). Required if the customer ID exists
+    /// in several accounts.
     #[arg(long, value_name = "ACCOUNT")]
     pub account: Option<String>,
     /// Skip the confirmation prompt.
@@ -215,18 +217,19 @@ pub struct LayoutArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum LayoutCommand {
-    /// Show the voter sites of each cell and any staged changes.
+    /// Show which sites hold each cell's Raft voters, and any changes not yet applied.
     Show {
         #[command(flatten)]
         conn: ConnectionArgs,
     },
-    /// Stage new voter sites for a cell.
+    /// Stage a change to the sites that hold a cell's Raft voters.
     ///
     /// Nothing changes until you run `antiphon layout apply`.
     Assign {
         /// Cell name, as shown by `antiphon status`.
         cell: String,
-        /// Voter site. Repeat for three or five sites, including the cell's home site.
+        /// Site to hold a Raft voter. Repeat for three or five sites, including the one that
+        /// normally leads the cell.
         #[arg(long = "site", value_name = "SITE", required_unless_present = "auto")]
         sites: Vec<String>,
         /// Let the cluster choose the voter sites.
@@ -237,11 +240,11 @@ pub enum LayoutCommand {
         #[command(flatten)]
         conn: ConnectionArgs,
     },
-    /// Apply the staged layout and wait until the voters have moved.
+    /// Apply the staged changes to voter sites and wait until the voters have moved.
     Apply(LayoutApplyArgs),
-    /// Discard staged changes, or stage an earlier layout with --to.
+    /// Discard staged changes to voter sites, or stage an earlier version with --to.
     Revert {
-        /// Layout version to restore, as listed by `antiphon layout history`.
+        /// Version of the voter placement to restore, as listed by `antiphon layout history`.
         #[arg(long, value_name = "VERSION")]
         to: Option<u64>,
         #[command(flatten)]
@@ -249,7 +252,7 @@ pub enum LayoutCommand {
         #[command(flatten)]
         conn: ConnectionArgs,
     },
-    /// List retained layout versions, newest first.
+    /// List retained versions of the voter placement, newest first.
     History {
         #[command(flatten)]
         conn: ConnectionArgs,
@@ -258,7 +261,7 @@ pub enum LayoutCommand {
 
 #[derive(Debug, Args)]
 pub struct LayoutApplyArgs {
-    /// Staged version to apply, as shown by `antiphon layout show`.
+    /// Version of the staged voter placement to apply, as shown by `antiphon layout show`.
     #[arg(long, value_name = "VERSION")]
     pub version: u64,
     #[command(flatten)]

@@ -18,7 +18,8 @@ pub struct RoutingConfigArgs {
 pub enum RoutingCommand {
     /// Print the active routing configuration.
     Show {
-        /// Print this retained version instead. 0 means the active version.
+        /// Print this earlier version of the routing configuration instead. 0 means the active
+        /// version.
         #[arg(long, default_value_t = 0)]
         version: u64,
         #[command(flatten)]
@@ -40,7 +41,7 @@ pub enum RoutingCommand {
         #[command(flatten)]
         conn: ConnectionArgs,
     },
-    /// List retained versions with their authors and changes, newest first.
+    /// List retained routing configuration versions with their authors and changes, newest first.
     History {
         #[command(flatten)]
         conn: ConnectionArgs,
@@ -102,8 +103,8 @@ pub enum IntentsCommand {
 
 #[derive(Debug, Args)]
 pub struct EvaluateArgs {
-    /// Routing configuration to read the phrases from, or `-` for standard input. Defaults to the
-    /// active configuration.
+    /// Routing configuration to read the example phrases of each intent from, or `-` for standard
+    /// input. Defaults to the active configuration.
     #[arg(conflicts_with = "phrases")]
     pub file: Option<PathBuf>,
     /// Read the phrases from a CSV file instead, with a phrase and its intent in each row.

@@ -95,8 +95,7 @@ pub struct TransferArgs {
     pub action: ConversationActionArgs,
     #[command(flatten)]
     pub to: TransferTargetArgs,
-    /// Wait if the target is unavailable: in the agent's personal queue, or in a closed queue until
-    /// it opens.
+    /// If the target is unavailable, wait for that agent, or in the closed queue until it opens.
     #[arg(long)]
     pub wait: bool,
 }
@@ -121,7 +120,7 @@ pub struct AssignArgs {
     /// Offer to this agent (name or unique prefix).
     #[arg(long, value_name = "AGENT")]
     pub to_agent: String,
-    /// Wait in the agent's personal queue if the agent is unavailable.
+    /// If the agent is unavailable, keep the conversation waiting for that agent.
     #[arg(long)]
     pub wait: bool,
 }

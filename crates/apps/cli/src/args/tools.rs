@@ -91,18 +91,18 @@ pub enum LogCommand {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum ReportByArg {
-    /// The last queue that the conversation was in.
+    /// Group by the last queue that the conversation was in.
     #[default]
     Queue,
-    /// The customer's site.
+    /// Group by the customer's site.
     Site,
-    /// Each agent who handled the conversation, with their share of the handle time.
+    /// Group by each agent who handled the conversation, with their share of the handle time.
     Agent,
-    /// The conversation's channel.
+    /// Group by the conversation's channel.
     Channel,
-    /// Each topic of the conversation.
+    /// Group by each topic of the conversation.
     Topic,
-    /// Each customer attribute, such as `level=gold`.
+    /// Group by each customer attribute, such as `level=gold`.
     Attribute,
 }
 
@@ -123,8 +123,8 @@ pub struct HistoricalReportArgs {
     /// Dimension to group by.
     #[arg(long, value_enum, default_value_t)]
     pub by: ReportByArg,
-    /// Show one row per day for this queue, site, agent or other group. By default, each group has
-    /// one row for the whole period.
+    /// Show one row per day for this value of --by, such as one queue or agent. By default, each
+    /// value has one row for the whole period.
     #[arg(long, default_value = "", hide_default_value = true)]
     pub name: String,
     /// Number of days to include, ending today.

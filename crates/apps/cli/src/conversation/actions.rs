@@ -1,4 +1,5 @@
-//! Supervisor actions on a conversation: transfer, requeue, assign, unquarantine and close.
+//! Supervisor actions on a conversation: transfer, requeue, assign, close and unquarantine (release
+//! after an internal error froze it).
 //!
 //! Each action prompts for confirmation, sends the supervisor's name and reason to the cluster, and
 //! prints the result. Read-only commands are in the parent module and in `explain`.

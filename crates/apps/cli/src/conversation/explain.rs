@@ -117,8 +117,8 @@ fn offered_agents(
     }
 }
 
-/// Returns the conversation's home cell if the cluster has other cells. Agent counts then apply
-/// only to that cell.
+/// Returns the cell that owns the conversation if the cluster has other cells. The explanation's
+/// agent counts then apply only to that cell.
 fn home_cell(explanation: &api::ExplainConversationResponse) -> Option<&str> {
     (!explanation.cells.is_empty()).then_some(&*explanation.cell)
 }
@@ -219,7 +219,8 @@ fn describe_staffing(explanation: &api::ExplainConversationResponse) -> String {
     )
 }
 
-/// Formats an agent requirement, such as `skill law 2`, `site fra, iad` or `tier 2 or lower`.
+/// Formats a requirement that an agent must meet, such as `skill law 2` (a minimum level), `site
+/// fra, iad` (allowed sites) or `tier 2 or lower`.
 pub fn format_requirement(entry: &api::Requirement) -> String {
     match entry.kind.as_str() {
         "skill" | "language" => format!("{} {} {}", entry.kind, entry.name, entry.level),

@@ -1,9 +1,9 @@
-//! Drill probes: poll conversations as a customer's client would, to measure downtime and detect
-//! data loss.
+//! Drill probes: poll conversations during a simulated site outage as a customer's client would, to
+//! measure downtime and detect data loss.
 //!
-//! Each conversation is polled at most four times per second on each route. After the drill, the
-//! earlier transcripts are compared item by item, ignoring display names. `record` turns the
-//! results into a report.
+//! Each conversation is polled on two routes, through the isolated site and through the other
+//! sites, at most four times per second on each. After the drill, the earlier transcripts are
+//! compared item by item, ignoring display names. `record` turns the results into a report.
 
 use std::time::Duration;
 
@@ -29,12 +29,12 @@ const ITEMS_MAX: u32 = 500;
 pub struct ProbeResults {
     /// The longest time that each conversation was unreadable for clients connected to other sites.
     pub via_others: LatencyHistogram,
-    /// The longest time that each conversation was unreadable for clients connected to the drilled
-    /// site.
+    /// The longest time that each conversation was unreadable for clients connected to the site
+    /// that the drill isolated.
     pub via_site: LatencyHistogram,
-    /// Number of messages and events compared.
+    /// Number of transcript messages and events compared before and after the drill.
     pub items: u64,
-    /// Number of compared items that were missing or changed.
+    /// Number of transcript items from before the drill that were missing or changed afterward.
     pub lost: u64,
     /// Number of conversations that were not compared because they were unreadable after the drill.
     pub unreadable: u64,
@@ -56,8 +56,8 @@ pub struct RunningProbes {
 }
 
 impl Probes {
-    /// Picks an evenly spaced sample of conversations and reads their transcripts through the
-    /// drilled site, so that the client is connected to it when the outage starts.
+    /// Picks an evenly spaced sample of conversations and reads their transcripts through the site
+    /// that will be isolated, so that the client is connected to it when the outage starts.
     pub async fn prepare(via_others: &Client, via_site: &Client, candidates: &[String]) -> Self {
         let chosen = sample_evenly(candidates, PROBED_MAX);
         let said =
@@ -69,7 +69,8 @@ impl Probes {
         }
     }
 
-    /// Starts polling on both routes. Polling continues until `end` is called.
+    /// Starts polling each conversation through both the isolated site and the other sites. Polling
+    /// continues until `end` is called.
     pub fn start(self, lane: &Executor) -> RunningProbes {
         let stop = watch::Sender::new(false);
         let ask = |client: &Client| {

@@ -46,7 +46,8 @@ pub struct DrillSnapshot {
     pub affected: Vec<String>,
     open: u64,
     waited_ms: Vec<u64>,
-    /// The answer counts, or `None` if any cell did not respond.
+    /// How many conversations were answered, in total and within the service level target. `None`
+    /// if any cell did not respond.
     answered: Option<AnswerCounts>,
 }
 
@@ -135,28 +136,31 @@ pub struct DrillRecord {
     pub wall_ms: u64,
     /// The ID of the cluster.
     pub cluster: String,
-    /// The name of the drilled site.
+    /// The name of the site whose outage was simulated.
     pub site: String,
     /// How long the site was isolated, in seconds.
     pub seconds: u64,
     /// The reason why the drill ended early, or empty if it ran for its full duration.
     #[serde(default)]
     pub ended_early: String,
-    /// The groups that failed over to other sites: `control` or cell names.
+    /// The Raft groups whose leadership moved to other sites: `control` or cell names.
     pub moved: Vec<String>,
     /// Number of open conversations before the drill.
     pub conversations: u64,
-    /// Number of open conversations that the site led, served or originated.
+    /// Number of open conversations that depended on the isolated site, because it led their cell,
+    /// hosted their agent or was where the customer connected.
     pub touched: u64,
-    /// Number of affected conversations that were probed throughout the drill.
+    /// Number of affected conversations that were polled throughout the drill to measure downtime.
     pub probed: u64,
-    /// The longest downtime per probed conversation, for clients connected to other sites.
+    /// Percentiles of each polled conversation's longest downtime, for clients connected to sites
+    /// that were not isolated.
     pub elsewhere_ms: Percentiles,
-    /// The longest downtime per probed conversation, for clients connected to the drilled site.
+    /// Percentiles of each polled conversation's longest downtime, for clients connected to the
+    /// isolated site.
     pub through_ms: Percentiles,
     /// Number of messages and events compared before and after the drill.
     pub compared: u64,
-    /// Number of compared items that were missing or changed.
+    /// Number of transcript items from before the drill that were missing or changed afterward.
     pub lost: u64,
     /// Queue wait times before the drill and at its end.
     pub waits: [WaitPercentiles; 2],

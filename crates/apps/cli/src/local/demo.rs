@@ -29,10 +29,11 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(800);
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(120);
 /// Number of demo agents per language. The remaining agents are free for users to experiment with.
 const AGENTS_PER_LANGUAGE: usize = 2;
-/// The prefix of the demo's customer keys.
+/// The prefix of the IDs of the demo's simulated customers.
 const CUSTOMER_PREFIX: &str = "demo-";
 
-/// The session of the agent that accepted a conversation, and the owner epoch for its actions.
+/// The session of the agent that accepted a conversation, and the owner epoch (fencing token) that
+/// the agent's actions must carry.
 type DemoAssignment = (AgentSessionHandle, u64);
 
 /// The demo customers that are waiting for an agent, by customer key.

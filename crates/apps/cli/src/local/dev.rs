@@ -33,7 +33,7 @@ pub fn dev(args: DevArgs, terminal: Terminal) -> Result<Exit, CliError> {
 }
 
 /// Returns `ANTIPHON_LOG_LEVEL`, or `error` by default, because logs from three nodes would bury
-/// the banner.
+/// the startup message with the addresses.
 #[allow(
     clippy::disallowed_methods,
     reason = "the CLI may read environment variables"

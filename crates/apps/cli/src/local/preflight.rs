@@ -109,8 +109,9 @@ async fn check_port(env: &Env, key: &str, address: SocketAddr) -> PreflightFindi
     }
 }
 
-/// Checks the members in `cluster.join` and the timing profile. An unreachable member is only a
-/// warning if another member responds or this node has already joined.
+/// Checks that the members in `cluster.join` are reachable and that their latency suits the Raft
+/// timeouts (timing profile). An unreachable member is only a warning if another member responds or
+/// this node has already joined.
 async fn check_peers(env: &Env, config: &Config) -> Vec<PreflightFinding> {
     let mut findings = Vec::new();
     let mut farthest = None;
@@ -158,8 +159,8 @@ async fn check_peer(env: &Env, member: &str) -> (PreflightFinding, Option<Durati
     )
 }
 
-/// Finds the timing profile that suits the round-trip time to the farthest member. Warns if there
-/// is none, or if the `expected` profile does not allow that much latency.
+/// Finds the timing profile (set of Raft timeouts) that suits the round-trip time to the farthest
+/// member. Warns if there is none, or if the `expected` profile does not allow that much latency.
 fn check_profile(expected: &str, (took, member): (Duration, &str)) -> PreflightFinding {
     let profiles = server::timing_profiles();
     let rtt_text = format!("round-trip time to {member}: {} ms", took.as_millis());

@@ -1,7 +1,7 @@
 //! `antiphon recover`: the last resort after a majority of nodes is permanently lost.
 //!
-//! The command reports, for each group, which data survives and which is lost. It changes nothing
-//! without `--accept-data-loss`. The `server` crate performs the recovery.
+//! The command reports, for each Raft group, which data survives and which is lost. It changes
+//! nothing without `--accept-data-loss`. The `server` crate performs the recovery.
 
 use platform::real::Threads;
 use server::{RecoverError, RecoveryPlan};

@@ -25,7 +25,8 @@ pub fn config_path(args: &NodeConfigArgs) -> PathBuf {
 pub struct ConfigLayers {
     /// The command-line flags, including the path of the file.
     args: NodeConfigArgs,
-    /// Keys set by the command itself.
+    /// Configuration keys and values that the subcommand sets itself, in addition to the user's
+    /// flags.
     overrides: Vec<(String, String)>,
     /// Whether the file existed at startup. If so, a missing file (for example, while it is being
     /// replaced) fails the reload instead of resetting every key to its default.

@@ -1,14 +1,16 @@
-//! Chooses the channel account that a replayed customer uses, based on the customer's language.
+//! Chooses the channel account (such as a chat widget) that a replayed customer contacts, based on
+//! the customer's language.
 //!
 //! An account whose queue requires the language is preferred. Otherwise, the first account of the
-//! routing configuration is used. The intake rules still decide which queue the conversation
-//! enters.
+//! routing configuration is used. The configuration's intake rules still decide which queue the
+//! conversation enters.
 
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, bail};
 
-/// The channel accounts of a routing configuration.
+/// The channel accounts of a routing configuration: the chat widgets, mailboxes and phone numbers
+/// that customers contact.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ChannelAccounts {
     /// Each account's name, with the languages that its default queue requires.

@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 use anyhow::Context as _;
 use client::api;
 
-/// The score for adding a queue's first agent. Each further agent scores half as much as the
-/// previous one.
+/// The score that a candidate agent earns for a queue that no selected agent serves yet. It halves
+/// with each agent already selected for that queue.
 const FIRST_AGENT_SCORE: u64 = 1 << MAX_HALVINGS;
-/// The number of agents after which each further agent scores 1.
+/// How many times a queue's score is halved as agents are selected for it. After that, each further
+/// agent scores 1.
 const MAX_HALVINGS: u64 = 40;
 
 /// The skill and language requirements of each queue.

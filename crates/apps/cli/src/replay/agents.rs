@@ -23,8 +23,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::event_router::{AgentEventRouter, ReplayAgentEvent, ReplayAgentEventKind};
 
-/// The prefix of replayed customers' keys. A conversation with this prefix that is not part of the
-/// current replay is left over from an earlier one.
+/// The prefix of replayed customers' IDs. A conversation whose customer has this prefix but is not
+/// part of the current replay is left over from an earlier one.
 pub const CUSTOMER_PREFIX: &str = "replay-";
 /// Delay before an agent signs in again after its stream ends.
 const RECONNECT_DELAY: Duration = Duration::from_millis(500);
@@ -40,8 +40,8 @@ pub struct ReplayAgents {
 struct ReplayAgent {
     index: usize,
     agent: String,
-    /// Whether the agent was already signed in before the replay. If so, only this device signs out
-    /// at the end.
+    /// Whether the agent was already signed in before the replay. If so, the replay signs out only
+    /// its own device at the end, and the agent's session continues.
     was_signed_in: bool,
     device_id: String,
     handle: watch::Sender<Option<AgentSessionHandle>>,

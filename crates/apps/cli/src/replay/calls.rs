@@ -15,7 +15,7 @@ const WRAP_UP_ATTEMPTS: usize = 3;
 
 /// A turn that the server acknowledged.
 pub struct AckedTurn {
-    /// The sender: a customer key or an agent name.
+    /// The sender: a customer's ID or an agent's name.
     pub name: String,
     /// The request ID under which the message is stored.
     pub request_id: String,
@@ -205,8 +205,8 @@ impl DialoguePlayer {
     }
 }
 
-/// Returns true if the error means that the agent's session or owner epoch is stale, so the next
-/// assignee should continue the conversation.
+/// Returns true if the error means that the agent's login has ended or the conversation has changed
+/// hands, so the next assignee should continue the conversation.
 fn is_assignment_stale(reason: ErrorReason) -> bool {
     matches!(
         reason,

@@ -94,7 +94,7 @@ pub struct ReplayContext {
     pub agents: Client,
     /// The client that reads transcripts back.
     pub reader: Client,
-    /// The channel accounts that customers use.
+    /// The channel accounts, such as chat widgets, that the simulated customers contact.
     pub accounts: ChannelAccounts,
     /// The simulated agents.
     pub replay_agents: ReplayAgents,
@@ -111,7 +111,7 @@ pub struct ReplayContext {
 }
 
 impl ReplayContext {
-    /// Returns the customer key for the dialogue with index `number`.
+    /// Returns the ID of the simulated customer for the dialogue with index `number`.
     pub fn customer_key(&self, number: usize) -> String {
         format!("{CUSTOMER_PREFIX}{}-{number}", self.run_id)
     }
@@ -141,7 +141,8 @@ impl ReplayContext {
         }
     }
 
-    /// Reads a transcript from the third node, retrying for up to `PROGRESS_TIMEOUT`.
+    /// Reads a transcript through the `reader` client, which prefers a different node than the
+    /// customers and agents. Retries for up to `PROGRESS_TIMEOUT`.
     pub async fn read_back(&self, conversation_id: &str) -> anyhow::Result<Transcript> {
         let began = Instant::now();
         loop {

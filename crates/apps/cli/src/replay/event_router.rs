@@ -10,8 +10,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use platform::mailbox;
 use tokio::time::Instant;
 
-/// Capacity of a dialogue's event channel. A dialogue drains the channel whenever it waits, and a
-/// full conversation of 2,000 items fits.
+/// Capacity of the channel that carries agent events to one dialogue. The dialogue drains it
+/// whenever it waits, and even a conversation of the maximum 2,000 transcript items fits.
 const EVENT_CHANNEL_CAPACITY: usize = 2_048;
 
 /// An event that an agent's session observed for one conversation.
@@ -28,15 +28,15 @@ pub struct ReplayAgentEvent {
 /// The kinds of agent events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReplayAgentEventKind {
-    /// The server acknowledged the agent's accept.
+    /// The server confirmed that the agent accepted the offer.
     Accepted {
-        /// The owner epoch to use for the agent's actions.
+        /// The owner epoch: the conversation's fencing token, which the agent's actions must carry.
         epoch: u64,
     },
     /// The conversation is assigned to the agent, and the session has its transcript up to
     /// `last_sequence`.
     Assigned {
-        /// The owner epoch to use for the agent's actions.
+        /// The owner epoch: the conversation's fencing token, which the agent's actions must carry.
         epoch: u64,
         /// The sequence number of the last item that the session has.
         last_sequence: u64,

@@ -33,13 +33,15 @@ pub struct DialogueOutcome {
     pub conversation_id: String,
     /// The acknowledged messages, in order.
     pub sent: Vec<SentMessage>,
-    /// The rating that the server acknowledged, or 0 if there is none.
+    /// The customer's satisfaction rating (1 to 5) that the server acknowledged, or 0 if there is
+    /// none.
     pub score: u32,
     /// The error that stopped the dialogue early, if any.
     pub failure: Option<String>,
 }
 
-/// The agent assigned to the conversation, with the owner epoch of the assignment.
+/// The agent assigned to the conversation, with the owner epoch (fencing token) that the agent's
+/// actions must carry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Assignee {
     pub(super) agent_index: usize,
@@ -72,8 +74,8 @@ pub struct DialoguePlayer {
     outcome: DialogueOutcome,
 }
 
-/// Plays `dialogue` to the end. `number` is its index in the replay, which determines the customer
-/// key and the rating.
+/// Plays `dialogue` to the end. `number` is its index in the replay, from which the customer's ID
+/// and satisfaction rating are derived.
 pub async fn play(
     context: Arc<ReplayContext>,
     dialogue: Arc<Dialogue>,

@@ -18,7 +18,8 @@ pub struct ReplayStats {
     /// Latency from send to acknowledgment, for every message.
     pub ack: LatencyHistogram,
     /// Latency from send to delivery at the other party's client. The opening message is excluded,
-    /// because it arrives with the accept and counts toward `wait`.
+    /// because the agent receives it only on accepting the offer, so its delay counts toward
+    /// `wait`.
     pub delivery: LatencyHistogram,
 }
 

@@ -12,7 +12,7 @@ use client::api::{self, author, transcript_item};
 pub struct SentMessage {
     /// Whether the customer or the agent sent the message.
     pub from: Speaker,
-    /// The sender: a customer key or an agent name.
+    /// The sender: a customer's ID or an agent's name.
     pub name: String,
     /// The message text.
     pub text: String,

@@ -93,7 +93,8 @@ fn render_section(
     }
 }
 
-/// Returns the section's TOML header. An intake rule also shows its position in the list.
+/// Returns the TOML header of the section that differs. For an intake (queue selection) rule, it
+/// also shows the rule's position in the list of rules.
 fn header(difference: &api::RoutingConfigDifference) -> String {
     let (section, name) = (difference.section.as_str(), difference.name.as_str());
     match (section, name) {

@@ -1,4 +1,5 @@
-//! The archive and audit journal sections of `antiphon status`.
+//! The sections of `antiphon status` for the archive (ended conversations) and the journal (old
+//! Raft log segments kept for auditing).
 //!
 //! Both show size, age and retention limits in the same format, even when they are empty. The
 //! `archive` module searches archives, and `verify` reads journals.
@@ -22,7 +23,8 @@ fn retention_columns(
     ]
 }
 
-/// Renders the archive section, or an empty string if no node reports an archive.
+/// Renders the section on the archive of ended conversations, or an empty string if no node reports
+/// an archive.
 pub fn archive_section(status: &api::GetStatusResponse, terminal: Terminal) -> String {
     let mut table = new_table(&[
         "NODE",
@@ -68,7 +70,8 @@ pub fn archive_section(status: &api::GetStatusResponse, terminal: Terminal) -> S
     }
 }
 
-/// Renders the journal section, or an empty string if no node reports a journal.
+/// Renders the section on the journal (old Raft log segments kept for auditing), or an empty string
+/// if no node reports a journal.
 pub fn journal_section(status: &api::GetStatusResponse, terminal: Terminal) -> String {
     let mut table = new_table(&[
         "NODE",

@@ -10,11 +10,11 @@ use crate::error::CliError;
 use crate::table::{format_days_ago, format_number, new_table, or_dash, render_table};
 use crate::terminal::Terminal;
 
-/// Maximum number of violations in the text output. The JSON output has all that were recorded
-/// individually.
+/// Maximum number of audit journal violations in the text output. The JSON output lists every
+/// violation that the report describes individually.
 const MAX_PRINTED_VIOLATIONS: usize = 10;
 
-/// Returns the journal report as JSON.
+/// Returns the result of verifying the audit journal as JSON.
 pub fn as_json(report: &JournalReport) -> serde_json::Value {
     let groups = report.groups.iter().map(|range| {
         serde_json::json!({

@@ -23,12 +23,12 @@ use crate::TimingProfile;
 /// Virginia.
 const ROUND_TRIPS_MS: [(&str, &str, u64); 3] =
     [("sha", "fra", 220), ("sha", "iad", 220), ("fra", "iad", 90)];
-/// The longest round-trip time that the `regional` profile supports.
+/// The longest round-trip time, in milliseconds, that the `regional` set of Raft timeouts supports.
 const REGIONAL_MS_MAX: u64 = 60;
 /// Maximum number of bytes read per chunk.
 const CHUNK_BYTES: usize = 64 * 1024;
-/// Maximum number of chunks in flight per direction. This is at least 4 MiB, more than a 250 ms
-/// window needs.
+/// Maximum number of chunks in flight per direction. This is at least 4 MiB, more than is in flight
+/// at a round-trip time of 250 ms.
 const CHUNKS_MAX: usize = 1_024;
 
 /// Returns the timing profile that suits the simulated round-trip times.

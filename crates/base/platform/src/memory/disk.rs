@@ -26,7 +26,8 @@ use crate::disk::{
 #[derive(Clone, Default)]
 pub struct MemoryDisk {
     state: Arc<Mutex<State>>,
-    /// The process incarnation that owns this handle. The next crash invalidates the handle.
+    /// Identifies the run of the simulated process that owns this handle. The next simulated crash
+    /// invalidates the handle.
     incarnation: u64,
 }
 
@@ -49,7 +50,7 @@ struct State {
 }
 
 impl MemoryDisk {
-    /// Modifies the active faults.
+    /// Changes which faults are injected into this disk.
     pub fn faults(&self, change: impl FnOnce(&mut Faults)) {
         change(&mut self.state.lock().faults);
     }
@@ -61,9 +62,10 @@ impl MemoryDisk {
 
     /// Simulates a process crash or power loss, and returns the handle for the restarted process.
     ///
-    /// Unsynced data is handled according to `unsynced`, and locks are released. Faults are
-    /// cleared, except for volume faults and permanent sync failures. This handle, its clones and
-    /// its open files fail from now on, so tasks of the crashed process cannot write.
+    /// Unsynced data is handled according to `unsynced`, and locks are released. Injected faults
+    /// are cleared, except for those of the volume itself and permanent sync failures. This handle,
+    /// its clones and its open files fail from now on, so tasks of the crashed process cannot
+    /// write.
     #[must_use]
     pub fn crash(&self, unsynced: &Unsynced) -> Self {
         let mut state = self.state.lock();

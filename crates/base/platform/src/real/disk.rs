@@ -80,7 +80,7 @@ pub struct RealDisk {
 }
 
 impl RealDisk {
-    /// Starts the commit and bulk threads.
+    /// Starts the two disk threads: one for write-ahead log commits and one for all other I/O.
     pub fn start() -> io::Result<Self> {
         Ok(Self {
             commit: Worker::start("disk-commit")?,
@@ -213,7 +213,8 @@ fn names_in(dir: &Path, wanted: fn(&FileType) -> bool) -> io::Result<Vec<String>
 struct OpenFile {
     file: File,
     path: PathBuf,
-    /// An error from writing a trailer, which the next operation returns.
+    /// An error from writing a commit's trailer (the bytes written after its sync). No caller
+    /// awaits that write, so the next operation returns the error.
     trailer_error: Mutex<Option<io::Error>>,
 }
 

@@ -28,14 +28,16 @@ use crate::directory::MembershipStatus;
 const OUT_FRAMES_MAX: usize = 256;
 /// How long a peer may take to send `Hello`.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum number of open append sessions per stream. Allows for tens of groups, each with one
-/// session ending and one starting.
+/// Maximum number of open append sessions (one Raft group's pipelined replication) per stream.
+/// Allows for tens of groups, each with one session ending and one starting.
 const SESSIONS_MAX: usize = 1_024;
-/// Maximum number of calls in progress per stream: the sessions, plus a heartbeat, two votes and a
-/// transfer for as many groups. Further calls are rejected.
+/// Maximum number of calls in progress per stream: `SESSIONS_MAX` append sessions, plus a
+/// heartbeat, two vote requests and a leadership transfer for each of that many Raft groups.
+/// Further calls are rejected.
 pub(super) const ACTIVE_CALLS_MAX: usize = SESSIONS_MAX + 4 * SESSIONS_MAX;
-/// How long an abandoned call keeps running. For a unary call this counts from its arrival and
-/// exceeds every caller's deadline. For a session it counts from the `Cancel`.
+/// How long a call keeps running after its caller has stopped waiting. For a unary call this counts
+/// from its arrival and exceeds every caller's deadline. For a session of pipelined appends it
+/// counts from the sender's `Cancel` frame.
 pub(super) const ABANDONED_CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of snapshots being received per stream. A peer sends one at a time, but earlier
 /// ones may still be finishing. Further snapshots are rejected.
@@ -121,7 +123,8 @@ struct InboundStream {
     snapshots: BTreeMap<u64, InboundSnapshot>,
 }
 
-/// An append session that the sender has not closed.
+/// An append session (one Raft group's pipelined appends from its leader) that the sender has not
+/// closed.
 struct InboundSession {
     calls: mpsc::Sender<pb::AppendRequest>,
     /// Dropping this signals that the sender no longer waits for responses.

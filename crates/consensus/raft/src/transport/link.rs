@@ -38,7 +38,8 @@ enum State {
     Down(Arc<ConnectError>),
 }
 
-/// The outbound link to one peer for one channel.
+/// The outbound link to one peer for one kind of traffic: heartbeats and votes, appends, or
+/// snapshots.
 pub(crate) struct Link {
     peer: u64,
     state: watch::Receiver<State>,
@@ -55,8 +56,9 @@ pub(crate) struct Conn {
     last_call: AtomicU64,
     last_received: Mutex<Instant>,
     disconnect: Notify,
-    /// Dropped calls whose `Farewell` has not been sent yet. Each one had a frame in `out`, so this
-    /// list grows no faster than that queue drains.
+    /// Dropped calls whose `Farewell` frame, which tells the peer to release the call's state, has
+    /// not been sent yet. Each one had a frame in `out`, so this list grows no faster than that
+    /// queue drains.
     farewells: Mutex<Vec<(u64, u32)>>,
     has_farewells: Notify,
 }
@@ -151,9 +153,9 @@ impl Conn {
         }
     }
 
-    /// Sends a `Farewell` for each dropped call until the connection closes. It waits if the queue
-    /// is full, because a lost `Farewell` would leak one of the peer's limited session or snapshot
-    /// slots.
+    /// Sends a `Farewell` frame for each dropped call, so that the peer releases the call's state,
+    /// until the connection closes. It waits if the queue is full, because a lost `Farewell` would
+    /// leak one of the peer's limited slots for append sessions or snapshots.
     async fn send_farewells(&self) {
         loop {
             self.has_farewells.notified().await;

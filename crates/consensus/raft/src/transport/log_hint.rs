@@ -21,7 +21,7 @@ use crate::log::to_log_id;
 use crate::types::{LeaderId, LogId, Types};
 use crate::wire::log_id_from_proto;
 
-/// The latest log hint from each peer. Cheap to clone.
+/// The latest log hint from each peer: its report of which entries it already has. Cheap to clone.
 #[derive(Clone, Default)]
 pub(super) struct LogHints {
     /// This node's log, used to validate hints. Without it, all hints are ignored.
@@ -47,8 +47,8 @@ impl LogHints {
         }
     }
 
-    /// Records the hint in a granted vote. The voter persisted the vote after its last entry, so
-    /// that entry is durable.
+    /// Records the last log entry that a voter reported when granting its vote. The voter persisted
+    /// the vote after its last entry, so that entry is durable.
     pub(super) fn record_vote(
         &self,
         node: u64,
@@ -86,7 +86,8 @@ impl LogHints {
         }
     }
 
-    /// Returns a view of the hints for one append session with `node`.
+    /// Returns a view of what `node` is known to have in its log, for one session of pipelined
+    /// appends to it.
     pub(super) fn for_peer(&self, node: u64) -> PeerLogHint {
         PeerLogHint {
             hints: self.clone(),
@@ -97,15 +98,15 @@ impl LogHints {
     }
 }
 
-/// One peer's log hint, as used by one append session. All appends in a session come from the same
-/// leader.
+/// One peer's report of which entries it already has, as used by one session of pipelined appends.
+/// All appends in a session come from the same leader.
 pub(super) struct PeerLogHint {
     hints: LogHints,
     node: u64,
     /// The leader that sends the appends, known after the first one.
     leader: Option<LeaderId>,
-    /// Whether the session has moved beyond the hinted prefix, after which hints are no longer
-    /// consulted.
+    /// Whether the appends have moved beyond the entries that the peer reported having, after which
+    /// its report is no longer consulted.
     is_past_hint: bool,
 }
 
@@ -125,13 +126,14 @@ impl PeerLogHint {
         }
     }
 
-    /// Discards the peer's hint after an error or a log conflict, so that the peer is probed again.
+    /// Discards the peer's report of which entries it has, after an error or a log conflict, so
+    /// that the peer is probed again.
     pub(super) fn forget(&self) {
         self.hints.hint.lock().remove(&self.node);
     }
 
-    /// Returns the last entry known to be in both logs, if the hint was given to this append's
-    /// leader and the append does not start after it.
+    /// Returns the last entry known to be in both this node's log and the peer's. Returns `None`
+    /// unless the peer reported it to this append's leader and the append does not start after it.
     fn common_prefix_end(&self, append: &AppendEntriesRequest<Types>) -> Option<LogId> {
         let hint = *self.hints.hint.lock().get(&self.node)?;
         let begins_later = append

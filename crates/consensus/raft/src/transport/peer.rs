@@ -85,9 +85,9 @@ impl PeerClientFactory {
 /// How a client sends appends.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum AppendMode {
-    /// Pipelined through an append session.
+    /// Pipelined: several appends are in flight at once on the connection for appends.
     Pipelined,
-    /// One at a time on the signal channel.
+    /// One at a time, on the connection for heartbeats and votes.
     AsHeartbeats,
 }
 
@@ -136,7 +136,7 @@ impl PeerClient {
         }
     }
 
-    /// Performs a unary call on the signal channel.
+    /// Performs a unary call on the connection for heartbeats and votes.
     async fn unary_call(&self, body: Body, within: Duration) -> Rpc<PeerResponse> {
         let deadline = Instant::now() + within;
         let result = tokio::time::timeout_at(deadline, async {

@@ -37,7 +37,7 @@ struct InFlightAppend {
     bytes: usize,
 }
 
-/// An append session in progress.
+/// A running stream of pipelined appends from one Raft group's leader to one peer.
 pub(crate) struct AppendSession<S> {
     call: Call,
     input: S,
@@ -45,8 +45,8 @@ pub(crate) struct AppendSession<S> {
     input_ended: bool,
     finished: bool,
     in_flight: VecDeque<InFlightAppend>,
-    /// The last entry sent. Used only by the `CommitWithoutQuorum` mutant, which treats it as
-    /// acknowledged.
+    /// The last entry sent. Used only by the `CommitWithoutQuorum` mutant (a deliberate bug for
+    /// testing the simulation), which treats it as acknowledged.
     sent_to: Option<LogId>,
     bytes: usize,
     response_timeout: Duration,

@@ -9,7 +9,7 @@ use platform::memory::{self, Faults, MemoryDisk, MemoryIndexes, SyncFault, Unsyn
 use super::*;
 
 pub const CELL: u32 = 1;
-/// 2026-01-01.
+/// The first day of the tests, 2026-01-01, in days since 1970-01-01.
 pub const DAY: u32 = 20_454;
 pub const DAY_MS: u64 = 86_400_000;
 pub const START_MS: u64 = DAY as u64 * DAY_MS;

@@ -22,8 +22,8 @@ use super::types::{
 pub const BLOCK_RECORDS_MAX: usize = 16;
 /// Uncompressed size in bytes at which a block stops accepting records.
 const BLOCK_TARGET_BYTES: usize = 64 << 10;
-/// Maximum size of a record without its blob: all names at their limits, plus 128 bytes of numbers
-/// and lengths.
+/// Maximum size of a record without its blob (the serialized conversation): all names at their
+/// limits, plus 128 bytes of numbers and lengths.
 const RECORD_OVERHEAD_BYTES_MAX: usize =
     CUSTOMER_BYTES_MAX + (AGENTS_MAX + LABELS_MAX) * (NAME_BYTES_MAX + 13) + 128;
 /// Maximum uncompressed size of a block: a nearly full block plus the largest possible record.
@@ -37,7 +37,7 @@ const ABANDONED: u8 = 2;
 const RATED: u8 = 4;
 const SHORT: u8 = 8;
 
-/// A record decoded from a block, with the verified hash of its blob.
+/// A record decoded from a block, with the verified hash of its serialized conversation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HashedRecord {
     pub record: ArchiveRecord,

@@ -34,8 +34,8 @@ const OPEN_FILES_MAX: usize = 32;
 /// is small because a failed sector rarely recovers and the caller can read from a peer instead.
 const READ_ATTEMPTS_MAX: u32 = 3;
 const READ_RETRY_DELAY: Duration = Duration::from_millis(50);
-/// Maximum number of notices kept until a caller drains them. Older notices are dropped; they have
-/// already been logged.
+/// Maximum number of recovery and damage notices kept until a caller takes them. Older notices are
+/// dropped; they have already been logged.
 const NOTICES_MAX: usize = 64;
 /// Maximum number of records whose entries are kept in memory (about 80 MB) while the disk has no
 /// space for the index. This equals the limit for files being written. Files beyond the limit are
@@ -55,7 +55,8 @@ pub struct ArchiveCore {
     pub compute: Compute,
     pub opener: Arc<dyn IndexFactory>,
     pub state: Mutex<ArchiveState>,
-    /// True when every file's entries are either in memory or in the index.
+    /// True when the index entries of every segment file are either in memory or in the on-disk
+    /// index, so lookups are complete.
     pub index_ready: watch::Sender<bool>,
     handles: Mutex<VecDeque<(SegmentId, Arc<dyn DiskFile>)>>,
 }
@@ -73,15 +74,15 @@ pub struct ArchiveState {
     /// Number of segment bytes indexed in the current rebuild.
     pub built_bytes: u64,
     pub discards: Vec<Discard>,
-    /// The eviction watermark of each cell: records sealed up to this log index were evicted for
-    /// lack of space.
+    /// For each cell, the log index up to which its archived records were deleted for lack of
+    /// space.
     pub eviction_watermarks: BTreeMap<u32, u64>,
     pub notices: VecDeque<ArchiveNotice>,
     pub index_resets: u64,
     /// Damaged regions that were already reported, so that each is reported only once.
     pub damages: BTreeSet<(SegmentId, u64)>,
     pub last_damage: Option<DamagedRegion>,
-    /// The file and offset at which the scrub resumes.
+    /// The file and offset at which the scrub (the background check for corruption) resumes.
     pub scrub_cursor: Option<(SegmentId, u64)>,
     /// True once the archive is closed, which stops the index builder.
     pub closed: bool,
@@ -99,11 +100,11 @@ pub struct FileState {
     /// it is stale.
     pub revision: u64,
     pub entry_location: EntryLocation,
-    /// True if the file is finished but its entries stay in memory until the disk has space to
-    /// index them.
+    /// True if the file is no longer being written, but its index entries stay in memory until the
+    /// disk has space for them.
     pub indexing_deferred: bool,
-    /// The highest seal index in the file, remembered from before its entries were lost. It lets
-    /// pruning work without an index.
+    /// The highest seal index (the log index at which a conversation became immutable) in the file,
+    /// remembered from before its index entries were lost. It lets pruning work without an index.
     pub last_known_max_sealed: Option<u64>,
 }
 
@@ -134,7 +135,8 @@ impl FileState {
 }
 
 impl ArchiveState {
-    /// Returns the total size of the files whose entries are neither in memory nor in the index.
+    /// Returns the total size of the segment files that still have to be scanned, because their
+    /// index entries are neither in memory nor in the on-disk index.
     pub fn unindexed_bytes(&self) -> u64 {
         let files = self.files.values();
         files
@@ -148,8 +150,8 @@ impl ArchiveState {
         self.index.is_some() && !self.files.values().any(unindexed)
     }
 
-    /// Returns true if the entries of `records` more records fit within the memory limit for
-    /// deferred indexing.
+    /// Returns true if the index entries of `records` more records fit within the limit on entries
+    /// kept in memory while the disk has no space for them.
     pub fn can_defer(&self, records: u32) -> bool {
         let waiting = self.files.values().filter(|file| file.indexing_deferred);
         let waiting = waiting.map(|file| match &file.entry_location {
@@ -262,8 +264,8 @@ impl ArchiveCore {
         }
     }
 
-    /// Sets the index aside because of `fault` and starts a rebuild. Does nothing if that index
-    /// generation was already set aside.
+    /// Takes the index out of use because of `fault` and starts a rebuild. Does nothing if the
+    /// index identified by `generation` was already taken out of use.
     pub fn reset_index(self: &Arc<Self>, generation: u64, fault: &IndexError) {
         let mut state = self.state.lock();
         let present = state.index.take_if(|index| index.generation == generation);

@@ -1,5 +1,6 @@
-//! Discards: tombstones for ranges of records that must be replaced, stored together with each
-//! cell's eviction watermark.
+//! Discards: tombstones for ranges of archived records that must be replaced. They are stored
+//! together with each cell's eviction watermark, the log index up to which its records were deleted
+//! for lack of space.
 //!
 //! Invariant: a discarded record is never served again, but a record archived after the discard is.
 //! To tell them apart, a discard stores the length that each file had at the time. The caller of
@@ -90,12 +91,12 @@ impl Discard {
     }
 }
 
-/// The result of reading a cell's discards file.
+/// The result of reading the file that holds a cell's discards (tombstones for archived records).
 pub enum DiscardsFile {
     Discards {
         discards: Vec<Discard>,
-        /// The eviction watermark: records sealed up to this log index were evicted for lack of
-        /// space.
+        /// The eviction watermark: conversations sealed (made immutable) up to this log index were
+        /// deleted for lack of space.
         watermark: u64,
     },
     /// The file is unreadable. Discarded records may be served until they are discarded again.
@@ -103,8 +104,8 @@ pub enum DiscardsFile {
     Newer(PathBuf, u8),
 }
 
-/// Returns the file ID for the header of a cell's discards file. Its day is out of range, so it
-/// never matches a segment.
+/// Returns the ID to put in the header of a cell's tombstone (discards) file. Its day is out of
+/// range, so it never matches a segment.
 fn id(cell: u32) -> SegmentId {
     SegmentId {
         cell,
@@ -117,7 +118,8 @@ fn path(dir: &Path, cell: u32) -> PathBuf {
     dir.join(cell.to_string()).join("discards")
 }
 
-/// Reads the discards file of `cell`. A missing file means that there are no discards.
+/// Reads the discards (tombstones for archived records) of `cell`. A missing file means that there
+/// are none.
 pub async fn load(disk: &dyn Disk, dir: &Path, cell: u32) -> io::Result<DiscardsFile> {
     let path = path(dir, cell);
     let open = OpenFileOptions {
@@ -167,7 +169,8 @@ pub async fn load(disk: &dyn Disk, dir: &Path, cell: u32) -> io::Result<Discards
     })
 }
 
-/// Atomically and durably replaces the discards file of `cell`.
+/// Atomically and durably replaces the file of discards (tombstones for archived records) of
+/// `cell`.
 async fn store(
     disk: &dyn Disk,
     dir: &Path,
@@ -199,15 +202,16 @@ async fn store(
 }
 
 impl ArchiveCore {
-    /// Replaces the discards of `cell`, dropping references to files that no longer exist.
+    /// Replaces the discards (tombstones for archived records) of `cell`, dropping references to
+    /// files that no longer exist.
     pub async fn store_discards(&self, cell: u32, discards: Vec<Discard>) -> io::Result<()> {
         let watermark = self.state.lock().eviction_watermarks.get(&cell).copied();
         self.store_discards_and_watermark(cell, (discards, watermark.unwrap_or_default()))
             .await
     }
 
-    /// Durably raises the eviction watermark of `cell`: records sealed up to that log index are
-    /// evicted for lack of space.
+    /// Durably raises the eviction watermark of `cell`: conversations sealed (made immutable) up to
+    /// that log index count as deleted for lack of space.
     pub async fn store_eviction_watermark(&self, cell: u32, watermark: u64) -> io::Result<()> {
         let (discards, before) = {
             let state = self.state.lock();

@@ -17,7 +17,8 @@ use super::types::hash16;
 pub enum IndexTable {
     /// Keyed by conversation ID (8 bytes).
     Id = 1,
-    /// Keyed by seal index (8 bytes) and conversation ID (8 bytes).
+    /// Keyed by seal index (8 bytes), the log index at which the conversation became immutable, and
+    /// conversation ID (8 bytes).
     SealOrder = 2,
     /// Keyed by close time (6 bytes) and conversation ID (8 bytes).
     Time = 3,
@@ -76,7 +77,8 @@ pub type EntryBuf = [u8; ENTRY_BYTES_MAX];
 /// A decoded index entry that matched a lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IndexHit {
-    /// The table's primary sort value: the conversation ID, seal index or close time.
+    /// The index table's primary sort value: the conversation ID, the log index at which the
+    /// conversation was sealed (made immutable), or its close time.
     pub major: u64,
     pub conversation: u64,
     pub file: SegmentId,
@@ -155,7 +157,8 @@ pub fn key_before(key: &[u8]) -> Option<Vec<u8>> {
     None
 }
 
-/// Report totals for the records of one file, by label.
+/// Report totals for the records of one file, by label (one queue, agent or other group that
+/// reports aggregate by).
 pub type LabelTotals = BTreeMap<(Dimension, String), ReportTotals>;
 
 /// The in-memory index entries and report totals of one file.
@@ -191,9 +194,9 @@ impl FileEntries {
         self.records += 1;
     }
 
-    /// Returns true if the file can track totals for one more label of this dimension. Clients
-    /// choose topics and attributes, so those have lower limits that leave space for the other
-    /// dimensions.
+    /// Returns true if the file can track report totals for one more name in this dimension, such
+    /// as one more queue. Clients choose topics and attributes, so those have lower limits that
+    /// leave space for the other dimensions.
     fn can_add_label(&self, of: Dimension) -> bool {
         let names = || {
             let from_here = self.totals.range((of, String::new())..);
@@ -206,13 +209,15 @@ impl FileEntries {
         }
     }
 
-    /// Returns the lowest seal index of any record in the file.
+    /// Returns the lowest seal index (the log index at which a conversation became immutable) of
+    /// any record in the file.
     pub fn min_sealed(&self, file: SegmentId) -> Option<u64> {
         let first = self.iter_table(IndexTable::SealOrder).next()?;
         decode_entry(IndexTable::SealOrder, file, first).map(|entry| entry.major)
     }
 
-    /// Returns the highest seal index of any record in the file.
+    /// Returns the highest seal index (the log index at which a conversation became immutable) of
+    /// any record in the file.
     pub fn max_sealed(&self, file: SegmentId) -> Option<u64> {
         let last = self.iter_table(IndexTable::SealOrder).next_back()?;
         decode_entry(IndexTable::SealOrder, file, last).map(|entry| entry.major)

@@ -105,8 +105,8 @@ async fn fill(archive: &Archive) -> u64 {
     0
 }
 
-/// Returns a retention policy that protects only the four most recently sealed records from
-/// eviction.
+/// Returns a retention policy that protects only the four newest records from being deleted for
+/// lack of space.
 fn retention(count: u64) -> Vec<CellRetention> {
     vec![CellRetention {
         cell: CELL,

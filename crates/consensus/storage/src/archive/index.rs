@@ -56,7 +56,7 @@ impl IndexHandle {
         Ok(opened)
     }
 
-    /// Sets aside the existing index in `dir` and opens an empty one.
+    /// Moves the broken index in `dir` out of the way and opens an empty one.
     pub async fn replace(
         opener: &Arc<dyn IndexFactory>,
         dir: &Path,

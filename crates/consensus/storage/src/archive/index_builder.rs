@@ -108,7 +108,8 @@ struct ScannedFile {
     /// The offset at which the valid content ends.
     end: u64,
     torn: bool,
-    /// The file's revision when the scan started.
+    /// The file's revision counter when the scan started, used to detect that the scan has become
+    /// stale.
     revision: u64,
 }
 
@@ -223,10 +224,11 @@ impl IndexBuilder {
         Ok(())
     }
 
-    /// Keeps the result of a scan in memory while it cannot be written to the index.
+    /// Keeps the result of a file scan in memory while it cannot be written to the index.
     ///
-    /// Stores all entries if the memory limit allows, and otherwise only the highest seal index,
-    /// which pruning needs. Returns an error if this made no progress.
+    /// Stores all entries if the memory limit allows. Otherwise stores only the highest seal index
+    /// (the log index at which a conversation became immutable), which pruning needs. Returns an
+    /// error if this made no progress.
     async fn keep_in_memory(&self, file: SegmentId, built: ScannedFile) -> io::Result<()> {
         if built.torn {
             self.core.truncate_torn_tail(file, built.end).await?;

@@ -35,7 +35,8 @@ pub struct IndexQuery {
     /// The hash of the customer or agent, for the tables that are keyed by one.
     pub hash: Option<[u8; 8]>,
     pub cell: Option<u32>,
-    /// The smallest key as `(major, conversation)`. Both `low` and `high` are inclusive.
+    /// The smallest key to match, as the table's primary sort value and a conversation ID. Both
+    /// `low` and `high` are inclusive.
     pub low: (u64, u64),
     pub high: (u64, u64),
     /// If set, only hits whose sort key is less than this one are returned.

@@ -1,10 +1,11 @@
 //! Pruning: deletes files whose records have expired, then evicts the oldest files if the archive
 //! exceeds its size limit.
 //!
-//! Within a cell, seal order alone decides what is deleted, never the clock. A file's entries are
-//! dropped with it, even when the index cannot be written. Eviction always extends to the end of a
-//! verifiable range, and the eviction watermark survives a crash unless the disk was full. The
-//! `archive` crate decides when to prune and supplies the retention policies.
+//! Within a cell, only the order in which conversations were sealed (made immutable) decides what
+//! is deleted, never the clock. A file's index entries are dropped with it, even when the index
+//! cannot be written. Eviction always extends to the end of a range that has its own digest. The
+//! eviction watermark, the log index up to which records were evicted, survives a crash unless the
+//! disk was full. The `archive` crate decides when to prune and supplies the retention policies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +29,8 @@ pub struct PruneProgress {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct PruneSelection {
     pub files: BTreeSet<SegmentId>,
-    /// The new eviction watermark of each cell that loses records for lack of space.
+    /// For each cell that loses records for lack of space, the log index up to which they will have
+    /// been deleted.
     pub eviction_watermarks: BTreeMap<u32, u64>,
 }
 
@@ -39,8 +41,8 @@ impl Archive {
         state.files.keys().map(|file| file.cell).collect()
     }
 
-    /// Returns the highest seal index stored for `cell`, or `None` while one of its files has not
-    /// been scanned yet.
+    /// Returns the highest seal index (the log index at which a conversation became immutable)
+    /// stored for `cell`, or `None` while one of its files has not been scanned yet.
     pub fn max_sealed(&self, cell: u32) -> Option<u64> {
         let state = self.core.state.lock();
         let cell_files = state.files.iter().filter(|(id, _)| id.cell == cell);
@@ -55,8 +57,8 @@ impl Archive {
             .try_fold(0, |newest, found| Some(found?.max(newest)))
     }
 
-    /// Returns the eviction watermark of `cell`: records sealed up to this log index were evicted
-    /// for lack of space. Returns 0 if none were.
+    /// Returns the log index up to which the archived records of `cell` were deleted for lack of
+    /// space, or 0 if none were.
     pub fn evicted_upto(&self, cell: u32) -> u64 {
         let state = self.core.state.lock();
         state
@@ -66,9 +68,9 @@ impl Archive {
             .unwrap_or_default()
     }
 
-    /// Returns the number of bytes by which protected records will keep the archive above
-    /// `archive_max_bytes` after pruning. Returns 0 if the archive will fit, or if a cell with
-    /// files has no retention policy.
+    /// Returns the number of bytes by which the archive will still exceed `archive_max_bytes` after
+    /// pruning, because the retention policies protect the remaining records. Returns 0 if the
+    /// archive will fit, or if a cell with files has no retention policy.
     pub fn bytes_over_limit(&self, policies: &[CellRetention]) -> u64 {
         if !self.core.state.lock().has_policy_for_every_cell(policies) {
             return 0;
@@ -89,8 +91,8 @@ impl ArchiveState {
         self.files.keys().all(|file| named.contains(&file.cell))
     }
 
-    /// Returns the cell's file with the lowest maximum seal index, and that index, ignoring files
-    /// already selected for deletion.
+    /// Returns the cell's file whose newest record is oldest in log order, and the log index at
+    /// which that record was sealed (made immutable). Ignores files already selected for deletion.
     fn oldest_file(
         &self,
         policy: &CellRetention,
@@ -115,7 +117,8 @@ impl ArchiveState {
 }
 
 impl FileState {
-    /// Returns the highest seal index in the file, or `None` if it is unknown.
+    /// Returns the highest seal index (the log index at which a conversation became immutable) in
+    /// the file, or `None` if it is unknown.
     pub fn max_sealed(&self, id: SegmentId) -> Option<u64> {
         match &self.entry_location {
             EntryLocation::InMemory(entries) => entries.max_sealed(id),
@@ -124,7 +127,8 @@ impl FileState {
         }
     }
 
-    /// Returns the lowest seal index in the file, or `None` if it is unknown.
+    /// Returns the lowest seal index (the log index at which a conversation became immutable) in
+    /// the file, or `None` if it is unknown.
     fn min_sealed(&self, id: SegmentId) -> Option<u64> {
         match &self.entry_location {
             EntryLocation::InMemory(entries) => entries.min_sealed(id),

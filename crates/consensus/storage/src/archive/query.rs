@@ -98,8 +98,9 @@ impl Archive {
         self.search_page(query, cell_for_agent).await
     }
 
-    /// Returns a page of the records of `cell` after `after` and sealed up to `upto_sealed`, in
-    /// seal order, for a peer to copy.
+    /// Returns a page of the records of `cell` for a peer to copy, ordered by the log index at
+    /// which they were sealed (made immutable). The page starts after position `after` and ends at
+    /// log index `upto_sealed`.
     ///
     /// A page holds at most [`PAGE_RECORDS_MAX`] records and [`PAGE_BYTES_MAX`] bytes, except that
     /// the first record is returned regardless of its size.
@@ -144,9 +145,9 @@ impl Archive {
         Ok(page)
     }
 
-    /// Returns the positions and blob hashes of the records of `cell` after `after` and sealed up
-    /// to `upto_sealed`, in seal order. The records are read from disk. A page holds at most
-    /// [`HASHES_MAX`] hashes.
+    /// Returns the positions and content hashes of the records of `cell`, ordered by the log index
+    /// at which they were sealed (made immutable), from after position `after` up to log index
+    /// `upto_sealed`. The records are read from disk. A page holds at most [`HASHES_MAX`] hashes.
     pub async fn hashes(
         &self,
         cell: u32,
@@ -185,12 +186,13 @@ impl Archive {
         Ok(page)
     }
 
-    /// Computes the hash chain over the records of `cell` sealed after `after` and up to `upto`.
+    /// Computes the running hash over the records of `cell` that were sealed (made immutable) after
+    /// log index `after` and up to `upto`.
     ///
-    /// Reads the blobs from disk in seal order and folds their hashes into `start` with
-    /// [`chain_step`]. Fails with [`ChainError::Missing`] if an indexed record is unreadable. A
-    /// record that this archive never had, or that was lost together with its index entry, shows up
-    /// as a different digest and count.
+    /// Reads the serialized conversations from disk in that order and folds their hashes into
+    /// `start` with [`chain_step`]. Fails with [`ChainError::Missing`] if an indexed record is
+    /// unreadable. A record that this archive never had, or that was lost together with its index
+    /// entry, shows up as a different digest and count.
     pub async fn chain(
         &self,
         cell: u32,
@@ -371,7 +373,8 @@ fn seal_position(hit: &IndexHit) -> SealPosition {
 }
 
 impl SealPosition {
-    /// Returns the preceding position in seal order, or `None` if this is the first.
+    /// Returns the preceding position, ordered by sealing log index and then conversation ID, or
+    /// `None` if this is the first.
     pub fn previous(self) -> Option<Self> {
         match self.conversation.checked_sub(1) {
             Some(conversation) => Some(Self {
@@ -382,7 +385,8 @@ impl SealPosition {
         }
     }
 
-    /// Returns the position after every record sealed at log index `sealed`.
+    /// Returns the position that sorts after every conversation sealed (made immutable) by the log
+    /// entry at index `sealed`.
     pub fn last_of(sealed: u64) -> Self {
         Self {
             sealed,

@@ -17,8 +17,8 @@ use super::segment::{ARCHIVE_FORMAT, SEGMENT_HEADER_BYTES, SegmentId, read_heade
 use super::types::{ArchiveNotice, ArchiveOpenError};
 use crate::frame::FileHeader;
 
-/// Loads the file list, the discards and the index, then starts the index builder for any unindexed
-/// files.
+/// Loads the file list, the tombstones of discarded records and the index, then starts the index
+/// builder for any unindexed files.
 pub async fn recover(core: &Arc<ArchiveCore>) -> Result<(), ArchiveOpenError> {
     core.disk.create_dir_all(&core.dir).await?;
     let dirs = core.disk.list_dirs(&core.dir).await?;

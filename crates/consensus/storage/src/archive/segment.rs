@@ -32,14 +32,17 @@ pub const FRAME_BYTES_MAX: usize =
 /// Number of bytes that a scan reads at a time: the largest frame, plus enough extra to make
 /// progress.
 pub const WINDOW_BYTES: usize = FRAME_BYTES_MAX + (4 << 20);
-/// Size of the sync marker that is written after a batch once its sync has returned.
+/// Size of the marker frame that is written after a batch once its fsync has returned, as evidence
+/// that the batch was durable.
 pub const MARKER_BYTES: usize = FRAME_HEADER_BYTES;
 
 const KIND_BLOCK: u8 = 1;
 const KIND_MARKER: u8 = 2;
-/// Frame kind of a discarded range. It appears only in a cell's discards file.
+/// Frame kind of a discard: a tombstone for a range of archived records. It appears only in a
+/// cell's discards file.
 pub const KIND_DISCARD: u8 = 3;
-/// Frame kind of the eviction watermark. It appears only in a cell's discards file.
+/// Frame kind of the eviction watermark: the log index up to which records were deleted for lack of
+/// space. It appears only in a cell's discards file.
 pub const KIND_WATERMARK: u8 = 4;
 
 /// Identifies a segment file by cell, UTC day and a sequence number within that day.
@@ -132,19 +135,22 @@ impl BatchEncoder {
         put_frame(out, self.salt, head, |out| block::encode(out, records));
     }
 
-    /// Returns the sync marker frame for this batch.
+    /// Returns the marker frame that is written after this batch's fsync, as evidence that it
+    /// completed.
     pub fn marker(self) -> Bytes {
         let mut out = Vec::with_capacity(MARKER_BYTES);
         put_frame(&mut out, self.salt, self.frame_header(KIND_MARKER), |_| {});
         out.into()
     }
 
-    /// Returns a frame that contains an encoded discard.
+    /// Returns a frame that contains an encoded discard (a tombstone for a range of archived
+    /// records).
     pub fn discard_frame(self, body: &[u8]) -> Bytes {
         self.encode_frame(KIND_DISCARD, body)
     }
 
-    /// Returns a frame that contains an encoded eviction watermark.
+    /// Returns a frame that contains the encoded eviction watermark (the log index up to which
+    /// records were deleted for lack of space).
     pub fn watermark_frame(self, body: &[u8]) -> Bytes {
         self.encode_frame(KIND_WATERMARK, body)
     }
@@ -191,7 +197,8 @@ pub struct ScanWindow {
 /// The damage found in one window, and where the scan continues.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct WindowScanResult {
-    /// Damaged regions, as start and end offsets, that are known not to be a torn tail.
+    /// Damaged regions, as start and end offsets, that are known not to be an incomplete write at
+    /// the end of the file.
     pub damages: Vec<(u64, u64)>,
     /// The start offset of a run of invalid bytes that no valid frame has followed yet.
     pub invalid_since: Option<u64>,

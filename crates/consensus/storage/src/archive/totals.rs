@@ -5,11 +5,12 @@
 
 use super::types::{AGENTS_MAX, ReportFacts};
 
-/// Maximum number of labels on one conversation: one per agent, plus 32.
+/// Maximum number of report labels (the queue, agents, topics and so on that it counts toward) on
+/// one conversation: one per agent, plus 32.
 pub const LABELS_MAX: usize = AGENTS_MAX + 32;
-/// Maximum number of labels with separate totals in one file. Topics may use half of them and
-/// attributes an eighth. A conversation with labels beyond the limit is counted once under the
-/// empty name.
+/// Maximum number of report labels (individual queues, agents, topics and so on) with separate
+/// totals in one file. Topics may use half of them and attributes an eighth. A conversation with
+/// labels beyond the limit is counted once under the empty name.
 pub const LABELS_PER_FILE_MAX: usize = 4_096;
 /// Wait time thresholds, in seconds, for which the service level can be reported.
 pub const WAIT_THRESHOLDS_S: [u32; 6] = [10, 20, 30, 60, 120, 300];
@@ -63,7 +64,8 @@ impl ReportLabel {
     }
 }
 
-/// Totals for the closed conversations of one UTC day and one label.
+/// Totals for the closed conversations of one UTC day and one report label, such as one queue or
+/// one agent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReportTotals {
     /// The number of closed conversations.

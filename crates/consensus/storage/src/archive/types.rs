@@ -26,18 +26,19 @@ pub const NAME_BYTES_MAX: usize = 256;
 pub const AGENTS_MAX: usize = 1_024;
 /// Maximum number of records in one `append`: four times the usual batch of 256.
 pub const APPEND_RECORDS_MAX: usize = 1_024;
-/// Maximum total blob size of one `append`, in bytes. A batch with a single record is exempt.
+/// Maximum total size of the serialized conversations in one `append`, in bytes. A batch with a
+/// single record is exempt.
 pub const APPEND_BYTES_MAX: usize = 8 << 20;
 /// Maximum number of records in one page.
 pub const PAGE_RECORDS_MAX: usize = 256;
-/// Maximum total blob size of one page, chosen to fit in one response between nodes. The first
-/// record of a page is returned regardless of its size.
+/// Maximum total size of the serialized conversations in one page, chosen to fit in one response
+/// between nodes. The first record of a page is returned regardless of its size.
 pub const PAGE_BYTES_MAX: usize = 1 << 20;
 
 /// Maximum number of hashes in one page. At about 40 bytes each, that is 80 KiB.
 pub const HASHES_MAX: usize = 2_048;
-/// Approximate limit on the blob bytes read for one page of hashes. A slow disk reads this much in
-/// about 100 ms.
+/// Approximate limit on the bytes of conversations read from disk to produce one page of hashes. A
+/// slow disk reads this much in about 100 ms.
 pub const HASHED_BYTES_MAX: usize = 16 << 20;
 
 /// A BLAKE3 hash truncated to 16 bytes.
@@ -48,7 +49,8 @@ pub type Hash16 = [u8; 16];
 pub struct ArchiveRecord {
     /// The cell that owned the conversation.
     pub cell: u32,
-    /// The seal index: the index of the Raft log entry that sealed the conversation.
+    /// The seal index: the index of the Raft log entry that sealed the ended conversation, making
+    /// it immutable.
     pub sealed: u64,
     /// The conversation's ID within the cell, which is the log index at which it was opened.
     pub conversation: u64,
@@ -85,17 +87,19 @@ pub struct ReportFacts {
     pub rating: Option<u32>,
 }
 
-/// The position of a record in seal order: by seal index, then by conversation ID.
+/// The position of a record in seal order: by the log index at which the conversation was sealed
+/// (made immutable), then by conversation ID.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SealPosition {
-    /// The index of the Raft log entry that sealed the conversation.
+    /// The index of the Raft log entry that sealed the ended conversation, making it immutable.
     pub sealed: u64,
     /// The ID of the conversation.
     pub conversation: u64,
 }
 
 impl ArchiveRecord {
-    /// Returns the record's position in seal order.
+    /// Returns the record's position in the archive's order: the log index that sealed it (made it
+    /// immutable), then its conversation ID.
     pub fn seal_position(&self) -> SealPosition {
         SealPosition {
             sealed: self.sealed,
@@ -103,19 +107,20 @@ impl ArchiveRecord {
         }
     }
 
-    /// Returns the hash of the record's blob, which is the input to `chain_step`.
+    /// Returns the hash of the record's serialized conversation, which is the input to
+    /// `chain_step`.
     pub fn blob_hash(&self) -> Hash16 {
         blob_hash(&self.blob)
     }
 }
 
-/// Returns the hash of a record's blob.
+/// Returns the hash of a record's blob (its serialized conversation).
 pub fn blob_hash(blob: &[u8]) -> Hash16 {
     hash16(&[blob])
 }
 
-/// Extends a hash chain by one blob: `BLAKE3(digest || blob_hash)`, truncated to 16 bytes. Blobs
-/// are chained in seal order.
+/// Extends a running hash by one serialized conversation: `BLAKE3(digest || blob_hash)`, truncated
+/// to 16 bytes. Conversations are chained in [`SealPosition`] order.
 pub fn chain_step(digest: Hash16, blob_hash: Hash16) -> Hash16 {
     hash16(&[&digest, &blob_hash])
 }
@@ -236,10 +241,11 @@ pub struct UnreadableRecord {
     pub preceding_records: usize,
 }
 
-/// One page of records in seal order.
+/// One page of records, in the order in which their conversations were sealed (made immutable).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SealOrderPage {
-    /// The records, sorted by seal index and then by conversation ID.
+    /// The records, sorted by the log index at which they were sealed (made immutable) and then by
+    /// conversation ID.
     pub records: Vec<ArchiveRecord>,
     /// The number of records that were omitted from this page because they are damaged.
     pub damaged: u32,
@@ -247,19 +253,21 @@ pub struct SealOrderPage {
     pub next: Option<SealPosition>,
 }
 
-/// The position and blob hash of one record.
+/// The position of one record and the hash of its serialized conversation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordHash {
-    /// The record's position in seal order.
+    /// The record's position: the log index that sealed it (made it immutable) and its conversation
+    /// ID.
     pub at: SealPosition,
-    /// The hash of the record's blob, or `None` if the record is damaged.
+    /// The hash of the record's serialized conversation, or `None` if the record is damaged.
     pub hash: Option<Hash16>,
 }
 
-/// One page of record hashes in seal order.
+/// One page of record hashes, in the order in which the conversations were sealed (made immutable).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecordHashPage {
-    /// The hashes, sorted by seal index and then by conversation ID.
+    /// The hashes, sorted by the log index at which each conversation was sealed (made immutable)
+    /// and then by conversation ID.
     pub hashes: Vec<RecordHash>,
     /// The position after which the next page starts, or `None` at the end of the range.
     pub next: Option<SealPosition>,
@@ -268,9 +276,9 @@ pub struct RecordHashPage {
 /// The hash chain over a range of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RangeDigest {
-    /// The value of the hash chain after the last blob.
+    /// The running hash after the last record of the range.
     pub digest: Hash16,
-    /// The number of blobs included in the digest.
+    /// The number of records included in the digest.
     pub count: u64,
 }
 
@@ -377,7 +385,7 @@ pub struct ArchiveStatus {
     pub oldest_day: Option<u32>,
     /// Whether the index is ready or being rebuilt.
     pub index: IndexState,
-    /// The number of times the index was set aside since the archive was opened.
+    /// The number of times the index was found broken and replaced since the archive was opened.
     pub index_resets: u64,
     /// The number of distinct damaged regions found since the archive was opened.
     pub damages: u64,
@@ -385,20 +393,24 @@ pub struct ArchiveStatus {
     pub last_damage: Option<DamagedRegion>,
 }
 
-/// The retention policy for one cell's records, expressed in seal indexes.
+/// The retention policy for one cell's records, expressed in the log indexes at which conversations
+/// were sealed (made immutable).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CellRetention {
     /// The cell that the policy applies to.
     pub cell: u32,
-    /// Records sealed up to and including this log index have expired.
+    /// Conversations sealed (made immutable) up to and including this log index are past their
+    /// retention period.
     pub expired_upto: u64,
-    /// Records sealed after this log index are never evicted for lack of space.
+    /// Conversations sealed (made immutable) after this log index are never deleted for lack of
+    /// space.
     pub protected_after: u64,
-    /// The log indexes at which verifiable ranges end, in ascending order. Eviction extends to the
-    /// next range end, because a partial range has no hash to verify it against.
+    /// The log indexes that end the ranges of records for which the cell has a digest, in ascending
+    /// order. Deletion for lack of space extends to the next range end, because a partial range has
+    /// no digest to verify it against.
     pub range_ends: Vec<u64>,
-    /// If set, records sealed after this log index may also be deleted, because other nodes store
-    /// them.
+    /// If set, conversations sealed (made immutable) after this log index may also be deleted,
+    /// because other nodes store them.
     pub replicated_after: Option<u64>,
 }
 
@@ -408,8 +420,8 @@ impl CellRetention {
         self.expired_upto > 0 || self.replicated_after.is_some()
     }
 
-    /// Returns the log index up to which records must be evicted if the record sealed at `sealed`
-    /// is evicted.
+    /// Returns the log index up to which records must be deleted for lack of space if the record at
+    /// log index `sealed` is, so that no range with a digest is left incomplete.
     pub(super) fn eviction_boundary(&self, sealed: u64) -> u64 {
         let at = self.range_ends.partition_point(|end| *end < sealed);
         let end = self.range_ends.get(at).copied().unwrap_or(sealed);
@@ -430,7 +442,7 @@ pub struct PruneReport {
     pub records: u64,
 }
 
-/// The result of one scrub step.
+/// The result of one step of the scrub, which rereads the archive's files to detect corruption.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ScrubReport {
     /// The number of bytes read and verified.
@@ -543,7 +555,8 @@ pub enum ChainError {
     Missing {
         /// The ID of the cell.
         cell: u32,
-        /// The record's position in seal order.
+        /// The record's position: the log index that sealed it (made it immutable) and its
+        /// conversation ID.
         at: SealPosition,
         /// The location and description of the damage.
         damage: DamagedRegion,

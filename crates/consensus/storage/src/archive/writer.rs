@@ -76,7 +76,8 @@ struct ActiveSegment {
     /// The sequence number of the next batch.
     batch: u64,
     records: u32,
-    /// The value of the append counter when the file was last written.
+    /// The writer's count of appends when this file was last written, used to find the least
+    /// recently used file.
     last_used: u64,
 }
 
@@ -355,8 +356,8 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// Finishes a file after a failed write. Its acknowledged records remain, and the failed batch
-    /// is truncated.
+    /// Stops writing to a file after a failed write. Its acknowledged records remain, and the
+    /// failed batch is truncated.
     async fn abandon(&mut self, id: SegmentId) {
         let Some(active) = self.active.get(&id) else {
             return;

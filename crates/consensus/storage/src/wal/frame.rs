@@ -22,13 +22,14 @@ pub const LOG_FORMAT: FileFormat = FileFormat {
 };
 /// Size of a batch header frame, whose body is the length of the batch.
 pub const BATCH_HEADER_BYTES: usize = FRAME_HEADER_BYTES + 8;
-/// Size of a sync marker frame, which has no body.
+/// Size of a sync marker frame, which has no body. It is written after a batch as evidence that its
+/// fsync completed.
 pub const MARKER_BYTES: usize = FRAME_HEADER_BYTES;
 /// Size of an entry frame without its payload.
 pub const ENTRY_OVERHEAD_BYTES: usize = FRAME_HEADER_BYTES + 40;
 const MAGIC: u16 = 0xa47f;
 
-/// An entry ID together with the value of the group's hash chain at that entry.
+/// An entry ID together with the running hash of the Raft group's log up to that entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChainedEntryId {
     pub id: EntryId,
@@ -121,7 +122,8 @@ impl BatchEncoder {
         batch[..BATCH_HEADER_BYTES].copy_from_slice(&header);
     }
 
-    /// Returns the sync marker frame for this batch.
+    /// Returns the marker frame that is written after this batch's fsync, as evidence that it
+    /// completed.
     pub fn marker(self) -> Bytes {
         let mut out = Vec::with_capacity(MARKER_BYTES);
         self.put(&mut out, GroupId(0), &FrameBody::Marker);
@@ -257,8 +259,8 @@ fn put_chained_id(out: &mut Vec<u8>, base: &ChainedEntryId) {
     out.extend_from_slice(&base.chain.0);
 }
 
-/// Decodes an entry ID and its chain hash. Rejects the index `u64::MAX`, because no entry could
-/// follow it.
+/// Decodes an entry ID and the log's running hash at that entry. Rejects the index `u64::MAX`,
+/// because no entry could follow it.
 fn get_chained_id(body: &mut Bytes) -> Option<ChainedEntryId> {
     let index = body
         .try_get_u64_le()

@@ -96,8 +96,8 @@ impl GroupLog {
         self.group.state.lock().view.committed.clone()
     }
 
-    /// Returns the chain hash at `index`. Returns `None` if the entry does not exist, has not been
-    /// written yet, or was purged and is not the last purged entry.
+    /// Returns the log's running hash over all entries up to `index`. Returns `None` if the entry
+    /// does not exist, has not been written yet, or was purged and is not the last purged entry.
     pub fn chain(&self, index: u64) -> Option<ChainHash> {
         let state = self.group.state.lock();
         state
@@ -198,7 +198,7 @@ impl GroupLog {
     /// Removes all entries up to and including `upto`. The change is durable when this returns.
     ///
     /// If `upto` is beyond the end of the log, as it is after installing a snapshot from the
-    /// leader, `chain` must be that snapshot's chain hash.
+    /// leader, `chain` must be the log's running hash that the snapshot records.
     pub async fn purge(&self, upto: EntryId, chain: Option<ChainHash>) -> Result<(), WalError> {
         if self
             .purged()
@@ -398,8 +398,8 @@ impl GroupLog {
             .unwrap_or_else(|_| Err(self.core.shutdown_error()))
     }
 
-    /// Waits for space in the write queue, then updates the view and enqueues the operation under
-    /// one lock, so that both see the same order.
+    /// Waits for space in the write queue, then updates the group's in-memory view of its log and
+    /// enqueues the operation under one lock, so that both see the same order.
     async fn submit(
         &self,
         bytes: usize,

@@ -63,7 +63,8 @@ pub struct JournalStatus {
     /// The UTC day of the oldest segment, in days since 1970-01-01, or `None` if the journal is
     /// empty.
     pub oldest_day: Option<u32>,
-    /// The entry range of each group as of the last [`Journal::refresh_ranges`].
+    /// The range of log indexes that the journal holds for each Raft group, as of the last
+    /// [`Journal::refresh_ranges`].
     pub ranges: Vec<JournalRange>,
     /// The error that currently prevents the journal from retaining segments. It is cleared on
     /// recovery.

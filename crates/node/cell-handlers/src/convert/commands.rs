@@ -1,7 +1,7 @@
 //! Converts customer and agent requests into ACD commands.
 //!
 //! The same request always produces the same command, so the ACD can recognize a retry. Heartbeats
-//! and indicators are not logged; `leader` handles them directly.
+//! and typing or read indicators are not written to the Raft log; `leader` handles them directly.
 
 use std::str::FromStr;
 
@@ -166,7 +166,7 @@ pub fn log_in(request: &LogInRequest, site: &str) -> Result<LogIn, Refusal> {
 pub struct AgentIdentity {
     /// The ID of the agent.
     pub agent: AgentId,
-    /// The session to use if the action does not specify one.
+    /// The agent's login session, used if the action does not specify one.
     pub session: Session,
 }
 
@@ -196,10 +196,11 @@ impl AgentIdentity {
     }
 }
 
-/// Converts an agent action into a command. Returns `None` for heartbeats and indicators, which are
-/// not logged.
+/// Converts an agent action into a command. Returns `None` for heartbeats and typing or read
+/// indicators, which are not written to the Raft log.
 ///
-/// `current_status` returns the agent's current status. It is used to cancel a pending next status.
+/// `current_status` returns the agent's current status. It is used to cancel a status change that
+/// was deferred until the agent finishes their conversations.
 pub fn action(
     request: &Request,
     identity: &AgentIdentity,
@@ -270,7 +271,7 @@ fn offer_action(request: &Request, identity: &AgentIdentity) -> Result<Command, 
     Ok(command)
 }
 
-/// Converts an action by the assignee on a conversation.
+/// Converts an action that an agent takes on a conversation assigned to them into an ACD command.
 fn conversation_action(request: &Request, identity: &AgentIdentity) -> Result<Command, Refusal> {
     macro_rules! owner_action {
         ($kind:ident, $action:expr) => {

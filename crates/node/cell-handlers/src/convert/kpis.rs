@@ -47,7 +47,7 @@ impl KpiTotals {
     }
 }
 
-/// Returns the longer of two wait estimates, compared by the 80th percentile.
+/// Returns the wait estimate whose 80th-percentile wait is longer.
 pub(super) fn longer_wait(
     ours: Option<WaitEstimate>,
     theirs: Option<WaitEstimate>,
@@ -67,7 +67,7 @@ pub(super) fn occupancy(busy: staffing::Occupancy) -> Occupancy {
     }
 }
 
-/// Adds the occupancy of two cells.
+/// Combines the agent occupancy totals of two cells.
 pub(super) fn sum_occupancy(
     ours: Option<Occupancy>,
     theirs: Option<Occupancy>,

@@ -13,8 +13,9 @@ use proto_api::v1::{HistoricalOccupancy, ReportDimension, ReportRow};
 
 const DAY_MS: u64 = 86_400_000;
 
-/// Returns report rows that contain only occupancy: one row per day if the query names a single
-/// subject, otherwise one row per name, summed over all days.
+/// Returns report rows that contain only agent occupancy. If the query names one agent, site or
+/// queue, there is one row per day. Otherwise there is one row for each agent, site or queue,
+/// summed over all days.
 pub(crate) fn occupancy_rows(state: &State, query: &ReportQuery) -> Vec<ReportRow> {
     let mut sums: BTreeMap<(u64, String), HistoricalOccupancy> = BTreeMap::new();
     for agent in state
@@ -51,7 +52,8 @@ pub(crate) fn occupancy_rows(state: &State, query: &ReportQuery) -> Vec<ReportRo
     rows.collect()
 }
 
-/// Returns the names of the report rows that an agent's time counts toward.
+/// Returns the report rows that an agent's time counts toward. Depending on `by`, these are named
+/// after the agent, their site or the queues that they can serve.
 fn names(state: &State, agent: &Agent, by: ReportDimension) -> Vec<String> {
     match by {
         ReportDimension::Agent => vec![agent.name.to_string()],

@@ -1,7 +1,7 @@
 //! Converts routing decisions into their API form.
 //!
-//! Each decision names the rule that applied, the actor that made it, and why other agents were
-//! excluded. The decisions themselves are made by the ACD.
+//! Each decision names the rule that applied, who or what made the decision, and why other agents
+//! were excluded. The decisions themselves are made by the ACD.
 
 use acd::cell_selection::{AgentQuery, CellLoadSample, CellSelection, SkipReason};
 use acd::routing_decisions::{
@@ -104,8 +104,8 @@ fn candidate_text(one: &RankedCandidate, at: CellTime) -> String {
     }
 }
 
-/// Converts the cells that were considered for a remote agent request, starting with the chosen
-/// one.
+/// Converts the cells that were considered when looking for an agent outside the conversation's own
+/// cell, starting with the chosen one.
 fn cells(choice: &CellSelection, names: CellNameFn<'_>) -> Vec<api::CellConsidered> {
     let chosen = choice.chosen();
     let cells = choice.cells.iter().map(|sample| api::CellConsidered {
@@ -122,7 +122,8 @@ fn cells(choice: &CellSelection, names: CellNameFn<'_>) -> Vec<api::CellConsider
     cells.collect()
 }
 
-/// Describes the availability and cost of an eligible cell, which determine its rank.
+/// Describes the availability and cost by which a cell was ranked when looking for an agent in
+/// other cells.
 fn eligible_cell_text(sample: &CellLoadSample, query: &AgentQuery) -> String {
     let known = match sample.queue.filter(|_| query.queued) {
         Some(ahead) if ahead.priority.is_some_and(|first| query.priority < first) => {
@@ -160,7 +161,8 @@ fn seconds(ms: u64) -> String {
     format!("{} s", ms.div_ceil(1_000))
 }
 
-/// Converts the actor that made a decision. Names are the IDs from the routing configuration.
+/// Converts the party that made a routing decision into an API `Author`. Its name is the ID from
+/// the routing configuration.
 fn author(by: &By) -> Author {
     let of = |kind: Kind, name: String| Author {
         kind: kind.into(),

@@ -1,7 +1,8 @@
 //! Pairs the ACD state with the time at which it is read.
 //!
-//! This lets durations keep growing while no log entries arrive. The read time is never earlier
-//! than the state's own time. Cell time is maintained by `actors`.
+//! This lets durations, such as wait times, keep growing while no log entries arrive. The read time
+//! is never earlier than the state's own time. Times are on the cell's monotonic clock, which
+//! `actors` maintains.
 
 use std::ops::Deref;
 
@@ -28,7 +29,7 @@ impl<'s> StateAt<'s> {
         Self::new(state, state.now())
     }
 
-    /// Returns the cell time of the read.
+    /// Returns the time of the read, on the cell's own monotonic clock.
     pub(crate) fn now(&self) -> CellTime {
         self.now
     }

@@ -1,7 +1,7 @@
 //! Real-time statistics for queues, sites and cells, and the merging of results from several cells.
 //!
-//! All values are integers. The service level is reported under all six definitions in addition to
-//! the queue's configured one. The underlying counters are maintained by the ACD.
+//! All values are integers. The service level is reported under the queue's configured formula and
+//! under each of the six supported formulas. The underlying counters are maintained by the ACD.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -142,15 +142,16 @@ pub(super) fn service_level(
     }
 }
 
-/// Returns the service level under every definition, in order. The list is positional, so it is
-/// empty unless every definition has data.
+/// Returns the service level under each supported formula, in order. Only its position identifies a
+/// value's formula, so the list is empty unless every formula has data.
 fn all_service_levels(totals: &Totals) -> Vec<u32> {
     let shares = Definition::ALL.iter();
     let shares = shares.map(|definition| service_level_bp(totals, *definition));
     shares.collect::<Option<Vec<u32>>>().unwrap_or_default()
 }
 
-/// Returns the statistics of all queues, worst first.
+/// Returns the statistics of all queues, worst first: queues with waiting customers and no ready
+/// agent, then by longest wait relative to the service level threshold.
 pub(crate) fn queue_views_worst_first(state: StateAt<'_>, waits: &dyn EwtSource) -> Vec<QueueView> {
     let mut views: Vec<QueueView> = state
         .queue_views(state.now())
@@ -160,7 +161,8 @@ pub(crate) fn queue_views_worst_first(state: StateAt<'_>, waits: &dyn EwtSource)
     views
 }
 
-/// Merges queue statistics from several cells by queue name, worst first.
+/// Merges queue statistics from several cells by queue name, and sorts the queues that most need
+/// attention first.
 pub fn merge_queues(cells: impl IntoIterator<Item = Vec<QueueView>>) -> Vec<QueueView> {
     let mut queues: BTreeMap<String, QueueView> = BTreeMap::new();
     for view in cells.into_iter().flatten() {
@@ -199,7 +201,8 @@ fn add_means(sum: &mut QueueView, more: &QueueView) {
     );
 }
 
-/// Recomputes a service level from merged totals, using the same definition that each cell used.
+/// Recomputes a service level from totals merged across cells, using the same formula that each
+/// cell used.
 pub(super) fn recompute_service_level(level: &mut Option<ServiceLevel>, totals: &Totals) {
     let Some(level) = level else {
         return;
@@ -286,8 +289,8 @@ fn add_queue(sum: &mut QueueView, more: &QueueView) {
 
 /// Merges report rows from several cells, sorted by day (latest first) and then by name.
 ///
-/// Occupancy comes from the agents' home cell, which may have no ended conversations under that
-/// name. Rows with no ended conversations in any cell are dropped.
+/// Occupancy comes from the cell where the agents were logged in, which may have no ended
+/// conversations for that row. Rows with no ended conversations in any cell are dropped.
 pub fn merge_report(cells: impl IntoIterator<Item = Vec<ReportRow>>) -> Vec<ReportRow> {
     let mut rows: BTreeMap<(Reverse<u64>, String), ReportRow> = BTreeMap::new();
     for row in cells.into_iter().flatten() {
@@ -351,7 +354,8 @@ fn past_service_level(
     service_level(&totals.unwrap_or_default(), objective)
 }
 
-/// Merges real-time statistics from several cells. The caller fills in the endpoints.
+/// Merges real-time statistics from several cells. The caller fills in `endpoints`, the node
+/// addresses that clients can connect to.
 pub fn merge_stats(mut cells: Vec<RealtimeStats>) -> RealtimeStats {
     let agents = cells
         .iter_mut()
@@ -411,7 +415,8 @@ fn sort_worst_first(views: &mut [QueueView]) {
     });
 }
 
-/// Returns the real-time statistics of a cell. The edge fills in the endpoints.
+/// Returns the real-time statistics of a cell. The edge fills in `endpoints`, the node addresses
+/// that clients can connect to.
 pub(crate) fn realtime_stats(
     state: StateAt<'_>,
     waits: &dyn EwtSource,

@@ -200,7 +200,8 @@ fn agent_status(agent_status: &AgentStatus) -> api::AgentStatus {
     }
 }
 
-/// Converts a warning for an agent into its API form.
+/// Converts a warning to an agent about a conversation, such as that the customer has gone silent,
+/// into its API form.
 pub(crate) fn warning(warning: Warning) -> api::conversation_warning::Warning {
     match warning {
         Warning::FirstReply => api::conversation_warning::Warning::FirstReply,

@@ -72,7 +72,8 @@ pub fn assign(request: AssignConversationRequest) -> Result<Command, Refusal> {
     }))
 }
 
-/// Builds the command that takes a conversation out of quarantine.
+/// Builds the command that returns a conversation to its queue after an internal error froze
+/// (quarantined) it.
 pub fn unquarantine(request: UnquarantineConversationRequest) -> Result<Command, Refusal> {
     Ok(Command::Unquarantine(Unquarantine {
         conversation: validate::conversation(&request.conversation_id)?,

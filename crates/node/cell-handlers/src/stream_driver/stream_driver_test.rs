@@ -20,7 +20,7 @@ struct CountingHandler {
     asked: usize,
     ended: bool,
     server_fault: Arc<Mutex<Option<bool>>>,
-    /// The number of backlog parts still to be sent.
+    /// How many more parts of its initial backlog the handler has to emit before live events.
     parts: usize,
 }
 
@@ -91,7 +91,8 @@ fn indicator() -> StreamRequest {
     )))
 }
 
-/// A client stream that reports its disconnection as a server fault.
+/// A fake client request stream that reports that the server, not the client, caused its
+/// disconnection.
 struct Client<S>(S);
 
 impl<S: Stream<Item = StreamRequest> + Unpin> Stream for Client<S> {

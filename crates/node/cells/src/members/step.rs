@@ -21,7 +21,7 @@ pub(super) struct MembershipObservation {
     pub(super) is_joint: bool,
     /// The current learners, which replicate the log but do not vote.
     pub(super) learners: BTreeSet<u64>,
-    /// The nodes that are caught up on both the log and the archive.
+    /// The nodes that are caught up on both the Raft log and the archive of ended conversations.
     pub(super) caught_up: BTreeSet<u64>,
 }
 

@@ -110,7 +110,8 @@ pub(super) struct CellMetrics {
     name: String,
     open: u64,
     queues: Vec<QueueMetrics>,
-    /// The number of reservations, by the remote cell that holds them.
+    /// The number of reservations that conversations in other cells hold on this cell's agents, by
+    /// the name of the other cell.
     reservations: BTreeMap<String, usize>,
     /// How long each unresponsive cell has been unreachable, in milliseconds.
     unreachable_ms: BTreeMap<String, u64>,
@@ -301,7 +302,8 @@ fn write_staffing(page: &mut MetricsPage, cells: &[CellMetrics]) {
     }
 }
 
-/// Writes the per-cell metrics: remote reservations, unreachable cells and agent counts.
+/// Writes the per-cell metrics: agent capacity reserved for other cells, unreachable cells and
+/// agent counts.
 fn write_cell_metrics(page: &mut MetricsPage, cells: &[CellMetrics]) {
     let mut reservations = page.metric(&REMOTE_RESERVATIONS);
     for cell in cells {

@@ -62,7 +62,7 @@ fn metric_names_are_unique_and_follow_conventions() {
     }
 }
 
-/// Returns the samples reported for pending region migrations.
+/// Returns the metric samples for pending moves of a site's customers to another cell.
 fn pending_migrations(leader_state: Option<&ControlState>) -> Vec<String> {
     let mut page = MetricsPage::default();
     write_region_migration(&mut page, leader_state);

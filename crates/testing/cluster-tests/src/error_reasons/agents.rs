@@ -16,7 +16,8 @@ use super::{ObservedReasons, formed};
 use crate::conversations::{WAIT, client_of};
 use crate::stubs::Stubs;
 
-/// After this time without a heartbeat, an agent is suspect but not yet lost.
+/// After this time without a heartbeat, an agent's presence is in doubt, but the agent does not yet
+/// count as disconnected.
 const SILENT: Duration = Duration::from_secs(30);
 /// After this time, an offer has expired.
 const OFFER_EXPIRED: Duration = Duration::from_secs(21);
@@ -158,8 +159,8 @@ async fn accepted(node: &mut Stubs, request: AcceptOfferRequest) -> Answer<Accep
     node.agents.accept_offer(request).await
 }
 
-/// Accepts offers that belong to another agent, are stale, do not exist or have ended. Returns the
-/// owner epoch after the valid acceptance.
+/// Tries to accept offers that belong to another agent, are stale, do not exist or have ended.
+/// Returns the conversation's owner epoch (its fencing token) after the valid acceptance.
 async fn offer_refusals(
     node: &mut Stubs,
     observed: &mut ObservedReasons,
@@ -244,7 +245,8 @@ async fn expired_offer(node: &mut Stubs, observed: &mut ObservedReasons, ana: &m
     node.customers.close(close).await.unwrap();
 }
 
-/// Fills Ben's capacity with one conversation, then tries to finish its wrap-up too early.
+/// Fills the capacity of the test agent Ben with one conversation, then tries to finish its wrap-up
+/// too early.
 async fn capacity_refusals(
     node: &mut Stubs,
     observed: &mut ObservedReasons,

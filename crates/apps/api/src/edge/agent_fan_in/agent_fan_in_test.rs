@@ -16,7 +16,7 @@ use super::super::fake::{Client, FakeDeps, LeaderEnds, client, edge_with_locator
 use super::super::stream::{Responses, start};
 use super::*;
 
-/// Cell 1 is the home of all agents. Cell 2 has customers.
+/// A cell locator for two cells: all agents log in to cell 1, and cell 2 has customers.
 struct TwoCells;
 
 impl CellLocator for TwoCells {

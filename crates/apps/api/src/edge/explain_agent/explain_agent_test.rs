@@ -12,7 +12,7 @@ use types::ids::CellId;
 use super::Kind;
 use crate::edge::fake::edge_with_locator;
 
-/// Three cells. The first is the home cell of every agent.
+/// A cell locator for three cells. Every agent logs in to the first.
 struct ThreeCells;
 
 impl CellLocator for ThreeCells {
@@ -58,8 +58,8 @@ fn decided(conversation_id: &str, at_ms: u64) -> AgentRoutingDecision {
     }
 }
 
-/// Returns the home cell's response for a working agent with no local work waiting and no capacity
-/// left for voice.
+/// Returns the response of the agent's own cell, in which the agent is working, has no capacity
+/// left for voice, and has no work waiting.
 fn home_response() -> ExplainAgentResponse {
     let verdict = |channel: &str, why: IneligibleReason| ChannelEligibility {
         channel: channel.into(),

@@ -11,7 +11,8 @@ use tonic_types::StatusExt;
 use super::*;
 use crate::edge::fake::{FakeDeps, edge_with_locator};
 
-/// Three cells. An agent's home cell is the number at the end of the agent's name.
+/// A cell locator for three cells. Each agent belongs to the cell whose number ends the agent's
+/// name.
 struct ThreeCells;
 
 impl CellLocator for ThreeCells {
@@ -37,7 +38,7 @@ impl CellLocator for ThreeCells {
     }
 }
 
-/// The same cluster as seen by a newly started node that knows only the first cell.
+/// A cell locator for a newly started node that knows only the first of the three cells.
 struct JustStarted;
 
 impl CellLocator for JustStarted {

@@ -44,7 +44,8 @@ impl JournalFileName {
         (name.to_string() == text).then_some(name)
     }
 
-    /// Reads the segment's salt. Returns `None` if its header is unreadable.
+    /// Reads the segment's salt, the random checksum seed in its header. Returns `None` if the
+    /// header is unreadable.
     pub async fn salt(self, disk: &dyn Disk, dir: &Path) -> io::Result<Option<u32>> {
         let file = disk.open(&dir.join(self.to_string()), OPEN).await?;
         let header = file.read_at(0, SEGMENT_HEADER_BYTES).await?;
