@@ -16,7 +16,7 @@ use cells::intake_hook::IntakeHookClient;
 use cells::leader_balancer::LeaderBalancer;
 use cells::quorum_probe::QuorumProbe;
 use cells::shard_map::{ControlShardMap, ControlSync};
-use cells::{CellManager, CellManagerDeps};
+use cells::{CellHost, CellHostDeps};
 use config::{Config, LiveConfig};
 use control_plane::handler::ControlHandler;
 use control_plane::observations::PeerObservations;
@@ -75,7 +75,7 @@ struct ControlPlane {
 }
 
 impl ControlPlane {
-    fn quorum_probe(&self, cells: &CellManager) -> QuorumProbe {
+    fn quorum_probe(&self, cells: &CellHost) -> QuorumProbe {
         QuorumProbe::new(self.group.clone(), cells.clone(), self.profile)
     }
 }
@@ -165,7 +165,7 @@ fn new_verifications(
 struct NodeServices {
     forwarder: Forwarder,
     connected_edges: ConnectedEdges,
-    cells: CellManager,
+    cells: CellHost,
     proposer: Proposer,
     streams: StreamRegistry,
     node_status: Arc<NodeStatus>,
@@ -192,15 +192,13 @@ fn is_current(control: GroupHandle<ControlMachine>) -> IsCurrent {
     Box::new(move || control.is_up_to_date(CELL_PROPAGATION_WAIT))
 }
 
-fn services(
+fn forwarder(
     env: &Env,
-    storage: &NodeStorage,
+    identity: &NodeIdentity,
     control: &ControlPlane,
     stop: &CancellationToken,
-    (deps, addresses): (&NodeDeps, ListenAddresses),
-) -> Result<NodeServices, NodeError> {
-    let identity = &storage.identity;
-    let forwarder = Forwarder::new(ForwarderDeps {
+) -> Forwarder {
+    Forwarder::new(ForwarderDeps {
         env: env.clone(),
         identity: LinkIdentity {
             cluster_id: identity.cluster_id.clone(),
@@ -210,7 +208,18 @@ fn services(
         control: control.state.clone(),
         is_current: is_current(control.group.clone()),
         stop: stop.clone(),
-    });
+    })
+}
+
+fn services(
+    env: &Env,
+    storage: &NodeStorage,
+    control: &ControlPlane,
+    stop: &CancellationToken,
+    (deps, addresses): (&NodeDeps, ListenAddresses),
+) -> Result<NodeServices, NodeError> {
+    let identity = &storage.identity;
+    let forwarder = forwarder(env, identity, control, stop);
     let connected_edges = ConnectedEdges::new(EdgeLocation {
         node: NodeId(identity.node_id),
         site: SiteId::new(&identity.site).map_err(std::io::Error::other)?,
@@ -223,16 +232,16 @@ fn services(
         control.state.clone(),
         env.clone(),
     );
-    let owner = ControlHandler {
+    let handler = ControlHandler {
         proposer: proposer.clone(),
         cells: cells.clone(),
     };
-    forwarder.register_group(CONTROL_GROUP, Arc::new(owner), control.group.leadership());
+    forwarder.register_group(CONTROL_GROUP, Arc::new(handler), control.group.leadership());
     let streams = StreamRegistry::new(requests::limits::STREAMS_MAX);
     let spool = spool(env, storage, control, (&forwarder, &cells, &calendar), stop);
     let drills = DrillRegistry::default();
     let node_info = (deps, identity, addresses);
-    let hands = node_admin(
+    let node_admin = node_admin(
         (env, stop),
         node_info,
         (control, &forwarder, &drills),
@@ -262,7 +271,7 @@ fn services(
         proposer,
         streams,
         node_status,
-        node_admin: hands,
+        node_admin,
         spool,
         control_sync: ControlSync::spawn(env, control.group.clone(), stop.clone()),
     })
@@ -272,7 +281,7 @@ fn spool(
     env: &Env,
     storage: &NodeStorage,
     control: &ControlPlane,
-    (forwarder, cells, calendar): (&Forwarder, &CellManager, &CalendarClock),
+    (forwarder, cells, calendar): (&Forwarder, &CellHost, &CalendarClock),
     stop: &CancellationToken,
 ) -> Spool {
     let parts = SpoolDeps {
@@ -317,9 +326,9 @@ fn build_cells(
     control: &ControlPlane,
     (forwarder, connected_edges): (&Forwarder, &ConnectedEdges),
     (stop, deps, calendar): (&CancellationToken, &NodeDeps, &CalendarClock),
-) -> CellManager {
+) -> CellHost {
     let identity = &storage.identity;
-    CellManager::new(CellManagerDeps {
+    CellHost::new(CellHostDeps {
         env: env.clone(),
         node: identity.node_id,
         dir: storage.dir.clone(),
@@ -496,25 +505,17 @@ pub(crate) async fn build_node(
     stop: DropGuard,
 ) -> Result<Arc<RunningNode>, NodeError> {
     let control = start_control(env, &storage, &listeners.addresses).await?;
-    let inner = services(
-        env,
-        &storage,
-        &control,
-        stop.token(),
-        (&deps, listeners.addresses),
-    )?;
+    let node_info = (&deps, listeners.addresses);
+    let inner = services(env, &storage, &control, stop.token(), node_info)?;
     let peer = serve_peers(env, listeners.peer, &control, &inner);
     let client_services =
         serve_clients((config, env), listeners.api, (&storage, &control, &inner)).await?;
     let readiness_state = ReadinessState::default();
+    let quorum_probe = control.quorum_probe(&inner.cells);
     let admin = serve_admin(
         (config, env),
         listeners.admin,
-        (
-            &storage,
-            &inner.node_status,
-            control.quorum_probe(&inner.cells),
-        ),
+        (&storage, &inner.node_status, quorum_probe),
         (client_services.rpc, telemetry.clone()),
         readiness_state.subscribe(),
     );
@@ -558,17 +559,19 @@ pub(crate) async fn build_node(
     let aggregator = client_services.aggregator;
     let watching = aggregator.watch_peers(observations.clone(), control.profile, token.clone());
     env.edge.spawn("peer monitor", watching).detach();
-    let settings = apply_config_changes(
-        running.live.subscribe(),
-        running.clone(),
-        running.stop.token().clone(),
-    );
-    env.edge.spawn("config watcher", settings).detach();
+    spawn_config_watcher(env, &running);
     spawn_site_monitor(env, &running, &reconciler.proposer, &inner.node_status);
     env.raft.spawn("reconcile", reconciler.run(token)).detach();
     let watcher_deps = (inner.forwarder, (inner.control_sync, observations));
     spawn_control_watchers(env, &running, control, listeners.advertised, watcher_deps);
     Ok(running)
+}
+
+/// Spawns the task that applies reloaded configuration to the running node.
+fn spawn_config_watcher(env: &Env, node: &Arc<RunningNode>) {
+    let stop = node.stop.token().clone();
+    let watcher = apply_config_changes(node.live.subscribe(), node.clone(), stop);
+    env.edge.spawn("config watcher", watcher).detach();
 }
 
 /// Spawns the site health monitor, which is active while this node leads the control group.

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use api::StreamRegistry;
 use bootstrap::{NodeError, check_identity, join, replace, wal_options};
-use cells::CellManager;
+use cells::CellHost;
 use cells::intake_hook::IntakeHookClient;
 use config::{Config, ConfigError, LayeredConfig, LiveConfig, RaftConfig, ReloadResult};
 use control_plane::watcher::AdvertisedAddresses;
@@ -58,7 +58,7 @@ pub(crate) struct RunningNode {
     pub(crate) admin: Option<Server>,
     pub(crate) streams: StreamRegistry,
     pub(crate) control: GroupHandle<ControlMachine>,
-    pub(crate) cells: CellManager,
+    pub(crate) cells: CellHost,
     pub(crate) host: Host,
     pub(crate) wal: Wal,
     pub(crate) stop: DropGuard,
@@ -113,7 +113,7 @@ impl Node {
     }
 
     /// Returns the manager of this node's cell replicas.
-    pub fn cells(&self) -> &cells::CellManager {
+    pub fn cells(&self) -> &cells::CellHost {
         &self.running.cells
     }
 

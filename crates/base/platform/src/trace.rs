@@ -29,8 +29,8 @@ pub const TRACEPARENT: &str = "traceparent";
 /// The `tracing` target for spans that add context (site, node, trace ID) to log lines. It is
 /// enabled at every log level.
 pub const LOG_CONTEXT_TARGET: &str = "log_context";
-/// Maximum age of a log entry that gets an `apply` span. Older entries are being replayed and were
-/// already traced when first applied.
+/// Maximum age of a Raft log entry whose application is traced with an `apply` span. Older entries
+/// are being replayed and were already traced when first applied.
 pub const APPLY_SPAN_MAX_AGE_MS: u64 = 60_000;
 
 /// The trace ID and span ID that are propagated with a request. Only sampled requests have one.

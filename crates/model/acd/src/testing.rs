@@ -72,7 +72,7 @@ pub fn queue_config() -> QueueConfig {
             greeting: "Welcome".into(),
             full: "The line is full".into(),
             paused: "Back soon".into(),
-            no_agents: "Nobody is here yet".into(),
+            no_agents: "No agent is here yet".into(),
             closed: "Closed".into(),
         },
         ..QueueConfig::default()

@@ -56,7 +56,8 @@ pub enum Strategy {
     /// Selects the agent with the highest levels in the queue's initial requirements. Ties go to
     /// the longest idle.
     BestSkill,
-    /// Selects agents in tier 1 first, then tier 2, then tier 3. Ties go to the longest idle.
+    /// Selects agents by the tier number in their profile: tier 1 first, then tier 2, then tier 3.
+    /// Ties go to the longest idle.
     TierOrder,
     /// Selects the agent with the longest idle time, adjusted for load, skill and tier.
     Weighted,
@@ -79,7 +80,8 @@ pub enum OnAgentLost {
     /// Keeps the conversation with the agent until they reconnect.
     Hold,
     /// Requeues the conversation with its original age, preferring the same agent if they reconnect
-    /// in time. This also applies to a conversation on hold that awaits a reply.
+    /// in time. This also applies to a conversation that is on hold while the customer awaits a
+    /// reply.
     Requeue,
     /// Notifies the customer and the supervisor, but does not reassign the conversation.
     Notify,
@@ -90,7 +92,8 @@ pub enum OnAgentLost {
 pub enum WhenIsolated {
     /// Refuses the message.
     Refuse,
-    /// Spools the message to disk, reports it as spooled, and forwards it once the site reconnects.
+    /// Stores the message on the node's disk, tells the customer that it is spooled (not yet
+    /// delivered), and forwards it once the site reconnects.
     Spool,
 }
 
@@ -168,9 +171,10 @@ pub struct QueueTimers {
     /// How long the customer can be idle in an active conversation before it is put on hold.
     pub customer_idle_hold_ms: u64,
     /// How long an agent with a conversation from this queue can miss heartbeats before being
-    /// marked as lost.
+    /// marked as lost, which triggers the queue's `on_agent_lost` action.
     pub agent_lost_ms: u64,
-    /// How long a requeued or resumed conversation waits for its preferred agent.
+    /// How long a requeued or resumed conversation waits for the agent who had it before other
+    /// agents can take it.
     pub preferred_agent_wait_ms: u64,
     /// The time limit for wrap-up (after-contact work).
     pub wrap_up_ms: u64,
@@ -215,7 +219,7 @@ pub struct StickyRouting {
     /// The maximum wait for that agent, in milliseconds. After that any eligible agent can be
     /// assigned, and the conversation keeps its queue position.
     pub wait_ms: u64,
-    /// The availability that the agent must have for the customer to wait.
+    /// How available the customer's last agent must be for the customer to wait for them.
     pub only_if: StickyCondition,
 }
 
@@ -231,8 +235,8 @@ pub enum StickyCondition {
     LoggedIn,
 }
 
-/// Maximum number of simultaneous offers for one conversation. Each offer records a routing
-/// decision, and a conversation retains eight of those.
+/// Maximum number of agents that one conversation is offered to at once. Each offer adds a routing
+/// decision to the conversation's history, which retains only eight.
 pub const SIMULTANEOUS_OFFERS_MAX: u8 = 5;
 
 /// The configuration of a queue.
@@ -262,7 +266,7 @@ pub struct QueueConfig {
     pub hours: Option<HoursId>,
     /// The settings for last-agent routing, or `None` to disable it.
     pub sticky: Option<StickyRouting>,
-    /// What happens to an active conversation when its agent is lost.
+    /// What happens to an active conversation when its agent is lost (disconnected for too long).
     pub on_agent_lost: OnAgentLost,
     /// What a site that cannot reach a quorum does with customers' messages.
     pub when_isolated: WhenIsolated,
@@ -272,7 +276,8 @@ pub struct QueueConfig {
     pub timers: QueueTimers,
     /// The queue's service level objective.
     pub service_level: ServiceLevel,
-    /// The maximum priority boost of a conversation in this queue, in milliseconds.
+    /// The maximum boost of a conversation in this queue. A boost is a head start in the queue, in
+    /// milliseconds of waiting time.
     pub boost_max_ms: u64,
     /// The cost of using an agent at another site, expressed in milliseconds of waiting. A
     /// conversation that is likely to be served locally within this time waits up to this long for
@@ -280,7 +285,8 @@ pub struct QueueConfig {
     pub local_wait_ms: u64,
     /// Overrides `local_wait_ms` for agents at specific sites.
     pub local_wait_by_site_ms: BTreeMap<SiteId, u64>,
-    /// Additional costs for remote agents who match a condition.
+    /// Additional costs, in milliseconds of waiting, for using agents at other sites who match a
+    /// condition.
     pub costs: Vec<AgentCost>,
     /// The queue's customer-facing messages.
     pub texts: QueueTexts,
@@ -312,7 +318,8 @@ pub struct ChannelConfig {
     /// The abandon timeout that applies if an outage on our side disconnected the customer, in
     /// milliseconds.
     pub abandon_timeout_outage_ms: u64,
-    /// A conversation that is abandoned within this many milliseconds counts as a short abandon.
+    /// A conversation that is abandoned within this many milliseconds counts as a short abandon,
+    /// which some service level formulas do not count against the queue.
     pub short_abandon_ms: u64,
 }
 
@@ -322,12 +329,13 @@ pub struct ChannelConfig {
 pub struct ChannelAccountConfig {
     /// The account's channel type.
     pub channel: ChannelId,
-    /// The account's home site, which is the region whose buckets its customers are hashed into.
+    /// The account's home site. Its customers are hashed into that site's buckets, the partitions
+    /// that decide which cell serves a customer.
     pub site: SiteId,
     /// The fallback queue for conversations that match no intake rule.
     pub queue: QueueId,
-    /// A priority boost for every conversation on this account, in milliseconds, for example on a
-    /// VIP account. The queue caps it.
+    /// A head start in the queue for every conversation on this account, such as a VIP account, in
+    /// milliseconds of waiting time. It is capped at the queue's `boost_max_ms`.
     pub boost_ms: u64,
     /// The sites where the account's customer data may be stored and its customers served.
     pub residency: Residency,
@@ -346,8 +354,8 @@ pub struct IntakeRule {
     pub topic: Option<String>,
     /// The queue for matching conversations.
     pub queue: QueueId,
-    /// A priority boost in milliseconds, added to the channel account's boost. The queue caps the
-    /// sum.
+    /// A head start in the queue, in milliseconds of waiting time. It is added to the channel
+    /// account's, and the sum is capped at the queue's `boost_max_ms`.
     pub boost_ms: u64,
     /// A priority class that overrides the queue's own in every queue that the conversation enters.
     pub priority: Option<Priority>,
@@ -381,29 +389,32 @@ pub struct AgentProfile {
     pub shift: Option<HoursId>,
 }
 
-/// Agent lease timeouts and limits that apply to the whole contact center. Durations are in
-/// milliseconds.
+/// Agent heartbeat timeouts and other limits that apply to the whole contact center. Durations are
+/// in milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RoutingPolicy {
     /// The interval at which agents' clients send heartbeats.
     pub heartbeat_ms: u64,
-    /// How long an agent can miss heartbeats before being marked as suspect.
+    /// How long an agent can miss heartbeats before being marked as suspect, which stops new offers
+    /// to them.
     pub agent_suspect_timeout_ms: u64,
-    /// How long an agent can miss heartbeats before being marked as lost, unless the queue of one
-    /// of their conversations overrides it.
+    /// How long an agent can miss heartbeats before being marked as lost (disconnected for too
+    /// long), unless the queue of one of their conversations overrides it.
     pub agent_lost_timeout_ms: u64,
-    /// The timeout for marking an agent as lost while the agent's site is down.
+    /// How long an agent can miss heartbeats before being marked as lost while the agent's site is
+    /// down.
     pub agent_lost_site_down_timeout_ms: u64,
     /// The maximum number of commands per customer within `customer_window_ms`. Further commands
     /// are refused. 0 disables the limit.
     pub customer_commands_max: u32,
     /// The window of the per-customer rate limit.
     pub customer_window_ms: u64,
-    /// The minimum number of a queue's offers that must expire within 60 s to count as a spike.
-    /// During a spike, missed offers do not change agents' states.
+    /// The minimum number of a queue's offers that must expire within 60 s to count as an expiry
+    /// spike. During a spike, missed offers do not change agents' states, such as marking them as
+    /// not responding.
     pub expiry_spike_min: u32,
-    /// The share of a queue's offers, in thousandths, that expired offers must exceed to count as a
-    /// spike.
+    /// The share of a queue's offers, in thousandths, that must expire for an expiry spike, during
+    /// which missed offers do not change agents' states. The share must be exceeded.
     pub expiry_spike_permille: u32,
     /// How long a recovered site must be healthy before it fails back automatically. 0 leaves
     /// failback to an operator.
@@ -454,7 +465,8 @@ pub struct VersionedRoutingConfig {
 }
 
 impl IntakeRule {
-    /// Returns a rule that routes every conversation to `queue`, without a boost.
+    /// Returns an intake rule that routes every conversation to `queue`, with no head start in that
+    /// queue.
     pub fn catch_all(queue: QueueId) -> Self {
         Self {
             language: None,
@@ -481,8 +493,8 @@ impl QueueConfig {
         requires.all(|requirement| requirement.is_met_by(agent))
     }
 
-    /// Returns the requirements after `step` overflow steps. A larger number than there are steps
-    /// selects the last step.
+    /// Returns what the queue requires of agents after `step` overflow steps, each of which relaxes
+    /// the requirements. A larger number than there are steps selects the last step.
     pub fn requirements_at(&self, step: usize) -> &[Requirement] {
         let last = step.min(self.overflow.len()).checked_sub(1);
         let overflow_step = last.and_then(|last| self.overflow.get(last));
@@ -688,8 +700,8 @@ impl RoutingConfig {
     }
 }
 
-/// Maximum number of agent costs per queue. Each is evaluated for every agent when a new routing
-/// configuration is adopted.
+/// Maximum number of `AgentCost` rules per queue. Each is evaluated for every agent when a new
+/// routing configuration is adopted.
 pub const COSTS_MAX: usize = 16;
 
 /// A cost for certain remote agents in addition to their site's cost, for example because they are
@@ -703,8 +715,8 @@ pub struct AgentCost {
 }
 
 impl QueueConfig {
-    /// Returns the sum of the agent costs that match a remote agent, in milliseconds of waiting. It
-    /// excludes the site's cost.
+    /// Returns the sum of this queue's `AgentCost` rules that match an agent at another site, in
+    /// milliseconds of waiting. It excludes the site's cost.
     pub fn agent_penalty_ms(&self, agent: &AgentProfile) -> u64 {
         let costs = self.costs.iter().filter(|cost| cost.agents.evaluate(agent));
         costs.fold(0, |sum, cost| sum.saturating_add(cost.ms))
@@ -731,7 +743,8 @@ impl QueueConfig {
 }
 
 impl RoutingConfig {
-    /// Returns the queues in which the cost can differ between agents, in name order.
+    /// Returns the queues in which the cost of using a remote agent can differ between agents of
+    /// one site, in name order.
     fn queues_with_agent_costs(&self) -> impl Iterator<Item = (&QueueId, &QueueConfig)> {
         let queues = self.queues.iter();
         queues.filter(|(_, rules)| rules.has_per_agent_costs())

@@ -31,7 +31,7 @@ const CONCURRENT_CHUNKS: usize = 8;
 /// Timeout for forwarding an `Open` request to a customer's previous cell, in milliseconds. Clients
 /// time out after four seconds, and the remaining local work may take two.
 const PREVIOUS_CELL_TIMEOUT_MS: u64 = 1_500;
-/// How long an agent who is being moved to another cell is told to wait before retrying a login, in
+/// How long an agent who is being moved to another cell should wait before retrying a login, in
 /// milliseconds.
 const AGENT_MIGRATION_RETRY_MS: u64 = 250;
 

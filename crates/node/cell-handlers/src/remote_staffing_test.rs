@@ -67,7 +67,7 @@ async fn node(staffed: Option<CellId>) -> TestCell {
     let mut node = TestCell::start_with(|plan| {
         for queue in plan.queues.values_mut() {
             queue.texts.greeting = "Welcome".into();
-            queue.texts.no_agents = "Nobody is here yet".into();
+            queue.texts.no_agents = "No agent is here yet".into();
         }
     })
     .await;
@@ -83,7 +83,7 @@ async fn greeting(staffed: Option<CellId>) -> String {
 
 #[tokio::test(start_paused = true)]
 async fn no_agents_notice_is_sent_only_if_no_cell_is_staffed() {
-    assert_eq!(greeting(None).await, "Nobody is here yet");
+    assert_eq!(greeting(None).await, "No agent is here yet");
     assert_eq!(greeting(Some(CellId(3))).await, "Welcome");
 }
 

@@ -19,7 +19,7 @@ use topology::ControlState;
 use topology::leadership::{FailbackDamper, next_leader, recommended_transfer};
 use types::ids::{NodeId, SiteId};
 
-use crate::CellManager;
+use crate::CellHost;
 
 /// Polling interval while the control state does not change.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -33,7 +33,7 @@ pub struct LeaderBalancer {
     /// The local replica of the control group.
     pub group: GroupHandle<ControlMachine>,
     /// The cell replicas on this node.
-    pub cells: CellManager,
+    pub cells: CellHost,
     /// The control state of the local replica.
     pub control: ControlStateWatch,
     /// Sends calls to group leaders and to other nodes.

@@ -1,6 +1,6 @@
 //! Hosts this node's cell replicas, and answers queries about local and remote cells.
 //!
-//! [`CellManager`] watches the control state and starts a replica of each cell that is placed on
+//! [`CellHost`] watches the control state and starts a replica of each cell that is placed on
 //! this node, with its actors, router, archive and request handler. `members` then changes the
 //! cell's Raft membership to match the layout, and [`leader_balancer`] moves leaders to their
 //! preferred nodes. [`shard_map`] finds a customer's or agent's cell, and [`quorum_probe`] detects
@@ -63,17 +63,17 @@ const ADOPTION_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Manages the cell replicas on this node. Cheap to clone.
 #[derive(Clone)]
-pub struct CellManager {
+pub struct CellHost {
     shared: Arc<Shared>,
 }
 
 struct Shared {
-    deps: CellManagerDeps,
+    deps: CellHostDeps,
     cells: RwLock<BTreeMap<CellId, Arc<LocalCell>>>,
 }
 
 /// Dependencies needed to start cell replicas.
-pub struct CellManagerDeps {
+pub struct CellHostDeps {
     /// The node's clock, disk, network and executors.
     pub env: Env,
     /// The ID of this node.
@@ -138,9 +138,9 @@ impl LocalCell {
     }
 }
 
-impl CellManager {
+impl CellHost {
     /// Creates a manager without replicas. [`Self::watch_control_state`] starts them.
-    pub fn new(deps: CellManagerDeps) -> Self {
+    pub fn new(deps: CellHostDeps) -> Self {
         Self {
             shared: Arc::new(Shared {
                 deps,
@@ -357,22 +357,16 @@ impl CellManager {
         let archive = CellArchive::start(archive, id, view.clone(), &handle);
         let (cell_handle, duties) =
             self.serve((id, stop.token().clone()), &handle, (&view, &archive));
-        let homes = Arc::new(ControlShardMap::new(parts.control.clone()));
-        let door = Arc::new(parts.forwarder.clone());
-        let hook = parts.hook.clone().map(|hook| hook as Arc<dyn IntakeHook>);
-        let owner = cell_handlers::LeaderHandler::new(id, cell_handle.clone())
-            .with_peers(homes, door)
-            .with_calendar(Arc::new(parts.calendar.clone()))
-            .with_routing_hook(hook);
-        let realtime_stats = owner.local_stats(&cell.name);
+        let handler = self.leader_handler(id, cell_handle.clone());
+        let realtime_stats = handler.local_stats(&cell.name);
         let router = self.start_router(
             (id, stop.token().clone()),
             cell_handle,
-            owner.wait_estimator(),
+            handler.wait_estimator(),
         );
         parts
             .forwarder
-            .register_group(id.0, Arc::new(owner), handle.leadership());
+            .register_group(id.0, Arc::new(handler), handle.leadership());
         self.initialize(cell, &handle).await?;
         let members = MembershipReconciler {
             cell: id,
@@ -400,12 +394,20 @@ impl CellManager {
             _members: members,
         };
         self.shared.cells.write().insert(id, Arc::new(local));
-        tracing::info!(
-            cell = cell.name,
-            at_node = parts.node,
-            "started a cell replica"
-        );
+        let at_node = parts.node;
+        tracing::info!(cell = cell.name, at_node, "started a cell replica");
         Ok(())
+    }
+
+    /// Builds the RPC handlers that serve the cell while this node leads it.
+    fn leader_handler(&self, id: CellId, cell: CellHandle) -> cell_handlers::LeaderHandler {
+        let deps = &self.shared.deps;
+        let shard_map = Arc::new(ControlShardMap::new(deps.control.clone()));
+        let hook = deps.hook.clone().map(|hook| hook as Arc<dyn IntakeHook>);
+        cell_handlers::LeaderHandler::new(id, cell)
+            .with_peers(shard_map, Arc::new(deps.forwarder.clone()))
+            .with_calendar(Arc::new(deps.calendar.clone()))
+            .with_routing_hook(hook)
     }
 
     fn replica(&self, id: CellId) -> (CellReplica, ReplicaView) {

@@ -6,7 +6,7 @@ use control_state::ControlMachine;
 use raft::{GroupHandle, Profile};
 use types::ids::CellId;
 
-use crate::CellManager;
+use crate::CellHost;
 
 /// Number of election timeouts without contact with a quorum after which a group counts as
 /// unavailable: one for the leader lease, one for a follower's longest wait, and one for a split
@@ -26,14 +26,14 @@ fn quorum_timeout_for(profile: Profile) -> Duration {
 /// reach none is isolated.
 pub struct QuorumProbe {
     control: GroupHandle<ControlMachine>,
-    cells: CellManager,
+    cells: CellHost,
     /// How long a group may be out of contact with its quorum before it counts as unavailable.
     pub quorum_timeout: Duration,
 }
 
 impl QuorumProbe {
     /// Creates a probe whose timeout is derived from the election timing of `profile`.
-    pub fn new(control: GroupHandle<ControlMachine>, cells: CellManager, profile: Profile) -> Self {
+    pub fn new(control: GroupHandle<ControlMachine>, cells: CellHost, profile: Profile) -> Self {
         let quorum_timeout = quorum_timeout_for(profile);
         Self {
             control,

@@ -7,7 +7,7 @@
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use cells::CellManager;
+use cells::CellHost;
 use ports::{CallResult, LeaderClient, OpenedStream, ReadError};
 use proto_api::v1::*;
 use proto_internal::raft::v1::{
@@ -36,7 +36,7 @@ pub struct ControlHandler {
     /// Submits commands to the control group.
     pub proposer: Proposer,
     /// The cell replicas on this node.
-    pub cells: CellManager,
+    pub cells: CellHost,
 }
 
 /// Checks that `text` is a valid routing configuration, or returns one line per problem.

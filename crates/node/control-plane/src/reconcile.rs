@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acd::command::{GiveAgents, TakeRegion};
-use cells::CellManager;
+use cells::CellHost;
 use cells::members::member;
 use codec::cell::migration::{give_agents_to_wire, take_region_to_wire};
 use control_state::{ControlMachine, DerivedCache};
@@ -65,7 +65,7 @@ pub struct Reconciler {
     /// Submits commands to the control group.
     pub proposer: Proposer,
     /// The cell replicas on this node.
-    pub cells: CellManager,
+    pub cells: CellHost,
     /// This node's cluster, ID, name and site.
     pub identity: NodeIdentity,
     /// The addresses that this node registers when it bootstraps the cluster.

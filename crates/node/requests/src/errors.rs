@@ -108,7 +108,8 @@ pub fn message_malformed() -> Refusal {
     )
 }
 
-/// Returns `ARCHIVE_UNREACHABLE`, with a retry hint, for when no archive is currently readable.
+/// Returns `ARCHIVE_UNREACHABLE`, with a retry hint, for when no node's archive of ended
+/// conversations is currently readable.
 pub fn archive_unreachable(why: impl std::fmt::Display) -> Refusal {
     refusal(ErrorReason::ArchiveUnreachable, why.to_string()).retry(limits::RETRY_ARCHIVE_MS)
 }
@@ -169,8 +170,8 @@ pub fn outcome_unknown() -> Refusal {
     .retry(limits::RETRY_LEADER_MS)
 }
 
-/// Returns `OUTCOME_UNKNOWN` for an action that at least one cell applied. `cells` lists the cells
-/// that did not confirm it, and `why` is the cause.
+/// Returns `OUTCOME_UNKNOWN` for an action that goes to several cells and that only some have
+/// applied. `cells` lists the cells that did not confirm it, and `why` is the cause.
 pub fn partially_applied(cells: &str, why: &Refusal) -> Refusal {
     refusal(
         ErrorReason::OutcomeUnknown,
@@ -263,14 +264,16 @@ pub fn no_such_cell(group: u32) -> Refusal {
     refusal(ErrorReason::ConversationNotFound, message)
 }
 
-/// Builds the refusal for a conversation whose cell was abandoned.
+/// Builds the refusal for a conversation whose cell was abandoned: given up permanently after it
+/// lost a majority of its voters.
 pub fn cell_abandoned(name: &str) -> Refusal {
     let message =
         format!("this conversation is permanently lost because its cell, {name}, was abandoned");
     refusal(ErrorReason::ConversationLost, message)
 }
 
-/// Builds the refusal for a group that does not exist yet. The request was definitely not executed.
+/// Builds the refusal for a Raft group that does not exist yet. The request was definitely not
+/// executed.
 pub fn forming(group: &str) -> Refusal {
     refusal(
         ErrorReason::ClusterForming,

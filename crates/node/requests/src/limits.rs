@@ -42,8 +42,8 @@ pub const DEADLINE_MARGIN: Duration = Duration::from_millis(500);
 /// How long a call to several cells waits for each one before reporting it as missing. Longer than
 /// an election under the slowest timing profile.
 pub const CELLS_WAIT: Duration = Duration::from_secs(5);
-/// How long routing configuration validation waits for the active version before it falls back to
-/// this node's copy.
+/// How long a check of a new routing configuration waits to read the cluster's active configuration
+/// before it uses this node's possibly stale copy.
 pub const CHECK_CONFIG_WAIT: Duration = Duration::from_secs(2);
 /// How long the edge waits for a stream's first message before it ends the stream.
 pub const FIRST_MESSAGE_WAIT: Duration = Duration::from_secs(10);
@@ -53,8 +53,8 @@ pub const OPEN_STREAM_WAIT: Duration = Duration::from_secs(10);
 /// Maximum number of client streams per node. An idle stream uses about 20 KB, so 20,000 use 400
 /// MB.
 pub const STREAMS_MAX: usize = 20_000;
-/// Maximum number of unread edge refusals per stream. At the limit, the edge stops reading from the
-/// client.
+/// Maximum number of refusals that the edge itself produced and that a stream's client has not yet
+/// read. At the limit, the edge stops reading from the client.
 pub const STREAM_REFUSALS_MAX: usize = 16;
 /// Maximum number of actions per stream that are proposed and awaiting a response. At the limit,
 /// the next action waits.
@@ -112,8 +112,8 @@ pub const TRANSCRIPT_PAGE_BYTES: usize = 2 * 1024 * 1024;
 pub const LISTING_SCAN_MAX: usize = 4_096;
 /// Maximum number of waiting conversations returned from the head of a queue.
 pub const QUEUE_HEAD_MAX: usize = 100;
-/// Maximum number of transcript changes in a conversation's explanation: four times the number of
-/// routing decisions that a conversation keeps.
+/// Maximum number of transcript state changes shown when explaining how a conversation was routed:
+/// four times the eight routing decisions that a conversation keeps.
 pub const CHANGES_EXPLAINED_MAX: usize = 32;
 /// Maximum number of lines in the summary of changes between two routing configurations.
 pub const CHANGES_MAX: usize = 1_000;

@@ -59,7 +59,8 @@ pub fn conversation(text: &str) -> Result<ConversationId, Refusal> {
     Ok(id)
 }
 
-/// Parses an offer ID. An ID in the control group is refused as not found.
+/// Parses an offer ID, which includes the number of its cell. An ID that names the control group
+/// instead is refused as not found.
 pub fn offer(text: &str) -> Result<OfferId, Refusal> {
     let id: OfferId = text
         .parse()

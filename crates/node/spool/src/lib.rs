@@ -22,7 +22,7 @@ use acd::Cell;
 use acd::command::Open;
 use acd::conversation::Conversation;
 use acd::refusal::Refusal as Refused;
-use cells::CellManager;
+use cells::CellHost;
 use cells::calendar::CalendarClock;
 use cells::quorum_probe::QuorumProbe;
 use control_state::ControlStateWatch;
@@ -68,7 +68,7 @@ pub struct SpoolDeps {
     /// Sends calls to group leaders and to other nodes.
     pub forwarder: Forwarder,
     /// The cell replicas on this node.
-    pub cells: CellManager,
+    pub cells: CellHost,
     /// The control state of the local replica.
     pub control: ControlStateWatch,
     /// Reports whether this node can reach a quorum of a cell.

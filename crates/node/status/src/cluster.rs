@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use cells::quorum_probe::QuorumProbe;
 use cells::shard_map::ControlSync;
-use cells::{CellManager, LocalCell};
+use cells::{CellHost, LocalCell};
 use control_plane::sites;
 use control_state::{ControlStateWatch, RoutingConfigWatch};
 use forward::Forwarder;
@@ -129,7 +129,7 @@ impl ClusterInfo for ClusterView {
 /// Collects real-time statistics for supervisor streams. Reads each cell from the local replica if
 /// there is one, and otherwise from a remote member.
 pub struct NodeRealtimeStats {
-    cells: CellManager,
+    cells: CellHost,
     control: ControlStateWatch,
     plan: RoutingConfigWatch,
     forwarder: Forwarder,
@@ -149,7 +149,7 @@ const ALL_MEMBERS_TIMEOUT: Duration = requests::limits::STATS_FETCH_TIMEOUT;
 impl NodeRealtimeStats {
     /// Creates a source that reads local replicas directly and queries other nodes for the rest.
     pub fn new(
-        cells: CellManager,
+        cells: CellHost,
         (control, plan): (ControlStateWatch, RoutingConfigWatch),
         forwarder: Forwarder,
         (site, quorum_probe, control_sync): (String, QuorumProbe, ControlSync),

@@ -28,7 +28,7 @@ mod status_test;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cells::CellManager;
+use cells::CellHost;
 use cells::calendar::CalendarClock;
 use cells::group_view::{add_halt, group_view};
 use control_plane::observations::PeerObservations;
@@ -70,7 +70,7 @@ pub struct NodeStatus {
     /// Sends calls to group leaders and to other nodes.
     pub forwarder: Forwarder,
     /// The cell replicas on this node.
-    pub cells: CellManager,
+    pub cells: CellHost,
     /// Returns the number of client streams that are open on this node.
     pub open_streams: Box<dyn Fn() -> usize + Send + Sync>,
     /// The write-ahead log that all local replicas share.

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cells::CellManager;
+use cells::CellHost;
 use cells::quorum_probe::QuorumProbe;
 use cells::shard_map::ControlSync;
 use control_plane::observations::PeerObservations;
@@ -89,7 +89,7 @@ pub struct ReadinessMonitor {
     /// The local replica of the control group.
     pub group: GroupHandle<ControlMachine>,
     /// The cell replicas on this node.
-    pub cells: CellManager,
+    pub cells: CellHost,
     /// The write-ahead log that all local replicas share.
     pub wal: Wal,
     /// The control state of the local replica.
@@ -334,7 +334,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 ///
 /// Without a quorum this cannot be confirmed, so the function logs a warning after a timeout and
 /// returns. The control group and the cells have separate timeouts.
-async fn wait_until_caught_up(control: &ControlSync, cells: &CellManager) {
+async fn wait_until_caught_up(control: &ControlSync, cells: &CellHost) {
     let mut late = Vec::new();
     if !control.wait(CATCH_UP_TIMEOUT).await {
         late.push(CONTROL_NAME.to_owned());

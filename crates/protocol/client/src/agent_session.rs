@@ -80,7 +80,8 @@ pub enum AgentSessionEvent {
     Indicator(api::ConversationIndicator),
     /// Service is interrupted. Actions are not acknowledged until it recovers.
     Interrupted {
-        /// Milliseconds since the last confirmation, or 0 if the connection broke.
+        /// Milliseconds since a quorum last confirmed the cell's leader, or 0 if the client's
+        /// connection broke.
         since_ms: u64,
     },
     /// The session stream ended permanently. This is the last event.
@@ -180,8 +181,8 @@ impl std::ops::Deref for AgentSession {
 }
 
 impl AgentSessionHandle {
-    /// Accepts an offer. The response carries the owner epoch to pass to later actions on the
-    /// conversation.
+    /// Accepts an offer. The response carries the owner epoch, a fencing token that later actions
+    /// on the conversation must pass.
     pub async fn accept(&self, offer: &api::Offer) -> Result<api::ActionDone, ActionError> {
         let accept = api::AcceptOfferRequest {
             offer_id: offer.offer_id.clone(),
@@ -256,8 +257,8 @@ impl AgentSessionHandle {
             .await
     }
 
-    /// Resumes a conversation that is on hold. The response carries the owner epoch to pass to
-    /// later actions.
+    /// Resumes a conversation that is on hold. The response carries the owner epoch, a fencing
+    /// token that later actions on the conversation must pass.
     pub async fn resume(
         &self,
         conversation_id: &str,
@@ -375,8 +376,9 @@ impl AgentSessionHandle {
         .await
     }
 
-    /// Performs an action and waits until it succeeds, it is refused, or the call budget runs out.
-    /// The request's agent, session and request ID may be left empty.
+    /// Performs an action and waits until it succeeds, it is refused, or the time allowed for
+    /// retries (`Options::call_budget`) runs out. The request's agent, session and request ID may
+    /// be left empty.
     pub async fn perform(
         &self,
         request: agent_session_request::Request,

@@ -33,10 +33,11 @@ pub(crate) struct ClientCore {
     pub(crate) pool: Arc<EndpointPool>,
     pub(crate) options: Options,
     pub(crate) deps: ClientDeps,
-    /// Opening messages that an isolated site has spooled for customers who have no conversation
-    /// yet.
+    /// Opening messages that a site without a quorum has spooled (stored for later delivery) for
+    /// customers who have no conversation yet.
     pub(crate) spooled_openings: Arc<SpooledOpenings>,
-    /// Messages in existing conversations that an isolated site has spooled.
+    /// Messages in existing conversations that a site without a quorum has spooled (stored for
+    /// later delivery).
     pub(crate) spooled_messages: Arc<SpooledMessages>,
     /// The trace context attached to every request, if the caller set one.
     trace: Option<TraceParent>,
@@ -291,7 +292,7 @@ struct RetryState {
     backoff: Backoff,
     /// Whether an earlier attempt may have taken effect.
     outcome_unknown: bool,
-    /// The `SPOOLED` error, if an isolated site spooled the request.
+    /// The `SPOOLED` error, if a site without a quorum stored the request for later delivery.
     spooled_error: Option<CallError>,
     /// A non-retryable error that applies only to one attempt, received while another attempt was
     /// in flight.

@@ -30,7 +30,8 @@ const EVENT_CHANNEL_CAPACITY: usize = 256;
 /// Capacity of the channel that carries commands from callers to the stream's task.
 const COMMAND_CHANNEL_CAPACITY: usize = 64;
 
-/// The conversation and cursor at which a stream starts.
+/// The conversation that a stream reads, and the sequence number of the transcript item after which
+/// it starts.
 #[derive(Clone, Debug)]
 pub(crate) struct StreamStart {
     pub(crate) conversation_id: String,
@@ -54,7 +55,7 @@ pub enum ConversationEvent {
     Spooled {
         /// The request ID of the message.
         request_id: String,
-        /// The name of the site that spooled the message.
+        /// The name of the site that stored the message for later delivery.
         site: String,
     },
     /// A typing indicator or read receipt from a participant.
@@ -63,8 +64,8 @@ pub enum ConversationEvent {
     Summary(api::ConversationSummary),
     /// Service is interrupted. Messages are not acknowledged until it recovers.
     Interrupted {
-        /// Milliseconds since the last confirmation, as reported by the server, or 0 if the
-        /// connection broke.
+        /// Milliseconds since a quorum last confirmed the cell's leader, as reported by the server,
+        /// or 0 if the client's connection broke.
         since_ms: u64,
     },
     /// The stream connected or reconnected.
@@ -74,7 +75,8 @@ pub enum ConversationEvent {
         /// The sequence number of the last item received. The stream continues after it.
         cursor: u64,
     },
-    /// The conversation continues under a new ID. The handle switches to it automatically.
+    /// The conversation continues under a new ID, for example because its transcript is full. The
+    /// handle switches to the new ID automatically.
     Continued {
         /// The new conversation ID.
         conversation_id: String,
@@ -104,9 +106,9 @@ pub(crate) type SendResponder = oneshot::Sender<Result<api::SendResponse, Unsent
 #[derive(Debug)]
 pub(crate) struct FallbackSend {
     pub(crate) message: api::SendRequest,
-    /// The endpoint of the site that spooled the previous message, if any. This message is then
-    /// sent to that endpoint in a single attempt. A retry could reach another site, which would
-    /// store it ahead of the previous message.
+    /// The endpoint of the isolated site that spooled the previous message (stored it for later
+    /// delivery), if any. This message is then sent to that endpoint in a single attempt. A retry
+    /// could reach another site, which would store it ahead of the previous message.
     pub(crate) spool_endpoint: Option<String>,
 }
 
@@ -198,7 +200,8 @@ impl Conversation {
 }
 
 impl ConversationWriter {
-    /// Sends a message and waits until it is durable, it is refused, or the call budget runs out.
+    /// Sends a message and waits until it is durable, it is refused, or the time allowed for
+    /// retries (`Options::call_budget`) runs out.
     pub async fn send(&self, text: &str) -> Result<api::SendResponse, UnsentMessage> {
         self.resend(self.draft(text)).await
     }

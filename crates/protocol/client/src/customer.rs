@@ -75,8 +75,8 @@ impl Customer {
         Ok(opened)
     }
 
-    /// Resends the customer's spooled opening message. Returns an error if it still cannot be
-    /// delivered.
+    /// Resends the customer's opening message that an isolated site stored for later delivery.
+    /// Returns an error if it still cannot be delivered.
     async fn resend_spooled_opening(
         &self,
         first: api::OpenRequest,

@@ -34,8 +34,9 @@ const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// unresponsive, and unlimited hedges would all arrive together when the network returns.
 const CALLS_PER_HEDGE: u32 = 10;
 /// Maximum burst of hedges that the budget can accumulate. This covers all in-flight calls of an
-/// interactive client, and enough calls of a server-side client to detect a dead endpoint. The
-/// remaining calls then hedge for free (see `EndpointPool::pick_hedge`).
+/// interactive client, and enough calls of a server-side client to detect a dead endpoint. Once
+/// that endpoint is marked as failed, further hedges bypass the budget (see
+/// `EndpointPool::pick_hedge`).
 const HEDGE_BURST_MAX: u32 = 10;
 
 /// A token bucket that limits how many of a client's calls are hedged.

@@ -19,8 +19,8 @@ use crate::unary::{calls, ensure_request_id};
 const APPLY_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(12);
 /// Total time budget for applying a routing configuration, enough for three attempts.
 const APPLY_BUDGET: Duration = Duration::from_secs(40);
-/// Total time budget for skipping a log entry. Finding the leader may take several elections, and
-/// replicas must rebuild their state.
+/// Total time budget for skipping a log entry that halts a cell's replicas. Finding the leader may
+/// take several elections, and replicas must rebuild their state.
 const SKIP_BUDGET: Duration = Duration::from_secs(30);
 /// Maximum size of the response to applying a routing configuration. The configuration itself is at
 /// most 1 MiB of text.
@@ -57,9 +57,11 @@ impl Operator {
         set_log_level(api::SetLogLevelRequest) -> api::SetLogLevelResponse, ChangesWithoutId;
         /// Makes a node reload its configuration file. Idempotent.
         reload_config(api::ReloadConfigRequest) -> api::ReloadConfigResponse, ChangesWithoutId;
-        /// Lists the undelivered customer messages in a node's spool.
+        /// Lists the customer messages that a node stored while its site was isolated and has not
+        /// yet delivered.
         list_spooled_messages(api::ListSpooledMessagesRequest) -> api::ListSpooledMessagesResponse, Reads;
-        /// Drops a spooled message that can never be delivered. Idempotent.
+        /// Drops a customer message that a node stored while its site was isolated and that can
+        /// never be delivered. Idempotent.
         drop_spooled_message(api::DropSpooledMessageRequest) -> api::DropSpooledMessageResponse, ChangesWithoutId;
         /// Permanently removes a node. Returns once the removal has started.
         remove_node(api::RemoveNodeRequest) -> api::RemoveNodeResponse, Changes;
@@ -75,9 +77,9 @@ impl Operator {
         /// Returns the current, staged and previous layouts, which define where each cell's voters
         /// run.
         get_layout(api::GetLayoutRequest) -> api::GetLayoutResponse, Reads;
-        /// Stages a new voter layout without applying it.
+        /// Stages a new layout (the choice of sites that vote in each cell) without applying it.
         stage_layout(api::StageLayoutRequest) -> api::StageLayoutResponse, Changes;
-        /// Applies the staged layout.
+        /// Applies the staged layout, which changes the sites that vote in each cell.
         apply_layout(api::ApplyLayoutRequest) -> api::ApplyLayoutResponse, Changes;
         /// Starts an outage drill that temporarily isolates a site. Idempotent.
         start_drill(api::StartDrillRequest) -> api::StartDrillResponse, ChangesWithoutId;

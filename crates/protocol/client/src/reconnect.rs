@@ -45,8 +45,9 @@ const PROBE_AFTER: Duration = Duration::from_millis(1_300);
 /// A stream that lasts less than this counts as short-lived. A leader change takes less time, even
 /// between the most distant sites.
 const STABLE_AFTER: Duration = Duration::from_secs(5);
-/// Number of consecutive short-lived streams to tolerate, as when two leader changes occur back to
-/// back. More suggests a bad link between the endpoint and the leader.
+/// Number of consecutive streams that may end within `STABLE_AFTER` before the endpoint is blamed.
+/// One can result from two leader changes back to back, but more suggests a bad link between the
+/// endpoint and the leader.
 const SHORT_LIVED_STREAMS_MAX: u32 = 1;
 
 /// A future that resolves when a stream has opened.
@@ -121,7 +122,8 @@ enum StreamPhase<U, D> {
         lease: ConnectionLease,
         sender: mpsc::Sender<U>,
         responses: Streaming<D>,
-        /// The deadline for the server's welcome message, or `None` once it has arrived.
+        /// The deadline for the server's welcome, the first message that confirms the stream, or
+        /// `None` once it has arrived.
         welcome_deadline: Option<Instant>,
         probe: HealthProbe,
     },

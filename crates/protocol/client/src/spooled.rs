@@ -22,7 +22,8 @@ const CUSTOMERS_MAX: usize = 1_024;
 /// evicted.
 const MESSAGES_MAX: usize = 1_024;
 
-/// Spooled opening messages of customers who may still send more.
+/// Opening messages that an isolated site has stored for later delivery. They are tracked so that a
+/// customer's next message cannot overtake them.
 #[derive(Default)]
 pub(crate) struct SpooledOpenings(Mutex<OpeningsByCustomer>);
 
@@ -44,7 +45,8 @@ impl SpooledOpenings {
         (first.request_id != next.request_id).then(|| first.clone())
     }
 
-    /// Records the outcome of an opening request.
+    /// Records the outcome of a request to open a conversation, to track whether an isolated site
+    /// still stores it for later delivery.
     pub(crate) fn record_outcome(&self, opening: OpenRequest, failed: Option<&CallError>) {
         let customer = customer_key(&opening);
         let mut spooled = self.0.lock();
@@ -94,14 +96,15 @@ impl SpooledMessages {
         spooled.map(|(_, message)| message.clone()).collect()
     }
 
-    /// Returns true if the message with this request ID is spooled.
+    /// Returns true if an isolated site has stored the message with this request ID for later
+    /// delivery.
     pub(crate) fn contains(&self, request_id: &str) -> bool {
         let spooled = self.0.lock();
         let mut spooled = spooled.iter();
         spooled.any(|(_, message)| message.request_id == request_id)
     }
 
-    /// Records that a site spooled a message.
+    /// Records that an isolated site stored a message for later delivery.
     pub(crate) fn insert(&self, conversation: &str, message: &SendRequest) {
         if self.contains(&message.request_id) {
             return;

@@ -81,12 +81,14 @@ impl Supervisor {
         requeue_conversation(api::RequeueConversationRequest) -> api::RequeueConversationResponse, Changes;
         /// Offers a waiting conversation to a specific agent, ahead of the queue order.
         assign_conversation(api::AssignConversationRequest) -> api::AssignConversationResponse, Changes;
-        /// Returns a conversation to service after it was quarantined because of a bug.
+        /// Returns a conversation to service after it was quarantined: withheld from agents because
+        /// it triggered a bug in the state machine.
         unquarantine_conversation(api::UnquarantineConversationRequest) -> api::UnquarantineConversationResponse, Changes;
         /// Sets an agent's status to not ready, or back to ready if a supervisor had set it to not
         /// ready.
         set_agent_status(api::SetAgentStatusRequest) -> api::SetAgentStatusResponse, Changes;
-        /// Temporarily overrides the assignment that the routing configuration gives an agent.
+        /// Temporarily overrides the team, pool or skills that the routing configuration gives an
+        /// agent.
         reassign_agent(api::ReassignAgentRequest) -> api::ReassignAgentResponse, Changes;
         /// Pauses a queue.
         pause_queue(api::PauseQueueRequest) -> api::PauseQueueResponse, Changes;

@@ -19,9 +19,10 @@ pub mod api {
     }
 }
 
-/// Hook services, which the deploying company implements.
+/// Hook services: external callbacks, such as for routing decisions, that the deploying company
+/// implements.
 pub mod hook {
-    /// Version 1 of the hooks.
+    /// Version 1 of the hook services, which the deploying company implements and Antiphon calls.
     pub mod v1 {
         include!(concat!(env!("OUT_DIR"), "/antiphon.hook.v1.rs"));
     }

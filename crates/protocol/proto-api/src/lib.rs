@@ -23,7 +23,7 @@ pub mod v1 {
 
 /// Messages for hooks: external services that the deploying company implements.
 pub mod hook {
-    /// Version 1 of the hooks.
+    /// Version 1 of the messages for hooks, the external services that Antiphon calls.
     pub mod v1 {
         include!(concat!(env!("OUT_DIR"), "/antiphon.hook.v1.rs"));
     }

@@ -30,9 +30,10 @@ pub(crate) const MAILBOX_MAX: usize = 256;
 /// Maximum number of in-flight proposals per conversation.
 pub(crate) const PROPOSALS_MAX: usize = 32;
 /// Maximum number of streams attached to one conversation, counting the customer's devices and
-/// observers.
+/// read-only observers.
 pub(crate) const STREAMS_MAX: usize = 64;
-/// Time after which an actor with no work and no streams is passivated, in milliseconds.
+/// Time after which an actor with no work and no streams is passivated (stopped until it is needed
+/// again), in milliseconds.
 pub(crate) const IDLE_MS: u64 = 30_000;
 
 /// The channel on which an actor replies to a request.
@@ -64,7 +65,8 @@ pub(crate) enum ActorMessage {
     },
     /// Delivers a committed event of this conversation.
     Applied(Arc<Event>),
-    /// Wakes the actor after an event was dropped or the serving state changed.
+    /// Wakes the actor after an event was dropped from its full mailbox, or after this node's
+    /// leadership or quorum status changed.
     Wake,
     /// Makes the actor panic, to test that other actors are unaffected.
     #[cfg(test)]

@@ -20,8 +20,8 @@ const KINDS: [&str; 6] = [
     "quarantined",
     "attribute_unknown",
 ];
-/// Index of the alarm kind that every customer of a misconfigured client can trigger. Only its 1st,
-/// 2nd, 4th, 8th and so on occurrences are logged.
+/// Index in `KINDS` of the alarm for an undeclared customer attribute. A misconfigured client can
+/// trigger it for every customer, so only its 1st, 2nd, 4th, 8th and so on occurrences are logged.
 const CUSTOMER_TRIGGERED_KIND: usize = 5;
 
 /// Alarm counters for one cell on this node.
@@ -146,8 +146,8 @@ fn alarm_message(event: &Event) -> Option<AlarmMessage> {
     })
 }
 
-/// Reports an undeclared attribute without naming it, because only users with access to the
-/// conversation may see it.
+/// Builds the alarm for a customer attribute that the routing configuration does not declare. It
+/// omits the attribute's name, which only users with access to the conversation may see.
 fn unknown_attribute_message(conversation: types::ids::ConversationId) -> AlarmMessage {
     AlarmMessage {
         kind: CUSTOMER_TRIGGERED_KIND,

@@ -27,8 +27,8 @@ use crate::error::CellActionError;
 use crate::event_targets;
 use crate::handle::CellHandle;
 
-/// Maximum number of successor conversations to follow from the one that a command names. Each
-/// holds up to 2,000 messages.
+/// Maximum number of successors to follow from the conversation that a command names. A full
+/// conversation (2,000 messages) continues in a successor with a new ID.
 const SUCCESSORS_MAX: usize = 64;
 /// Maximum number of concurrent actions and reads that query the archive. Each costs a quorum round
 /// trip, a lookup and at most one request to every peer. That takes a few milliseconds, so the
@@ -53,22 +53,24 @@ const ARCHIVE_RETRY_MS: u64 = 500;
 /// The leader's access to the archives of a cell's replicas.
 #[derive(Clone)]
 pub struct Archives {
-    /// Reads conversations that were evicted from the state.
+    /// Reads ended conversations that were moved from the cell's in-memory state to the on-disk
+    /// archive.
     pub store: Arc<dyn Archive>,
-    /// The range that enough archives have confirmed. It is only updated while this node is the
-    /// leader.
+    /// The next range of ended conversations that enough replicas have archived for it to be
+    /// removed from memory. It is only updated while this node is the leader.
     pub evictable: watch::Receiver<Option<EvictableRange>>,
 }
 
-/// Confirmation that enough archives store the next range to evict. It is valid only for one term
-/// and one eviction position.
+/// Confirmation that enough replicas have archived the next range of ended conversations for it to
+/// be evicted from memory. It is valid only in one Raft term and until the next eviction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EvictableRange {
-    /// The term in which the archives were queried.
+    /// The Raft term in which the replicas' archives were queried.
     pub term: u64,
-    /// The log index up to which conversations had been evicted at that time.
+    /// The log index up to which archived conversations had been evicted from memory when the
+    /// archives were queried.
     pub after: LogIndex,
-    /// The range that may be evicted.
+    /// The range of archived conversations that may be evicted from memory.
     pub next: ArchivedUpto,
 }
 
@@ -108,7 +110,8 @@ enum HistoryError {
 pub(crate) enum ArchiveResolution {
     /// The archived record determined the reply.
     Answered(CommandResult),
-    /// The conversation has a successor in the state, and the command must be sent to that.
+    /// The archived conversation continues under a new ID that is still in memory, so the command
+    /// must be sent there.
     Redirect(ConversationId, Box<Command>),
 }
 
@@ -195,7 +198,8 @@ impl CellHandle {
         }
     }
 
-    /// Returns up to `limit` predecessors of a conversation, newest first.
+    /// Returns up to `limit` of the earlier conversations that a conversation is linked to, newest
+    /// first.
     ///
     /// # Errors
     /// See [`CellActionError`]; never `OutcomeUnknown`.
@@ -370,7 +374,8 @@ impl CellHandle {
         self.load_archived_with_permit(id).await
     }
 
-    /// Like `load_archived`, but for a caller that already holds an archive permit.
+    /// Like `load_archived`, but for a caller that already holds a permit of the semaphore that
+    /// limits concurrent archive reads.
     async fn load_archived_with_permit(
         &self,
         id: ConversationId,
@@ -397,7 +402,8 @@ impl CellHandle {
         }
     }
 
-    /// Resolves a command for a conversation that is not in the state.
+    /// Determines from the archive how to answer a command whose conversation is not in the cell's
+    /// in-memory state.
     pub(crate) async fn resolve_in_archive(
         &self,
         mut id: ConversationId,
@@ -504,8 +510,8 @@ impl CellHandle {
         decode_all(&page.records).map_err(HistoryError::Unavailable)
     }
 
-    /// Applies the rate limit to a conversation that is not in the state and so has no actor to
-    /// enforce it.
+    /// Applies the customer rate limit to a conversation that is not in the cell's in-memory state
+    /// and so has no actor to enforce it.
     fn rate_limit_archived(&self, id: ConversationId) -> Result<(), CellActionError> {
         let limit = self.core.customer_rate_limit();
         let now_ms = self.core.view.shared.mono_ms();

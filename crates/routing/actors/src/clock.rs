@@ -6,11 +6,12 @@
 
 use types::ids::CellTime;
 
-/// The offset between cell time and this node's monotonic clock.
+/// The offset between cell time (the cell's own clock, which never goes backward) and this node's
+/// monotonic clock.
 ///
-/// A follower keeps the largest value of `at - local monotonic arrival time` that it has seen under
-/// the current leader. A leader fixes its anchor at its first entry and stamps entries with the
-/// anchor plus its monotonic time.
+/// A follower keeps the largest value of `entry timestamp - local monotonic arrival time` that it
+/// has seen under the current leader. A leader fixes the offset at its first entry and stamps
+/// entries with the offset plus its monotonic time.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct CellClock {
     term: u64,
@@ -30,8 +31,8 @@ impl CellClock {
         }
     }
 
-    /// Fixes the anchor when this node becomes the leader at monotonic time `mono_ms`. `now` is the
-    /// cell time of the state.
+    /// Fixes the offset between cell time and the monotonic clock when this node becomes the leader
+    /// at monotonic time `mono_ms`. `now` is the cell time of the state.
     pub fn become_leader(&mut self, now: CellTime, mono_ms: u64) {
         let min_offset = clock_offset_ms(now, mono_ms);
         self.anchor_ms = Some(
@@ -40,8 +41,8 @@ impl CellClock {
         );
     }
 
-    /// Returns the cell time at monotonic time `mono_ms`. Before [`Self::lead`] is called, this is
-    /// the follower's estimate.
+    /// Returns the cell time at monotonic time `mono_ms`. Before [`Self::become_leader`] is called,
+    /// this is the follower's estimate.
     pub fn stamp(&self, mono_ms: u64) -> CellTime {
         let offset = self.anchor_ms.or(self.offset_ms).unwrap_or(0);
         let mono = i64::try_from(mono_ms).unwrap_or(i64::MAX);

@@ -50,8 +50,9 @@ impl CellHandle {
         due
     }
 
-    /// Returns the shared work listed by another cell that this cell has no record of. Only the
-    /// leader can serve this request.
+    /// Takes another cell's list of the remote agent requests and reservations that it shares with
+    /// this cell, and returns those that this cell has no record of. Only the leader can serve this
+    /// request.
     ///
     /// # Errors
     /// See [`CellActionError`]; never `OutcomeUnknown`.
@@ -78,15 +79,16 @@ impl CellHandle {
 }
 
 impl ReplicaView {
-    /// Returns the cells that share work with this one and do not respond to the local leader, with
-    /// the duration in milliseconds.
+    /// Returns the cells that share remote agent requests or reservations with this one and do not
+    /// respond to the local leader, with the duration in milliseconds.
     pub fn unreachable_cells(&self) -> BTreeMap<CellId, u64> {
         self.shared.unreachable_cells.lock().clone()
     }
 }
 
-/// Returns true if the message concerns a remote agent request created under an earlier leader. The
-/// `EffectLostOnLeaderChange` mutant drops such messages.
+/// Returns true if the message concerns a request for another cell's agent that was created under
+/// an earlier leader. `EffectLostOnLeaderChange`, a deliberate bug that tests the simulation, drops
+/// such messages.
 fn predates_current_leader(state: &State, message: &CrossCellMessage) -> bool {
     let offer = match message {
         CrossCellMessage::Reserve(request) => request.offer,

@@ -75,8 +75,8 @@ pub(crate) struct ActorShared {
 }
 
 impl ActorShared {
-    /// Makes the actor check the serving state, even if it is waiting for proposals and not reading
-    /// its mailbox.
+    /// Makes the actor check this node's leadership and quorum status, even if it is waiting for
+    /// proposals and not reading its mailbox.
     fn wake(&self) {
         // If the mailbox is full, an actor that reads it wakes anyway. An actor that does not is
         // woken by the notification.
@@ -116,7 +116,7 @@ impl Dispatcher {
         *self.serving.borrow()
     }
 
-    /// Updates the serving state and notifies actors and agent streams.
+    /// Updates this node's leadership and quorum status and notifies actors and agent streams.
     pub(crate) fn set_serving(&self, next: ServingState) {
         let mut before = next;
         self.serving.send_if_modified(|now| {
@@ -188,8 +188,9 @@ impl Dispatcher {
         self.end_agent_streams(reason);
     }
 
-    /// Makes every actor check the serving state. Actors do not watch it themselves, because each
-    /// message would then add and remove a waiter in a list shared by all actors.
+    /// Makes every actor check this node's leadership and quorum status. Actors do not watch it
+    /// themselves, because each message would then add and remove a waiter in a list shared by all
+    /// actors.
     fn wake_actors(&self) {
         for shard in &self.actors {
             shard.lock().values().for_each(|actor| actor.wake());
@@ -269,7 +270,8 @@ impl Dispatcher {
         self.generation.load(Ordering::Acquire)
     }
 
-    /// Registers an agent stream. Returns false if `generation` is no longer current.
+    /// Registers an agent stream. Returns false if all streams were ended since the caller read the
+    /// `generation` counter.
     pub(crate) fn add_agent_stream(
         &self,
         agent: &AgentId,

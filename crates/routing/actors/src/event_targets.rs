@@ -109,8 +109,9 @@ pub(crate) struct Backlog {
     pub(crate) last: Sequence,
 }
 
-/// Returns the latest successor of a conversation (or the conversation itself) and whether the
-/// state records its customer as connected. Returns `None` if it is unknown or has ended.
+/// Follows a conversation to the latest ID under which it continues, and returns that ID and
+/// whether the state records its customer as connected. Returns `None` if it is unknown or has
+/// ended.
 pub(crate) fn recorded_presence(cell: &Cell, id: ConversationId) -> Option<(ConversationId, bool)> {
     let state = cell.state();
     let found = state.last_continuation(state.conversation(id)?);
@@ -171,8 +172,8 @@ pub(crate) fn customer_rate_limit(cell: &Cell) -> (u32, u64) {
     })
 }
 
-/// Returns every agent session with its lease timeouts. `at_fault` lists the agents whose edge is
-/// unreachable.
+/// Returns every agent session with its heartbeat timeouts. `at_fault` lists the agents whose edge
+/// is unreachable, so that their silence counts as a server-side outage.
 pub(crate) fn sessions(
     cell: &Cell,
     at_fault: &BTreeSet<AgentId>,
@@ -223,8 +224,8 @@ pub(crate) fn agent_sites(cell: &Cell) -> Vec<(AgentId, SiteId)> {
         .collect()
 }
 
-/// Returns the agents whose offers would expire in a tick applied at `by`, with their sign-in
-/// sites.
+/// Returns the agents whose offers would expire if a timer tick were applied at cell time `by`,
+/// each with the site where they signed in.
 pub(crate) fn agents_with_expiring_offers(cell: &Cell, by: CellTime) -> Vec<(AgentId, SiteId)> {
     let state = cell.state();
     let due = state.agents_with_expiring_offers(by).into_iter();

@@ -35,12 +35,14 @@ use crate::stream::{
     AGENT_STREAM_CAPACITY, AgentSubscription, ConversationSubscription, EventSink, IndicatorSender,
 };
 
-/// Maximum number of attempts to deliver a request when the actor is passivated concurrently.
+/// Maximum number of attempts to deliver a request to a conversation's actor, which may stop for
+/// idleness at the same moment.
 const ENQUEUE_ATTEMPTS_MAX: usize = 4;
-/// Retry delay for a command that an operator skipped, in milliseconds. It is long because the
-/// command can only succeed after the bug is fixed.
+/// Retry delay, in milliseconds, for a command whose log entry an operator skipped because it
+/// halted the replicas. It is long because the command can only succeed after the bug is fixed.
 const SKIPPED_COMMAND_RETRY_MS: u64 = 30_000;
-/// Epoch of the wall clock used by the `WallClockStamps` mutant: 2026-01-01 in Unix milliseconds.
+/// Epoch of the wall clock used by `WallClockStamps`, a deliberate bug that tests the simulation:
+/// 2026-01-01 in Unix milliseconds.
 const MUTANT_WALL_CLOCK_EPOCH_MS: u64 = 1_767_225_600_000;
 /// Maximum number of in-flight actions per cell on this node that have no conversation actor, such
 /// as sign-ins, opens and status changes.
@@ -79,7 +81,8 @@ pub(crate) struct CellCore {
     pub(crate) archive: Arc<dyn Archive>,
     open_limiter: Mutex<CustomerRateLimiter>,
     direct_permits: tokio::sync::Semaphore,
-    /// Rate limits, per conversation, for actions on conversations that are not in the state.
+    /// Rate limits, per conversation, for actions on conversations that are not in memory, such as
+    /// archived ones, and so have no actor.
     pub(crate) archived_limiter: Mutex<CustomerRateLimiter>,
     /// Limits the number of concurrent archive reads.
     pub(crate) archive_permits: tokio::sync::Semaphore,
@@ -123,7 +126,8 @@ impl CellCore {
         })
     }
 
-    /// Returns this replica's log hash and state machine hash at `index`.
+    /// Returns this replica's running hashes of the log and of the state machine at `index`, which
+    /// are compared between replicas to detect divergence.
     pub(crate) fn hashes_at(&self, index: LogIndex) -> leader::ReplicaHashes {
         self.view.hashes_at(index, self.group.chain(index.0))
     }
@@ -149,8 +153,8 @@ pub struct CellHandle {
     trace: Option<Box<TraceContext>>,
 }
 
-/// Starts the leader tasks of a cell that has no control group. Its state machine version and
-/// buckets never change, and it never queries other replicas.
+/// Starts the leader tasks of a cell that has no control group. Its state machine version and its
+/// share of customers (hash buckets) never change, and it never queries other replicas.
 pub fn start_standalone(deps: CellDeps) -> (CellHandle, Task<()>) {
     start_cell(
         deps,
@@ -367,7 +371,8 @@ impl CellHandle {
         })
     }
 
-    /// Acquires a permit for an action that has no conversation actor.
+    /// Acquires a permit of the semaphore that limits in-flight actions without a conversation
+    /// actor, such as sign-ins.
     fn acquire_direct_permit(&self) -> Result<SemaphorePermit<'_>, CellActionError> {
         let permit = self.core.direct_permits.try_acquire();
         permit.map_err(|_| CellActionError::Exhausted {
@@ -403,8 +408,8 @@ impl CellHandle {
         }
     }
 
-    /// Returns true if the customer's rate limit allows another open. Callers use this to refuse a
-    /// request before doing any lookups for it.
+    /// Returns true if the customer's rate limit allows another request to open a conversation.
+    /// Callers use this to refuse a request before doing any lookups for it.
     pub fn allows_open(&self, open: &Open) -> bool {
         let customer = (open.account.as_str(), open.customer.as_str());
         let now_ms = self.core.view.shared.mono_ms();
@@ -412,7 +417,8 @@ impl CellHandle {
         open_limiter.has_capacity(customer, now_ms, self.core.customer_rate_limit())
     }
 
-    /// Applies the customer rate limit to an open, which has no actor yet to enforce it.
+    /// Applies the customer rate limit to a request to open a conversation, which has no actor yet
+    /// to enforce it.
     fn rate_limit_open(&self, open: &Open) -> Result<(), CellActionError> {
         let limit = self.core.customer_rate_limit();
         let now_ms = self.core.view.shared.mono_ms();
@@ -646,7 +652,7 @@ struct TargetConversation {
 enum EnqueueError {
     /// The action failed and was not applied.
     Failed(CellActionError),
-    /// There is no actor, or it was just passivated.
+    /// The conversation has no actor, or its actor just stopped for idleness.
     NoActor {
         command: Box<Command>,
         stale_actor: Option<ActorRef>,

@@ -1,5 +1,6 @@
-//! Background tasks of a cell's leader: the barrier entry, timers, matching, routing configuration
-//! updates, leases and customer presence.
+//! Background tasks of a cell's leader: committing the first entry of its term, firing timers,
+//! matching conversations to agents, updating the routing configuration, and tracking whether
+//! agents and customers are connected.
 //!
 //! The tasks are level-triggered, so a lost or repeated proposal is harmless. Client requests are
 //! handled in `actor`.
@@ -49,7 +50,8 @@ pub trait CellRegistry: Send + Sync + 'static {
     /// Returns the newest state machine version that a node's binary supports, or `None` if the
     /// node is unknown.
     fn machine_version(&self, node: u64) -> Option<MachineVersion>;
-    /// Returns the buckets assigned to a cell, or `None` if the shard map has no cells.
+    /// Returns the customer hash buckets (the partitions that decide which cell serves a customer)
+    /// that the control group assigns to a cell, or `None` if its shard map has no cells.
     fn buckets(&self, cell: CellId) -> Option<OwnedBuckets>;
 }
 

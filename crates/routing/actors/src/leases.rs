@@ -1,4 +1,5 @@
-//! Tracks agent heartbeats in the leader's memory and derives lease state changes from them.
+//! Tracks agent heartbeats in the leader's memory and derives changes to each agent's presence
+//! lease (alive, suspect, lost or gone) from them.
 //!
 //! Only state changes are written to the log, and a new leader gives every lease its full timeout
 //! again. The state machine applies the changes, and the caller provides the time.
@@ -8,30 +9,32 @@ use std::collections::BTreeMap;
 use acd::command::LeaseState;
 use types::ids::{AgentId, NodeId, Session};
 
-/// The lease timeouts for one agent, in milliseconds since the last heartbeat.
+/// The timeouts of one agent's presence lease, in milliseconds since the last heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaseTimeouts {
-    /// Time after which the agent is suspect.
+    /// Time without a heartbeat after which the agent is suspect and gets no new offers.
     pub suspect_ms: u64,
-    /// Time after which the agent is lost.
+    /// Time without a heartbeat after which the agent is lost, so that their conversations may be
+    /// requeued.
     pub lost_ms: u64,
     /// Time after which the session ends.
     pub gone_ms: u64,
 }
 
-/// An agent's session and lease as recorded in the state machine.
+/// An agent's session and presence lease as recorded in the state machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionLease {
     /// The agent who holds the session.
     pub agent: AgentId,
     /// The agent's current session.
     pub session: Session,
-    /// The lease state recorded in the state machine.
+    /// The agent's presence (alive, suspect or lost) as recorded in the state machine.
     pub lease: LeaseState,
     /// The timeouts that apply to this agent.
     pub timeouts: LeaseTimeouts,
-    /// True if the agent was already lost and their edge has since become unreachable, so that work
-    /// that was waiting for its queue's timeout is now due.
+    /// True if the agent was already marked as lost and their edge has since become unreachable, so
+    /// that conversations that were still waiting out their queue's `agent_lost` timeout must be
+    /// handled now.
     pub overdue: bool,
 }
 
@@ -79,8 +82,8 @@ impl LeaseTracker {
     }
 
     /// Compares the sessions in the state machine with the recorded heartbeats and returns the
-    /// lease changes to propose. The timer of a session without a heartbeat starts now, so a new
-    /// leader grants the full timeout.
+    /// changes to agents' presence leases to propose. The timer of a session without a heartbeat
+    /// starts now, so a new leader grants the full timeout.
     pub fn changes(
         &mut self,
         sessions: &[SessionLease],
@@ -126,8 +129,8 @@ fn state_after(silent_ms: u64, timeouts: LeaseTimeouts) -> LeaseState {
     }
 }
 
-/// Returns true if `due` should be proposed: it is either worse than the current state `now`, or a
-/// return to alive that a heartbeat confirms.
+/// Returns true if the agent's presence should change from `now` to `due`: either it gets worse
+/// (such as from suspect to lost), or it returns to alive and a heartbeat confirms that.
 fn should_propose(now: LeaseState, due: LeaseState, has_heartbeat: bool) -> bool {
     let rank = |state| match state {
         LeaseState::Alive => 0,

@@ -52,7 +52,7 @@ pub struct CustomerRateLimiter {
 }
 
 impl CustomerRateLimiter {
-    /// Returns true if [`Self::take`] would admit another request now.
+    /// Returns true if [`Self::try_acquire`] would admit another request now.
     pub fn has_capacity(
         &self,
         (account, customer): (&str, &str),
@@ -66,7 +66,7 @@ impl CustomerRateLimiter {
         max == 0 || recent.count() < max as usize
     }
 
-    /// Admits one request from a customer of a channel account. See [`SlidingWindow::take`].
+    /// Admits one request from a customer of a channel account. See [`SlidingWindow::try_acquire`].
     ///
     /// # Errors
     /// Returns the milliseconds to wait before retrying.

@@ -50,25 +50,28 @@ pub(crate) struct ReplicaShared {
     pub(crate) applied: watch::Sender<u64>,
     pub(crate) clock: Mutex<CellClock>,
     pub(crate) dispatcher: Arc<Dispatcher>,
-    /// The description of the last failed checkpoint comparison on this leader, if any.
+    /// A description of this leader's last failure to get a majority of the voters to agree on
+    /// their hashes, if any.
     pub(crate) checkpoint_alarm: Mutex<Option<String>>,
     /// Counters for the alarms that the state machine raised.
     pub(crate) alarms: Alarms,
     /// Cells that do not respond to the local leader, with the duration in milliseconds.
     pub(crate) unreachable_cells: Mutex<BTreeMap<CellId, u64>>,
     state_hashes: Mutex<StateHashes>,
-    /// The most recent commands that an operator skipped. Their senders retry them, and a retry
-    /// would halt every replica again unless it is refused.
+    /// The most recent commands whose log entries an operator skipped because they halted the
+    /// replicas. Their senders retry them, and a retry would halt every replica again unless it is
+    /// refused.
     skipped_commands: Mutex<VecDeque<(LogIndex, Command)>>,
     started: Instant,
 }
 
-/// Maximum number of skipped commands to remember. Each is at most 64 KiB, and each required an
-/// operator to write a skip marker.
+/// Maximum number of commands to remember that an operator skipped because they halted the
+/// replicas. Each is at most 64 KiB, and each required manual intervention.
 const SKIPPED_COMMANDS_MAX: usize = 16;
 
 impl ReplicaShared {
-    /// Returns the log index at which an identical command was skipped, if any.
+    /// Returns the log index at which an operator skipped an identical command because it halted
+    /// the replicas, if any.
     pub(crate) fn skipped_commands(&self, command: &Command) -> Option<LogIndex> {
         let skipped = self.skipped_commands.lock();
         let mut same = skipped.iter().filter(|(_, known)| known == command);
@@ -113,7 +116,8 @@ impl ReplicaView {
         self.shared.applied.subscribe()
     }
 
-    /// Returns this replica's hashes at `index`, given the `log` hash at that index.
+    /// Returns this replica's running hashes of the log and of the state machine at `index`. The
+    /// caller supplies the `log` hash.
     pub fn hashes_at(&self, index: LogIndex, log: Option<[u8; 16]>) -> ReplicaHashes {
         match (self.shared.state_hashes.lock().at(index), log) {
             (Some(machine), Some(log)) => ReplicaHashes::Available {
@@ -126,7 +130,8 @@ impl ReplicaView {
         }
     }
 
-    /// Returns the last checkpoint and its age in milliseconds of cell time.
+    /// Returns the last checkpoint (the hashes that a majority of replicas agreed on) and its age
+    /// in milliseconds of cell time.
     pub fn checkpoint(&self) -> Option<(Checkpoint, u64)> {
         let now = self.shared.clock.lock().stamp(self.shared.mono_ms());
         let last = self.with(|cell, _| cell.state().meta().checkpoint)?;
@@ -161,9 +166,9 @@ impl ReplicaView {
         self.shared.cell.write().inject_state(injected);
     }
 
-    /// Returns the dispatcher's generation and the conversations whose customer is recorded as
-    /// connected but has no stream on this node. Returns `None` if this node is not serving the
-    /// cell or has no confirmed quorum.
+    /// Returns the conversations whose customer is recorded as connected but has no stream on this
+    /// node, with a generation counter that changes whenever all streams are ended. Returns `None`
+    /// if this node is not serving the cell or has no confirmed quorum.
     pub fn customers_without_streams(&self) -> Option<(u64, Vec<ConversationId>)> {
         let dispatcher = &self.shared.dispatcher;
         let served = dispatcher.serving().is_confirmed();
@@ -247,8 +252,8 @@ impl CellReplica {
         self
     }
 
-    /// Gives the replica access to the control group's latest routing configuration. Only the
-    /// `ReadControlInApply` mutant reads it.
+    /// Gives the replica access to the control group's latest routing configuration. Only
+    /// `ReadControlInApply`, a deliberate bug that tests the simulation, reads it.
     #[must_use]
     pub fn with_routing_config(
         mut self,
@@ -392,8 +397,8 @@ impl StateMachine for CellReplica {
     }
 }
 
-/// Builds the halt reason and remedy for data that this binary cannot decode. `what` names the data
-/// in the message.
+/// Builds the reason for halting this replica, with a remedy for the operator, when this binary
+/// cannot decode some data. `what` names the data in the message.
 pub fn decode_failure(what: &str, error: &codec::CodecError) -> HaltRequest {
     if !error.requires_upgrade() {
         return HaltRequest {
@@ -428,8 +433,9 @@ impl CellReplica {
         self.shared.applied.send_replace(self.last_applied);
     }
 
-    /// Compares a checkpoint with the local hashes that are still available, and halts the replica
-    /// if they differ. A diverged replica must not serve, especially as the leader.
+    /// Compares the majority's hashes in a checkpoint entry with the local hashes that are still
+    /// available, and halts the replica if they differ. A diverged replica must not serve,
+    /// especially as the leader.
     fn verify_checkpoint(&self, theirs: &ChainHashes) {
         let log = self.log.as_ref();
         let log = log.and_then(|log| log.chain(theirs.index.0)).map(Digest);

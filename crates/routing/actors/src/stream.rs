@@ -73,8 +73,8 @@ pub enum ConversationStreamEvent {
 pub struct ConversationSubscription {
     /// The items after the cursor that existed when the stream was attached.
     pub backlog: Vec<Arc<Item>>,
-    /// The live events that follow the backlog. When the channel closes, [`ConversationSubscription::why`]
-    /// returns the reason.
+    /// The live events that follow the backlog. When the channel closes,
+    /// [`ConversationSubscription::end_reason`] returns the reason.
     pub events: mailbox::Receiver<ConversationStreamEvent>,
     /// The conversation's record if it is archived, in which case no events follow the backlog.
     pub archived: Option<Arc<Conversation>>,
@@ -178,7 +178,8 @@ pub enum AgentStreamEvent {
 
 /// The event stream for one of an agent's devices.
 pub struct AgentSubscription {
-    /// The agent's events. When the channel closes, [`AgentSubscription::why`] returns the reason.
+    /// The agent's events. When the channel closes, [`AgentSubscription::end_reason`] returns the
+    /// reason.
     pub events: mailbox::Receiver<AgentStreamEvent>,
     pub(crate) end_reason: Arc<OnceLock<StreamEndReason>>,
     pub(crate) dispatcher: Arc<Dispatcher>,

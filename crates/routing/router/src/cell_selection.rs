@@ -27,7 +27,8 @@ pub struct WorkCategory {
     pub queue: QueueId,
     /// The channel that the work arrived on.
     pub channel: ChannelId,
-    /// The number of the queue's overflow steps that apply to the work.
+    /// The number of the queue's overflow steps, each of which makes more agents eligible, that
+    /// apply to the work.
     pub overflow_level: u8,
     /// The sites that are allowed to serve the work.
     pub residency: Residency,
@@ -53,28 +54,32 @@ pub(crate) struct RoutingCandidate {
     /// The conversation's priority.
     pub(crate) priority: Priority,
     /// The larger of the time already waited and the estimated wait for a local agent, in
-    /// milliseconds. Cells with a higher routing cost are not considered.
+    /// milliseconds. A cell is not considered if the configured cost of using its agents, also
+    /// expressed as waiting time, is higher.
     pub(crate) cost_budget_ms: u64,
-    /// The time waited so far, including any boost, in milliseconds.
+    /// The time waited so far, including any head start in the queue, in milliseconds.
     pub(crate) waited_ms: u64,
     /// True if the conversation is also queued in another cell. A request for an idle agent removes
     /// it from that queue.
     pub(crate) queued_remotely: bool,
 }
 
-/// The number of this cell's requests that are queued remotely, by cell, queue and priority.
+/// The number of this cell's requests for agents that are waiting in other cells' queues, by cell,
+/// queue and priority.
 pub(crate) type RemoteQueueCounts<'q> = BTreeMap<(CellId, &'q QueueId, Priority), usize>;
 
-/// Another cell's report of its idle slots and queues.
+/// Another cell's report of its queues and its idle slots (how many more conversations its agents
+/// can take).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LoadReport {
     /// When the report arrived, in milliseconds on this node's monotonic clock.
     pub(crate) at_ms: u64,
     pub(crate) idle: BTreeMap<WorkCategory, u32>,
-    /// The routing cost of the cheapest idle agent, in milliseconds of waiting. It is only present
-    /// if costs vary by agent.
+    /// The cost of using that cell's cheapest idle agent for each category of work, in milliseconds
+    /// of waiting. It is only present if costs vary by agent.
     pub(crate) costs_ms: BTreeMap<WorkCategory, u64>,
-    /// The reported state of each queue, by residency restriction.
+    /// The reported state of each queue, by data residency restriction (the sites that may serve
+    /// the customer).
     pub(crate) queues: BTreeMap<(QueueId, Residency), QueueLoad>,
 }
 
@@ -112,7 +117,7 @@ pub(crate) struct SelectionContext<'s> {
     pub(crate) now_ms: u64,
     /// The waiting conversations, in service order.
     pub(crate) waiting: &'s [RoutingCandidate],
-    /// The requests that are queued in other cells.
+    /// The counts of this cell's requests for agents that are waiting in other cells' queues.
     pub(crate) queued_remotely: RemoteQueueCounts<'s>,
     /// The number of pending requests for idle agents, by cell. They are not split by category,
     /// because one agent may be idle for several categories and any request may take that slot.
@@ -130,7 +135,8 @@ pub(crate) struct SelectionContext<'s> {
 }
 
 impl<'s> SelectionContext<'s> {
-    /// Builds the agent query for a conversation.
+    /// Describes a waiting conversation in the form that the rule for choosing another cell takes
+    /// as input.
     fn agent_query(&self, work: &RoutingCandidate, queued_remotely: bool) -> AgentQuery {
         AgentQuery {
             own_cell: self.local_cell,
@@ -176,8 +182,8 @@ impl<'s> SelectionContext<'s> {
         samples.collect()
     }
 
-    /// Returns a cell's load sample for one category of work, before pending requests are
-    /// subtracted.
+    /// Returns a cell's idle capacity and cost for one category of work, before this cell's pending
+    /// requests are subtracted.
     fn load_sample(&self, cell: CellId, kind: &WorkCategory) -> CellLoadSample {
         let report = self.reports.get(&cell);
         let report = report.filter(|report| report.is_fresh(self.now_ms));

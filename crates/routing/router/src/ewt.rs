@@ -14,9 +14,10 @@
 /// Number of imaginary conversations added to a queue's history as a prior, which stabilizes
 /// estimates from little data.
 const PRIOR_HANDLED: f64 = 5.0;
-/// Handle time of each conversation in the prior, in milliseconds.
+/// Handle time of each imaginary conversation of the statistical prior, in milliseconds.
 const PRIOR_HANDLE_MS: f64 = 300_000.0;
-/// Time that each customer in the prior waited without abandoning, in milliseconds.
+/// Time that each imaginary customer of the statistical prior waited without abandoning, in
+/// milliseconds.
 const PRIOR_PATIENCE_MS: f64 = 600_000.0;
 /// The 80th percentile of the standard normal distribution.
 const Z80: f64 = 0.841_621;
@@ -142,7 +143,8 @@ fn normal_percentile(share: f64) -> f64 {
 mod tests {
     use super::*;
 
-    /// The service rate of ten slots with a handle time of five minutes.
+    /// The service rate per millisecond of ten concurrent conversations with a handle time of five
+    /// minutes.
     const TEN: f64 = 10.0 / 300_000.0;
 
     fn seconds(ms: f64) -> u64 {

@@ -20,9 +20,11 @@ use crate::ewt::{QueueRates, WaitTotals};
 /// and two intervals.
 const SAMPLE_INTERVAL_MS: u64 = 30 * 60 * 1_000;
 
-/// Amount by which a met prediction lowers the logarithm of the correction factor.
+/// Amount by which the logarithm of the correction factor (actual wait / modeled wait) falls each
+/// time a customer's wait stays within the estimate.
 const CALIBRATION_STEP: f64 = 0.01;
-/// Bound on the logarithm of the correction factor, which corresponds to a factor of about 16.
+/// Bound on the logarithm of the factor that corrects modeled waits toward actual ones. It
+/// corresponds to a factor of about 16.
 const LOG_CORRECTION_MAX: f64 = 2.8;
 
 /// The sampled totals and calibration state for one queue's estimated wait time.

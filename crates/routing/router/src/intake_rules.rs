@@ -15,7 +15,7 @@ use types::routing_config::{IntakeCriteria, RoutingConfig};
 
 /// The compiled intake rules that match on message text or earlier conversations.
 pub struct IntakeMatcher {
-    /// The index of each compiled rule in the intake table.
+    /// The position of each compiled rule in the routing configuration's list of intake rules.
     rows: Vec<u32>,
     rules: RuleSet,
     /// The longest history window that any rule uses, in milliseconds, or `None` if no rule uses

@@ -1,10 +1,10 @@
-//! Decides each queue's overflow level, which applies to all its conversations regardless of how
-//! long they have waited.
+//! Decides each queue's overflow level: the number of overflow steps, each making more agents
+//! eligible, that apply to all its conversations regardless of how long they have waited.
 //!
 //! The level depends on the routing configuration, the cell's state, the estimated wait time and
 //! other cells' load reports. A step that was triggered early stays active for at least a minute,
 //! and ends at a lower threshold than it started (hysteresis). A step is activated without delay if
-//! no staffed agent is eligible without it.
+//! no signed-in agent is eligible without it.
 //!
 //! Overflow based on a single conversation's wait is handled in `acd`.
 
@@ -30,11 +30,11 @@ const UNRESPONSIVE_TIMEOUT_MS: u64 = 10_000;
 pub(crate) struct QueueLoad {
     /// The number of waiting conversations.
     pub(crate) waiting: u64,
-    /// The lowest overflow level at which an eligible agent is signed in, or `None` if there is no
-    /// such level.
+    /// The fewest overflow steps (each makes more agents eligible) after which an eligible agent is
+    /// signed in, or `None` if no number of steps suffices.
     pub(crate) staffed_from: Option<u8>,
-    /// The lowest overflow level at which an eligible agent is accepting work, immediately or after
-    /// their current work.
+    /// The fewest overflow steps (each makes more agents eligible) after which an eligible agent is
+    /// accepting work, immediately or after their current work.
     pub(crate) served_from: Option<u8>,
     /// The priority of the conversation at the head of the queue, or `None` if the queue is empty.
     pub(crate) priority: Option<Priority>,
@@ -258,8 +258,8 @@ impl OverflowController {
         changed
     }
 
-    /// Returns the extra overflow needed for customers with a residency restriction, who may have
-    /// no eligible agent even though other customers do.
+    /// Returns the extra overflow steps needed for customers whom only certain sites may serve
+    /// (data residency). They may have no eligible agent even though other customers do.
     fn residency_overflow(
         &self,
         inputs: &RouterInputs<'_>,

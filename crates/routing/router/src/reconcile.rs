@@ -1,4 +1,5 @@
-//! Periodically reconciles shared work with other cells and detects unreachable cells.
+//! Periodically compares remote agent requests and reservations with the other cells involved in
+//! them, and detects unreachable cells.
 //!
 //! This runs only on the serving leader. A cell counts as unreachable only after several failed
 //! requests from the current leader, and the duration is measured in cell time. `acd::cross_cell`
@@ -15,8 +16,8 @@ use types::ids::{CellId, CellTime};
 
 use crate::run::RouterDeps;
 
-/// Interval between requests to each cell that shares work with this one. It matches the agent
-/// heartbeat interval.
+/// Interval between requests to each cell that shares remote agent requests or reservations with
+/// this one. It matches the agent heartbeat interval.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(5);
 /// Number of consecutive failed requests after which a cell is unreachable. A leader election takes
 /// less time than that.
@@ -27,8 +28,8 @@ const FAILURE_THRESHOLD: u32 = 3;
 #[derive(Debug, Default)]
 struct CellFailureDetector {
     cells: BTreeMap<CellId, CellContact>,
-    /// The time of the last round. A cell that shared no work until then was not queried, so its
-    /// silence starts no earlier.
+    /// When other cells were last queried. A cell that shared no requests or reservations with this
+    /// one until then was not queried, so its silence starts no earlier.
     last_round_at: CellTime,
 }
 
@@ -127,8 +128,8 @@ impl RouterDeps {
         detector.last_round_at = last_round_at;
     }
 
-    /// Returns the shared work that another cell has no record of, or `None` if its leader did not
-    /// respond.
+    /// Returns the remote agent requests and reservations in `common` that the other cell has no
+    /// record of, or `None` if its leader did not respond.
     async fn query_unknown_work(&self, cell: CellId, common: SharedWork) -> Option<UnknownWork> {
         let agents = common
             .remote_requests

@@ -8,8 +8,9 @@ use types::routing_config::{OverflowStep, OverflowTrigger, Residency};
 use super::step::{ActionOutcome, RouterAction};
 use super::step_test::RouterFixture;
 
-/// Anna is eligible for ann's queue but works at a site that may not serve ann. Grace works at an
-/// allowed site and becomes eligible after one overflow step.
+/// Agent Anna is eligible for the queue of customer `ann`, but data residency bars Anna's site from
+/// serving that customer. Agent Grace works at an allowed site and becomes eligible after one
+/// overflow step.
 #[test]
 fn overflow_starts_immediately_when_residency_excludes_all_staffed_agents() {
     let within = Residency::restricted_to([SiteId::new("iad").unwrap()].into());

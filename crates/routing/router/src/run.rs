@@ -37,11 +37,14 @@ use crate::waiting::OutboxCache;
 
 /// Timeout for a request to another cell, in milliseconds.
 const CALL_TIMEOUT_MS: u64 = 2_000;
-/// Maximum number of work categories in one request for idle slots.
+/// Maximum number of work categories (such as a queue and channel) in one query for another cell's
+/// idle agent capacity.
 pub const CATEGORIES_PER_REQUEST_MAX: usize = 256;
-/// Interval between checks for commands to propose on behalf of abandoned cells.
+/// Interval between checks for cleanup commands to propose on behalf of abandoned cells, which were
+/// given up permanently after losing their quorum.
 const ABANDONED_CELL_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of in-flight proposals on behalf of an abandoned or unreachable cell.
+/// Maximum number of in-flight cleanup proposals on behalf of a cell that is unreachable or was
+/// given up permanently.
 const CLEANUP_CONCURRENCY: usize = 64;
 
 /// Provides a router with information about the other cells in the cluster.
@@ -50,7 +53,7 @@ pub trait CellDirectory: Send + Sync + 'static {
     fn cells(&self) -> Vec<CellId>;
     /// Returns the cell that manages an agent, or `None` if the agent belongs to this cell.
     fn cell_of(&self, agent: &AgentId) -> Option<CellId>;
-    /// Returns the cells that were permanently abandoned.
+    /// Returns the cells that were given up permanently after losing their quorum.
     fn abandoned_cells(&self) -> Vec<CellId>;
     /// Returns a cell's home site.
     fn site_of(&self, cell: CellId) -> Option<SiteId>;
@@ -187,7 +190,8 @@ impl RouterTask {
 }
 
 impl RouterDeps {
-    /// Proposes the commands that abandoned cells can no longer send, until `stop` is canceled.
+    /// Proposes cleanup commands on behalf of cells that were given up permanently and can no
+    /// longer send them, until `stop` is canceled.
     async fn clean_up_abandoned_cells(&self) {
         loop {
             tokio::select! {
@@ -286,8 +290,8 @@ impl RouterDeps {
         Some(reported.loads.iter().map(cell_load_from_wire).collect())
     }
 
-    /// Queries the presence of remote agents with work on hold, and proposes only the changes that
-    /// affect that work.
+    /// Asks another cell whether its agents who have conversations on hold here are still
+    /// connected, and proposes only the changes that affect those conversations.
     async fn query_agent_presence(
         &self,
         cell: CellId,
@@ -319,8 +323,8 @@ impl RouterDeps {
         ActionOutcome::Done
     }
 
-    /// Requests a reservation from the agent's cell and commits the response. Returns `None` if
-    /// there was no valid response or the commit failed.
+    /// Asks another cell to reserve an agent's capacity for a local conversation, and commits the
+    /// response. Returns `None` if there was no valid response or the commit failed.
     async fn reserve(&self, requested: &Reserve) -> Option<ActionOutcome> {
         let offer = requested.offer;
         let request = reserve_to_wire(requested);

@@ -1,5 +1,5 @@
-//! Derives each agent's shift state from the cluster's majority wall clock and the time zone
-//! database.
+//! Derives each agent's shift state from the time zone database and the wall clock time that a
+//! majority of the nodes agree on.
 //!
 //! An agent is not offered work that is unlikely to finish within their shift. Schedules are parsed
 //! once per routing configuration version by `hours`, and `acd` applies the resulting changes.

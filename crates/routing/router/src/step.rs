@@ -53,22 +53,24 @@ const PRESENCE_INTERVAL_MS: u64 = 1_000;
 /// duplicates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RouterAction {
-    /// Queries another cell's idle slots for some categories of work. Completes with
+    /// Queries another cell's idle agent capacity for some categories of work. Completes with
     /// `ActionOutcome::Load`.
     QueryLoad(CellId, Vec<WorkCategory>),
-    /// Requests a reservation from an agent's cell and commits the response locally. Completes with
-    /// `ActionOutcome::ReservationAnswered`.
+    /// Asks another cell to reserve an agent's capacity for a local conversation, and commits the
+    /// response locally. Completes with `ActionOutcome::ReservationAnswered`.
     Reserve(Reserve),
-    /// Releases a reservation in the agent's cell and commits the acknowledgment locally.
+    /// Releases agent capacity that another cell reserved for a local conversation, and commits the
+    /// acknowledgment locally.
     ReleaseReservation(ReleaseReservation),
-    /// Notifies a conversation's cell that its remote agent is absent.
+    /// Notifies another cell that an agent of this cell, who handles one of its conversations, is
+    /// absent.
     ReportPresence(CellId, RemoteAgentPresence),
     /// Queries another cell for the presence of its agents who have work on hold here, and commits
     /// any resulting changes locally.
     QueryPresence(CellId, Vec<RemoteAgentSession>),
-    /// Commits a new remote agent request.
+    /// Commits a new request for an agent of another cell.
     CreateRequest(RequestRemoteAgent),
-    /// Commits the abandonment of a remote agent request.
+    /// Commits the decision to give up on a request for an agent of another cell.
     AbandonRequest(OfferId),
     /// Commits the overflow level for all conversations in a queue.
     SetOverflow(OverflowQueue),
@@ -93,9 +95,9 @@ pub enum ActionOutcome {
 /// Identifies the subject of an action. At most one action per key is in flight.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum ActionKey {
-    /// Reserving, abandoning or releasing a remote agent request.
+    /// Sending, giving up on or releasing a request for an agent of another cell.
     Request(OfferId),
-    /// The backoff after a failed attempt to abandon a request.
+    /// The backoff after a failed attempt to give up on a request for an agent of another cell.
     Abandon(OfferId),
     /// Creating a remote agent request for a conversation.
     Create(ConversationId),
@@ -103,7 +105,7 @@ enum ActionKey {
     Presence(CellId, AgentId),
     /// Querying another cell for the presence of its agents.
     PresenceQuery(CellId),
-    /// Querying another cell for its idle slots.
+    /// Querying another cell for its idle agent capacity.
     Load(CellId),
     /// Changing a queue's overflow level, for all customers or for those with a residency
     /// restriction.
@@ -211,7 +213,8 @@ pub struct Router {
     round_trips_ms: BTreeMap<CellId, u64>,
     /// Backoff state for cells that refused a category of work after reporting idle agents.
     backoffs: BTreeMap<(CellId, WorkCategory), RefusalBackoff>,
-    /// When the agent's cell last confirmed that each request is in its queue.
+    /// For each request that waits in another cell's queue for an agent, when that cell last
+    /// confirmed it.
     queued_remotely: BTreeMap<OfferId, u64>,
     waiting: WaitingCache,
     overflow: OverflowController,
@@ -281,11 +284,11 @@ impl Router {
         backoff_until.fold(round_ms, u64::min)
     }
 
-    /// Returns the remote agent requests to create.
+    /// Returns the requests to create for agents of other cells.
     ///
     /// Cells are only compared if some cell has an idle agent or some local conversation is not yet
-    /// queued remotely. This saves work when many conversations are queued remotely, because most
-    /// polls are then triggered by a response for one of them.
+    /// also queued in another cell. This saves work when many conversations are queued in other
+    /// cells, because most polls are then triggered by a response for one of them.
     fn new_requests(&self, inputs: &RouterInputs<'_>) -> Vec<RequestRemoteAgent> {
         let any_remote_idle = self.waiting.any_remote_idle();
         if !any_remote_idle && self.waiting.all_queued_remotely() {

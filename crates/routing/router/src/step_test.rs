@@ -229,8 +229,8 @@ fn short_local_wait_delays_remote_request_and_long_wait_does_not() {
     assert_eq!(later, [ann], "the actual wait has reached the routing cost");
 }
 
-/// Zoe's previous agent is on a break, and zoe waits for that agent even though a colleague is
-/// free.
+/// The previous agent of customer `zoe` is on a break, and the customer waits for that agent even
+/// though a colleague is free.
 #[test]
 fn queue_overflows_on_estimated_wait_unless_an_agent_is_idle() {
     let mut fixture = RouterFixture::with(|queue| {
@@ -283,7 +283,8 @@ fn unstaffed_queue_requests_remote_agent_immediately() {
     assert_eq!(requested(&fixture.report_idle([0, 2])), [SOUTH]);
 }
 
-/// With 100 concurrent conversations of five minutes each, ann waits 3 s for the next local agent.
+/// With 100 concurrent conversations of five minutes each, customer `ann` waits 3 s for the next
+/// local agent.
 #[test]
 fn cheap_site_is_preferred_over_site_with_more_idle_agents() {
     let mut fixture = RouterFixture::with(|queue| {

@@ -26,9 +26,10 @@ pub(crate) struct WaitingCache {
     idle: Vec<QueueId>,
     /// The conversations waiting for any eligible agent, in service order.
     work: Vec<RoutingCandidate>,
-    /// The queue position data for each element of `work`, used to update its cost budget.
+    /// The queue position data for each element of `work`, used to update how costly a remote agent
+    /// it may use (see `cost_budget_ms`).
     entries: Vec<QueueEntry>,
-    /// The categories that occur in `work`.
+    /// The work categories (queue, channel, overflow level and residency) that occur in `work`.
     kinds: BTreeSet<WorkCategory>,
     /// The pending requests that keep their conversation from trying another cell, with their start
     /// times.
@@ -39,9 +40,9 @@ pub(crate) struct WaitingCache {
 struct QueueEntry {
     key: QueueSortKey,
     entered_at: CellTime,
-    /// The number of conversations ahead in the same queue. It is `None` if the cost budget is not
-    /// needed: the conversation is not an emergency, and either no remote agent is idle or remote
-    /// agents cost nothing.
+    /// The number of conversations ahead in the same queue, used to estimate the wait for a local
+    /// agent. It is `None` if no estimate is needed: the conversation is not an emergency, and
+    /// either no remote agent is idle or remote agents cost nothing.
     ahead: Option<usize>,
 }
 
@@ -188,9 +189,10 @@ fn has_remote_cost(state: &State, queue: &QueueId) -> bool {
     rules.is_some_and(|rules| rules.has_costs())
 }
 
-/// Returns the cost budget of a conversation in milliseconds: its estimated wait for a local agent,
-/// or its wait so far if that is longer. This bounds the delay caused by a wrong estimate. Without
-/// an estimate the budget is unlimited.
+/// Returns the highest cost that a conversation accepts for an agent of another cell, in
+/// milliseconds of waiting: its estimated wait for a local agent, or its wait so far if that is
+/// longer. This bounds the delay caused by a wrong estimate. Without an estimate, any cost is
+/// accepted.
 fn cost_budget_ms(
     inputs: &RouterInputs<'_>,
     queue: &QueueId,

@@ -23,7 +23,8 @@ use crate::progress::{ProgressCallback, ProgressTracker};
 use crate::recording::{CoverageError, HISTORY_WINDOW_MS, Recorder, Recording};
 use crate::simulator::{CellLatency, SimulationConfig, simulate_observed};
 
-/// The seed for sampling values that the journal does not contain.
+/// The seed for sampling values that the recorded Raft logs (the journal) cannot show, such as a
+/// served customer's patience.
 const SEED: u64 = 1;
 /// A timeout longer than any replay (ten years).
 const NEVER_MS: u64 = 3_650 * DAY_MS;
@@ -92,8 +93,8 @@ pub struct WhatIfReport {
     pub baseline: RunSummary,
     /// The results of a replay with the changed routing configuration.
     pub changed: RunSummary,
-    /// True if queues were selected again by intake rules that look further back than the one week
-    /// of customer history that is available.
+    /// True if the replay reselected queues with intake rules that look further back than the one
+    /// week of customer history that is available.
     pub history_truncated: bool,
     /// The number of conversations that a bot handled without an agent. They never entered a queue,
     /// so routing does not affect them and no other metric includes them.
@@ -109,7 +110,8 @@ pub struct WhatIfReport {
 /// An error from a what-if analysis.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WhatIfError {
-    /// The journals do not cover the whole cluster, so every metric would be wrong.
+    /// The journals (retained Raft logs) do not cover the whole cluster, so every metric would be
+    /// wrong.
     #[error(transparent)]
     IncompleteJournals(#[from] CoverageError),
     /// No customers arrived in the requested period.
@@ -158,7 +160,7 @@ pub fn analyze(
 }
 
 /// Like [`analyze`], but reports progress. A replay takes minutes per simulated day with 100
-/// agents. The two replays run on separate threads.
+/// agents. The replays of the original and the changed configuration run on separate threads.
 ///
 /// # Errors
 /// The same as for [`analyze`].
@@ -206,7 +208,7 @@ pub fn analyze_with_progress(
     })
 }
 
-/// The workloads for the two replays.
+/// The workloads for replaying the original and the changed routing configuration.
 struct ReplayWorkloads {
     baseline: Recording,
     /// A separate workload for the changed routing configuration, if it selects queues differently
@@ -294,8 +296,8 @@ fn replay(
     summary(recording, &replay, objectives)
 }
 
-/// Selects the service level objectives. All three result sets use the same ones, so that they are
-/// comparable.
+/// Selects the service level objectives. The actual results and both replays use the same ones, so
+/// that they are comparable.
 #[derive(Clone, Copy)]
 struct ServiceObjectives<'p> {
     /// The changed routing configuration, whose objectives take precedence.

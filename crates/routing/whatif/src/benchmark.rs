@@ -19,12 +19,13 @@ use crate::reference::{self, PoolingMode};
 use crate::scenario::{SITE_COUNT, Scenario, SimulationSetup};
 use crate::simulator::{self, CellLatency, EntryObserver, RoutingStats, SimulationConfig};
 
-/// The index of the site that loses its agents. Few agents at other sites speak its language.
+/// The index of the site that has no agents in the site-loss run. Few agents at other sites speak
+/// its language.
 const LOST_SITE: usize = 1;
 /// Number of customers in the steady-state runs that are compared with the Erlang formulas. This
 /// gives results within one percentage point.
 const STEADY_STATE_CUSTOMERS: usize = 100_000;
-/// The queue used for the steady-state runs.
+/// The single chat queue that is simulated for comparison with the Erlang formulas.
 const CHATS: QueueModel = QueueModel {
     arrivals_per_hour: 200.0,
     handle_s: 180.0,
@@ -46,15 +47,19 @@ pub struct BenchmarkSettings {
 /// A value of 1 means the full benefit. It is also 1 if pooling has no benefit.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub struct PoolingEfficiency {
-    /// The efficiency for the abandonment rate.
+    /// The fraction of a pooled queue's improvement in abandonment rate over isolated sites that
+    /// the real router achieves.
     pub abandoned: f64,
-    /// The efficiency for the mean wait.
+    /// The fraction of a pooled queue's improvement in mean wait over isolated sites that the real
+    /// router achieves.
     pub mean_wait: f64,
-    /// The efficiency for the fraction of waits over 20 s.
+    /// The fraction of a pooled queue's reduction in waits over 20 s, relative to isolated sites,
+    /// that the real router achieves.
     pub over_20_s: f64,
 }
 
-/// The results of serving one workload in three ways.
+/// The results of serving one workload with isolated sites, with an ideal pooled queue and with the
+/// real router.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct RoutingComparison {
     /// The results when each site serves only its own customers.
@@ -97,8 +102,8 @@ impl PoolingEfficiency {
     }
 }
 
-/// Runs a workload in all three ways. `observer` receives each entry that the real state machines
-/// apply.
+/// Runs a workload with isolated sites, with an ideal pooled queue and with the real router.
+/// `observer` receives each entry that the real state machines apply.
 pub fn compare(
     setup: &SimulationSetup,
     (latency, seed): (CellLatency, u64),

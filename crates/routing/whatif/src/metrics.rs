@@ -50,8 +50,8 @@ pub struct RunMetrics {
 }
 
 impl RunMetrics {
-    /// Computes the metrics of a run, over the customers for whose contact index `counts` returns
-    /// true.
+    /// Computes the metrics of a run. A customer is included if `counts` returns true for the index
+    /// of their contact profile in the workload.
     pub fn from_run(workload: &Workload, run: &RunResult, counts: impl Fn(usize) -> bool) -> Self {
         let all = workload.customers.iter().zip(&run.outcomes);
         let all = all.filter(|(customer, _)| counts(customer.contact));

@@ -49,7 +49,7 @@ fn filter(text: &str, seconds: u64) -> SetLogLevelRequest {
 async fn invalid_log_filter_is_refused_without_being_logged() {
     let env = memory::env(61);
     let (dev, client, logs, _guard) = logging(&env).await;
-    let injected = "planted\nby somebody";
+    let injected = "planted\nby a caller";
     for text in [injected.to_owned(), "planted,".repeat(10_000)] {
         let refused = client.operator().set_log_level(filter(&text, 60)).await;
         let refused = refused.expect_err("the filter is invalid");

@@ -115,7 +115,7 @@ async fn drilled_site_fails_over_and_returns_automatically() {
     };
     status_until(&env, near, others_lead).await;
     let conversation = customers.customer().stream_conversation(&id, 0);
-    let sending = conversation.send("is anybody there?");
+    let sending = conversation.send("is anyone there?");
     timeout(WAIT, sending)
         .await
         .expect("the message is acknowledged")
@@ -131,6 +131,6 @@ async fn drilled_site_fails_over_and_returns_automatically() {
     let there = status(&env, &dev.nodes()[1]).await;
     assert_eq!(there.answered_by, "fra-n1");
     let readers = client_of(&env, &addresses[..1]);
-    assert_eq!(texts(&readers, &id).await, ["hello", "is anybody there?"]);
+    assert_eq!(texts(&readers, &id).await, ["hello", "is anyone there?"]);
     dev.shutdown().await;
 }

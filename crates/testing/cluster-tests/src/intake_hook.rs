@@ -99,7 +99,7 @@ async fn hook_chooses_the_queue_and_failures_fall_back_to_the_routing_config() {
     assert_eq!(queue_for("hello").await, "vip");
     assert_eq!(queue_for("slow").await, usual);
     drop(server);
-    assert_eq!(queue_for("is anybody there?").await, usual);
+    assert_eq!(queue_for("is anyone there?").await, usual);
 }
 
 #[tokio::test(start_paused = true)]

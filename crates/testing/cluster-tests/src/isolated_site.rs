@@ -93,7 +93,7 @@ async fn isolated_site_spools_message_and_delivers_it_once_after_recovery() {
     let is_isolated = |status: &GetStatusResponse| site_state(status, "sha") == SiteState::Isolated;
     status_until(&env, sha, is_isolated).await;
     let (mut conversation, request_id) =
-        send_expecting_spool(&client, &id, "is anybody there?").await;
+        send_expecting_spool(&client, &id, "is anyone there?").await;
     let waits = |status: &GetStatusResponse| {
         let mut problems = status.problems.iter();
         problems.any(|problem| problem.contains("1 customer message is spooled on this node"))
@@ -123,7 +123,7 @@ async fn isolated_site_spools_message_and_delivers_it_once_after_recovery() {
     let is_healthy = |status: &GetStatusResponse| status.health() == Health::Ok;
     status_until(&env, sha, is_healthy).await;
     assert_eq!(near.inspector().spooled_messages(), 0);
-    assert_eq!(texts(&client, &id).await, ["hello", "is anybody there?"]);
+    assert_eq!(texts(&client, &id).await, ["hello", "is anyone there?"]);
     for node in [&fra, &iad, sha, &near] {
         node.kill().await;
     }
@@ -138,7 +138,7 @@ pub(super) async fn assert_spooled_by(env: &Env, node: &Node, conversation: &str
     let message = SendRequest {
         conversation_id: conversation.to_owned(),
         request_id: customer.id(),
-        text: "is anybody there?".to_owned(),
+        text: "is anyone there?".to_owned(),
         ..SendRequest::default()
     };
     let refused = customer.customers.send(message).await.unwrap_err();
@@ -170,7 +170,7 @@ async fn node_without_replica_spools_through_local_node_with_replica() {
     let [fra, iad] = restart_nodes(&env, [1, 2]).await;
     let is_healthy = |status: &GetStatusResponse| status.health() == Health::Ok;
     status_until(&env, &near, is_healthy).await;
-    assert_eq!(texts(&client, &id).await, ["hello", "is anybody there?"]);
+    assert_eq!(texts(&client, &id).await, ["hello", "is anyone there?"]);
     for node in [&fra, &iad, &dev.nodes()[0], &near] {
         node.kill().await;
     }
@@ -243,7 +243,7 @@ async fn message_for_unreachable_cell_is_spooled_while_other_cells_have_quorum()
     let conversation = here
         .customer()
         .stream_conversation(&there.conversation_id, 0);
-    let unsent = conversation.send("is anybody there?").await.unwrap_err();
+    let unsent = conversation.send("is anyone there?").await.unwrap_err();
     assert_eq!(unsent.error.reason, ErrorReason::Spooled, "{unsent}");
     for node in dev.nodes() {
         node.kill().await;
@@ -273,7 +273,7 @@ async fn spooled_message_for_closed_conversation_opens_new_one() {
         dev.nodes()[at].kill().await;
     }
     // The customer disconnects, and the node fails before it can deliver the message.
-    drop(send_expecting_spool(&client, &id, "is anybody there?").await);
+    drop(send_expecting_spool(&client, &id, "is anyone there?").await);
     dev.nodes()[0].kill().await;
     let [fra, iad] = restart_nodes(&env, [1, 2]).await;
     let others = client_of(&env, &dev.api_addresses()[1..]);
@@ -295,7 +295,7 @@ async fn spooled_message_for_closed_conversation_opens_new_one() {
     assert_ne!(found.conversation_id, id);
     assert_eq!(texts(&others, &id).await, ["hello"]);
     let new = texts(&others, &found.conversation_id).await;
-    assert_eq!(new, ["is anybody there?"]);
+    assert_eq!(new, ["is anyone there?"]);
     let request = GetConversationRequest {
         conversation_id: found.conversation_id,
     };
@@ -308,7 +308,7 @@ async fn spooled_message_for_closed_conversation_opens_new_one() {
 }
 
 /// The messages that new customers send, in order.
-pub(super) const MESSAGES: [&str; 3] = ["is anybody there?", "I need help", "thank you"];
+pub(super) const MESSAGES: [&str; 3] = ["is anyone there?", "I need help", "thank you"];
 
 /// Returns an open request with the `nth` message from `MESSAGES`.
 pub(super) fn open_request(customer: &str, nth: usize) -> OpenRequest {
@@ -473,7 +473,7 @@ async fn refused_spooled_message_does_not_block_other_customers_and_can_be_dropp
     };
     let soon = timeout(Duration::from_secs(10), delivered).await;
     soon.expect("delivery does not wait for the other customer's message");
-    assert_eq!(texts(&client, &id).await, ["hello", "is anybody there?"]);
+    assert_eq!(texts(&client, &id).await, ["hello", "is anyone there?"]);
 
     // An operator can drop the refused message from the spool.
     let drop_request = DropSpooledMessageRequest {

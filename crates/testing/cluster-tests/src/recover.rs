@@ -71,7 +71,7 @@ async fn surviving_node_recovers_its_data_and_new_nodes_join() {
     let customers = client_of(&env, &dev.api_addresses());
     let id = open_conversation(&customers).await;
     let conversation = customers.customer().stream_conversation(&id, 0);
-    conversation.send("is anybody there?").await.unwrap();
+    conversation.send("is anyone there?").await.unwrap();
     let is_healthy = |status: &GetStatusResponse| status.health() == Health::Ok;
     status_until(&env, &dev.nodes()[0], is_healthy).await;
     dev.shutdown().await;
@@ -82,7 +82,7 @@ async fn surviving_node_recovers_its_data_and_new_nodes_join() {
     assert!(left.plan.lost_cells.is_empty());
     let node = start_node(&env, 0, "sha", &[]).await.unwrap();
     let readers = client_of(&env, &[node.addresses().api.to_string()]);
-    assert_eq!(texts(&readers, &id).await, ["hello", "is anybody there?"]);
+    assert_eq!(texts(&readers, &id).await, ["hello", "is anyone there?"]);
     open_conversation_as(&readers, "joe").await;
 
     let seed = [node.addresses().peer.to_string()];
@@ -100,7 +100,7 @@ async fn surviving_node_recovers_its_data_and_new_nodes_join() {
     status_until(&env, &others[0], is_fully_replicated).await;
     node.kill().await;
     let readers = client_of(&env, &[others[0].addresses().api.to_string()]);
-    assert_eq!(texts(&readers, &id).await, ["hello", "is anybody there?"]);
+    assert_eq!(texts(&readers, &id).await, ["hello", "is anyone there?"]);
     for other in &others {
         other.kill().await;
     }

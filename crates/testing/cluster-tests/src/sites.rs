@@ -55,7 +55,7 @@ async fn wan_failover_takes_one_lease_plus_a_few_round_trips() {
     });
     let opened = join_all(opening).await;
     let conversation = client.customer().stream_conversation(&opened[0], 0);
-    conversation.send("is anybody there?").await.unwrap();
+    conversation.send("is anyone there?").await.unwrap();
     dev.nodes()[leader].kill().await;
     let lost = Instant::now();
     conversation.send("still there?").await.unwrap();

@@ -151,7 +151,7 @@ async fn reloaded_page_does_not_overtake_spooled_message() {
     timeout(WAIT, all_delivered)
         .await
         .expect("the spool is delivered");
-    let expected = ["hello", "is anybody there?", "I am back"];
+    let expected = ["hello", "is anyone there?", "I am back"];
     assert_eq!(texts(&page, &id).await, expected);
     for node in others.iter().chain([sha]) {
         node.kill().await;

@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn simulated_latencies_need_global_profile() {
+    fn wan_latencies_need_global_profile() {
         assert_eq!(profile(), TimingProfile::Global);
         assert_eq!(one_way("iad", "fra"), Duration::from_millis(45));
         assert_eq!(one_way("fra", "fra"), Duration::ZERO);

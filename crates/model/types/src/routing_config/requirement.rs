@@ -67,7 +67,8 @@ pub enum Requirement {
     Tier(u8),
     /// The agent belongs to one of these pools.
     Pools(BTreeSet<Pool>),
-    /// The agent satisfies a condition. An overflow step cannot partially relax it.
+    /// The agent satisfies a Boolean condition on their profile. Unlike a skill level, an overflow
+    /// step cannot partially relax it.
     Condition(Expression<AgentAttribute>),
 }
 

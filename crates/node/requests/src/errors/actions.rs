@@ -127,7 +127,8 @@ fn content_refusal(refused: &Domain) -> Refusal {
     }
 }
 
-/// Maps the refusal of an action that this actor is never allowed to perform.
+/// Maps the refusal of an action that its sender (a customer, agent or supervisor) is never allowed
+/// to perform.
 fn not_allowed(refused: &Domain) -> Refusal {
     let hint = "the request had no effect and should not be retried";
     refusal(R::NotAllowed, format!("{refused}; {hint}"))
@@ -229,8 +230,8 @@ fn agent(refused: &Domain) -> Refusal {
     }
 }
 
-/// Maps fencing refusals: a stale session, a stale owner epoch, or an agent who is not the
-/// assignee.
+/// Maps refusals of an agent who acts on outdated ownership: an old login session, an old owner
+/// epoch (the conversation's fencing token), or a conversation that is not assigned to them.
 fn fencing_refusal(refused: &Domain) -> Refusal {
     let build = |reason| refusal(reason, refused.to_string());
     match refused {

@@ -7,7 +7,8 @@ use tonic_types::StatusExt;
 
 use super::*;
 
-/// Returns every reason in the schema, and checks that the list reaches `NODE_UNREACHABLE`.
+/// Returns every `ErrorReason` by counting up from 0. Asserts that `NODE_UNREACHABLE` is included,
+/// so that a gap in the numbering does not silently shorten the list.
 fn reasons() -> Vec<ErrorReason> {
     let all: Vec<_> = (0..1_000)
         .map_while(|number| ErrorReason::try_from(number).ok())

@@ -67,7 +67,8 @@ pub fn assign(request: &AssignConversationRequest) -> Result<ConversationId, Ref
     conversation(&request.conversation_id)
 }
 
-/// Validates a request to take a conversation out of quarantine and returns the conversation ID.
+/// Validates a request to release a conversation that was quarantined (withheld from agents after
+/// it triggered a bug), and returns the conversation ID.
 pub fn unquarantine(request: &UnquarantineConversationRequest) -> Result<ConversationId, Refusal> {
     common_fields(&request.request_id, &request.supervisor, &request.reason)?;
     conversation(&request.conversation_id)
@@ -101,7 +102,7 @@ pub fn reassign_agent(request: &ReassignAgentRequest) -> Result<(), Refusal> {
     common_fields(&request.request_id, &request.supervisor, &request.reason)
 }
 
-/// Parses a pool name. Returns `None` if the name is empty.
+/// Parses the name of a workforce pool, such as `frontline`. Returns `None` if the name is empty.
 pub fn pool(word: &str) -> Result<Option<Pool>, Refusal> {
     match Pool::from_name(word) {
         None if !word.is_empty() => {

@@ -42,7 +42,8 @@ struct PendingAction {
     last_error: Option<CallError>,
 }
 
-/// What has been delivered to the caller so far. Snapshots are diffed against it.
+/// The conversations and offers that have been delivered to the caller so far. After a reconnect,
+/// the server's snapshot is compared with it so that only changes are delivered.
 #[derive(Default)]
 struct DeliveredState {
     /// The sequence number of the last item in each assigned conversation.
@@ -60,7 +61,8 @@ pub(crate) struct AgentSessionState {
     hello_id: String,
     pending_actions: VecDeque<PendingAction>,
     delivered: DeliveredState,
-    /// The conversation and offer IDs received so far in the current snapshot.
+    /// The conversation and offer IDs received so far in the snapshot of the agent's work that the
+    /// server sends after each connect.
     snapshot_ids: Option<BTreeSet<String>>,
     last_message_number: u64,
     welcomed: bool,
@@ -224,8 +226,8 @@ impl StreamStateMachine for AgentSessionState {
         deadlines.chain(stuck).chain(due).chain(beat).min()
     }
 
-    /// Always returns `None`. An action may wait for the leader of another cell even though the
-    /// session's node is healthy.
+    /// Always returns `None`, so a slow response never triggers a health probe. An action may wait
+    /// for the leader of another cell even though the session's node is healthy.
     fn response_pending_since(&self) -> Option<Instant> {
         None
     }
@@ -313,7 +315,7 @@ impl AgentSessionState {
     }
 
     /// Returns the next action to write: one that is due, is not in flight, and has no earlier
-    /// action with the same ordering key.
+    /// action with the same ordering key (its conversation or offer ID).
     pub(crate) fn next_action(&mut self, now: Instant) -> Option<api::AgentSessionRequest> {
         if !self.welcomed {
             return None;

@@ -43,7 +43,8 @@ struct OutboxEntry {
     not_before: Option<Instant>,
     /// When to retry the unary fallback if the stream is still down.
     fallback_retry_at: Option<Instant>,
-    /// The endpoint that last confirmed that the previous message is still in its site's spool.
+    /// The endpoint that last confirmed that its isolated site still stores the previous message
+    /// for later delivery.
     spool_endpoint: Option<String>,
     /// Whether an isolated site spooled the message and the sender was notified. A spooled message
     /// has no deadline: it waits until the stream reconnects.
@@ -72,8 +73,8 @@ impl OutboxEntry {
         !self.spooled && self.deadline <= now
     }
 
-    /// Marks the message as spooled and returns `error` to the waiting sender, if any. The message
-    /// stays in the outbox to be resent.
+    /// Marks the message as spooled (stored by an isolated site for later delivery) and returns
+    /// `error` to the waiting sender, if any. The message stays in the outbox to be resent.
     fn mark_spooled(&mut self, error: CallError) -> Option<Step> {
         self.spooled = true;
         let answer = self.answer.take()?;
@@ -88,12 +89,13 @@ pub(crate) struct ConversationStreamState {
     cursor: u64,
     observe: bool,
     outbox: VecDeque<OutboxEntry>,
-    /// This client's spooled messages, across all conversations.
+    /// This client's messages that an isolated site has stored for later delivery, across all
+    /// conversations.
     spooled_messages: Arc<SpooledMessages>,
     /// When the first message in the outbox was written to the current stream.
     in_flight_since: Option<Instant>,
-    /// Whether the first message had been sent before the current attempt. A refusal applies only
-    /// to the latest attempt.
+    /// Whether the first message in the outbox had been sent before the current attempt. If so, it
+    /// may have been stored even if this attempt is refused.
     was_written: bool,
     welcomed: bool,
     /// `Some` while a unary fallback call is in flight. The value is whether that message had been
@@ -456,8 +458,9 @@ impl ConversationStreamState {
         Some(taken)
     }
 
-    /// Reports a timeout for each spooled message whose retry has expired. The message stays in the
-    /// outbox, ahead of later messages.
+    /// Reports a timeout to callers who resent a spooled message (one that an isolated site stored
+    /// for later delivery) and have waited too long. The message stays in the outbox, ahead of
+    /// later messages.
     fn expire_spooled_retries(&mut self, now: Instant) -> Vec<Step> {
         let late = self.outbox.iter_mut().filter(|it| it.is_expired(now));
         let spooled = late.filter(|it| self.spooled_messages.contains(&it.request.request_id));

@@ -105,13 +105,14 @@ pub struct ClusterState {
     pub repeat: u64,
     /// The endpoints that the cluster advertises.
     pub endpoints: Vec<api::Endpoint>,
-    /// The hello messages received from agent sessions.
+    /// The login requests with which agent session streams were opened.
     pub hellos: Vec<api::LogInRequest>,
     /// Number of heartbeats received from agent sessions.
     pub heartbeats: usize,
     /// The open offers to include in an agent session's snapshot.
     pub offers: Vec<api::Offer>,
-    /// Whether an agent session's snapshot includes the conversation.
+    /// Whether the fake's only conversation is listed as assigned in the snapshot that an agent
+    /// session receives on connecting.
     pub has_assignment: bool,
     /// Cells that have not yet reported their part of an agent session's snapshot.
     pub silent_cells: Vec<u32>,

@@ -41,7 +41,7 @@ use crate::stream::{
 type Outcome = Result<Committed<Reply>, ProposeError>;
 type Proposal = BoxFuture<'static, (ProposalOrigin, Outcome)>;
 
-/// Delay before a failed customer presence proposal is retried.
+/// Delay before retrying a failed proposal that records the customer as connected or disconnected.
 const PRESENCE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The recipient of a proposal's outcome.
@@ -63,9 +63,10 @@ struct ConversationActor {
     proposals: FuturesUnordered<Proposal>,
     /// True if `proposals` contains a proposal that has not been polled yet.
     has_unpolled_proposal: bool,
-    /// True if the conversation just ended and the passivation timer has not been shortened yet.
+    /// True if the conversation just ended and the idle timeout that stops this actor has not been
+    /// shortened yet.
     ended: bool,
-    /// The last serving state that this actor observed.
+    /// This node's leadership and quorum status, as last observed by this actor.
     serving: ServingState,
 }
 
@@ -114,8 +115,9 @@ pub(crate) fn activate(core: &Arc<CellCore>, id: ConversationId, term: u64) -> A
     me
 }
 
-/// Proposes that the customer was disconnected by our fault. Called after an actor panics, because
-/// its streams have ended and no other actor knows about them.
+/// Proposes that the customer was disconnected by a server-side fault, which gives them longer to
+/// reconnect. Called after an actor panics, because its streams have ended and no other actor knows
+/// about them.
 fn propose_customer_disconnected(core: &Arc<CellCore>, conversation: ConversationId, term: u64) {
     let payload = core.stamp(Command::CustomerPresence(CustomerPresence {
         conversation,
@@ -199,9 +201,9 @@ impl ConversationActor {
         }
     }
 
-    /// Returns true if the node still serves in this actor's term, and forwards interruptions to
-    /// the streams. The dispatcher wakes every actor after a change. Checking on every iteration
-    /// also catches a change when other work was ready at the same time.
+    /// Returns true if the node still leads the cell in this actor's term, and forwards quorum
+    /// interruptions to the streams. The dispatcher wakes every actor after a change. Checking on
+    /// every iteration also catches a change when other work was ready at the same time.
     fn check_serving(&mut self) -> bool {
         let now = self.core.view.shared.dispatcher.serving();
         if self.end_if_stale_generation(now) {
@@ -212,8 +214,8 @@ impl ConversationActor {
         !changed || !self.on_serving_changed(now)
     }
 
-    /// Returns true, and ends all streams, if the dispatcher's generation has changed since this
-    /// actor started.
+    /// Returns true, and ends this actor's streams, if the dispatcher has ended all of the cell's
+    /// streams (which increments its generation) since this actor started.
     fn end_if_stale_generation(&mut self, now: ServingState) -> bool {
         if self.generation == self.core.view.shared.dispatcher.generation() {
             return false;
@@ -325,8 +327,8 @@ impl ConversationActor {
         ready.is_some_and(|(origin, outcome)| self.on_proposal_done(origin, outcome))
     }
 
-    /// Delivers a proposal's outcome. Returns true if a presence proposal failed and must be
-    /// retried later.
+    /// Delivers a proposal's outcome. Returns true if a proposal to record the customer as
+    /// connected or disconnected failed and must be retried later.
     fn on_proposal_done(&mut self, origin: ProposalOrigin, outcome: Outcome) -> bool {
         match origin {
             ProposalOrigin::Caller(answer) => {
@@ -534,8 +536,9 @@ impl ConversationActor {
             && self.streams.may_passivate(self.core.view.shared.mono_ms())
     }
 
-    /// Implements the `PassivateWithUnsentOutput` mutant: returns true if the customer's last
-    /// stream has closed and the disconnect has not been proposed yet.
+    /// Implements `PassivateWithUnsentOutput`, a deliberate bug that tests the simulation by
+    /// stopping the actor too early. Returns true if the customer's last stream has closed and the
+    /// disconnect has not been proposed yet.
     fn passivates_before_reporting(&self) -> bool {
         mutant!(PassivateWithUnsentOutput)
             && self.self_ref.customer_attached.load(Ordering::Acquire)

@@ -17,8 +17,8 @@ use crate::stream::{
     StreamEndReason,
 };
 
-/// Minimum interval between two indicators from the same party, in milliseconds. More frequent
-/// updates are of no use to the recipient.
+/// Minimum interval between two typing or read indicators from the same party, in milliseconds.
+/// More frequent updates are of no use to the recipient.
 const INDICATOR_INTERVAL_MS: u64 = 100;
 
 struct AttachedStream {
@@ -31,7 +31,7 @@ struct AttachedStream {
 /// Options for a stream that is being attached.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct AttachOptions {
-    /// True for an observer, whose stream does not affect customer presence.
+    /// True for a read-only stream, which does not count as the customer being connected.
     pub(crate) observe: bool,
     /// The edge node through which the stream is connected.
     pub(crate) edge: NodeId,
@@ -43,7 +43,7 @@ pub(crate) struct StreamReceiver {
     pub(crate) end_reason: Arc<OnceLock<StreamEndReason>>,
 }
 
-/// A change in customer presence that must be proposed.
+/// A customer's connect or disconnect that must be proposed to the state machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PresenceChange {
     pub(crate) attached: bool,
@@ -58,7 +58,7 @@ pub(crate) struct Streams {
     /// The customer's commands in the current rate limit window.
     pub(crate) window: SlidingWindow,
     idle_since_ms: u64,
-    /// Time without work or streams after which the actor is passivated, in milliseconds.
+    /// Time without work or streams after which the actor stops, in milliseconds.
     idle_timeout_ms: u64,
     last_indicator_ms: [u64; 2],
 }
@@ -161,8 +161,8 @@ impl Streams {
         let _ = stream.map(|stream| stream.sink.send(event));
     }
 
-    /// Returns true if the party may send an indicator at `now_ms`. Allows at most one per
-    /// [`INDICATOR_INTERVAL_MS`].
+    /// Returns true if the party may send a typing or read indicator at `now_ms`. Allows at most
+    /// one per [`INDICATOR_INTERVAL_MS`].
     pub(crate) fn allow_indicator(&mut self, from: &IndicatorSender, now_ms: u64) -> bool {
         let side = &mut self.last_indicator_ms[usize::from(*from != IndicatorSender::Customer)];
         let allowed = *side == 0 || now_ms.saturating_sub(*side) >= INDICATOR_INTERVAL_MS;
@@ -204,13 +204,12 @@ impl Streams {
         self.idle_timeout_ms = window_ms.min(IDLE_MS);
     }
 
-    /// Returns the time without work or streams after which the actor is passivated, in
-    /// milliseconds.
+    /// Returns the time without work or streams after which the actor stops, in milliseconds.
     pub(crate) fn idle_timeout_ms(&self) -> u64 {
         self.idle_timeout_ms
     }
 
-    /// Returns true if the actor may be passivated at `now_ms`.
+    /// Returns true if the actor has been idle for long enough at `now_ms` that it may stop.
     pub(crate) fn may_passivate(&self, now_ms: u64) -> bool {
         self.streams.is_empty() && now_ms.saturating_sub(self.idle_since_ms) >= self.idle_timeout_ms
     }
@@ -227,7 +226,8 @@ pub(crate) struct PresenceTracker {
     in_flight: bool,
     needs_check: bool,
     connected: bool,
-    /// True if the presence in the state machine was found to match since the last change.
+    /// True if the state machine's record of whether the customer is connected was found to be
+    /// correct since the last change.
     in_sync: bool,
 }
 
@@ -245,13 +245,14 @@ impl PresenceTracker {
         self.needs_check = true;
     }
 
-    /// Requests another comparison because the presence may have changed.
+    /// Requests another comparison of the customer's open streams with the connection status in the
+    /// state machine, because either may have changed.
     pub(crate) fn request_check(&mut self) {
         self.needs_check = true;
     }
 
-    /// Records that the proposal finished. After a failure, the comparison waits for the next timer
-    /// tick.
+    /// Records that the proposal of a connect or disconnect finished. After a failure, the
+    /// customer's connection status is not compared again until the next timer tick.
     pub(crate) fn on_proposal_done(&mut self, failed: bool) {
         self.in_flight = false;
         self.needs_check = !failed;
@@ -267,8 +268,8 @@ impl PresenceTracker {
         }
     }
 
-    /// Skips the comparison because the conversation has ended and the state machine no longer
-    /// tracks presence.
+    /// Skips the pending check of the customer's connection status, which the state machine no
+    /// longer tracks once the conversation has ended.
     pub(crate) fn skip_check(&mut self) {
         self.needs_check = false;
         self.in_sync = true;
@@ -279,13 +280,14 @@ impl PresenceTracker {
         !self.has_seen_customer || self.in_sync
     }
 
-    /// Returns true if a comparison is due and no proposal is in flight.
+    /// Returns true if the customer's connection status is due to be compared with the state
+    /// machine's, and no proposal is in flight.
     pub(crate) fn should_check(&self) -> bool {
         self.needs_check && self.has_seen_customer && !self.in_flight
     }
 
-    /// Attributes the disconnect to our side because the edge of the customer's last stream is
-    /// unreachable.
+    /// Attributes the disconnect to a server-side outage rather than to the customer, because the
+    /// edge of the customer's last stream is unreachable.
     pub(crate) fn mark_edge_unreachable(&mut self) {
         self.our_fault = true;
     }

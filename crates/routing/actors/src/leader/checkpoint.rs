@@ -1,4 +1,5 @@
-//! Creates checkpoints: decides when one is due, collects hashes from the voters, and finds the
+//! Creates checkpoints, the log entries that carry the majority's hashes so that a diverged replica
+//! can be detected. It decides when one is due, collects hashes from the voters, and finds the
 //! majority value.
 //!
 //! The leader only proposes hashes that a majority of the voters reported, and an idle cell writes
@@ -19,7 +20,8 @@ use types::ids::{CellTime, LogIndex};
 
 use super::LeaderDeps;
 
-/// Number of log entries after which the next checkpoint is due.
+/// Number of log entries after which the next checkpoint (a comparison of the replicas' hashes) is
+/// due.
 const INTERVAL_ENTRIES: u64 = 10_000;
 /// Cell time after which a checkpoint is due if any command was applied since the last one, in
 /// milliseconds.
@@ -37,9 +39,9 @@ const FAILURE_BACKOFF: Duration = Duration::from_secs(10);
 pub enum ReplicaHashes {
     /// The replica has both hashes at that index.
     Available {
-        /// The hash chain of the log.
+        /// The running hash of the log up to that index.
         log: Digest,
-        /// The hash chain of the state machine.
+        /// The running hash of the state machine up to that index.
         machine: Digest,
     },
     /// The replica has not yet applied or written that index.

@@ -1,5 +1,5 @@
-//! The main loop of a cell's leader, which proposes due tasks and monitors agent leases and the
-//! quorum.
+//! The main loop of a cell's leader, which proposes due tasks and monitors agents' heartbeats and
+//! the quorum.
 //!
 //! The node serves nothing until the first entry of its term (the barrier) is applied, and nothing
 //! after the term ends. The decision logic is in `step` and `leases`.
@@ -34,26 +34,30 @@ use crate::dispatcher::ServingState;
 use crate::event_targets;
 use crate::leases::LeaseTracker;
 
-/// Interval of the periodic round that checks leases, the quorum and leader tasks even when the
-/// cell is idle, in milliseconds.
+/// Interval of the periodic round that checks agents' heartbeats, the quorum and leader tasks even
+/// when the cell is idle, in milliseconds.
 const ROUND_MS: u64 = 100;
-/// Expected maximum delay between stamping and applying a tick, in milliseconds. A tick also
-/// considers offers that expire within this margin.
+/// Expected maximum delay between timestamping a tick (the log entry that fires timers) and
+/// applying it, in milliseconds. A tick also considers offers that expire within this margin.
 const TICK_APPLY_MARGIN_MS: u64 = 1_000;
-/// Number of rounds between lease checks.
+/// Number of `ROUND_MS` rounds between checks for agents whose heartbeats have stopped or resumed.
 const LEASE_ROUNDS: u64 = 5;
-/// Maximum number of in-flight lease proposals.
+/// Maximum number of in-flight proposals that change an agent's presence lease, for example to
+/// suspect or lost.
 const LEASE_PROPOSALS_MAX: usize = 256;
 /// Minimum interval between state inspections while entries are being applied, in milliseconds.
 const POLL_INTERVAL_MS: u64 = 2;
-/// Time that a new leader gives customers to reconnect before its presence sweep starts, in
-/// milliseconds.
+/// Time that a new leader gives customers to reconnect before it starts marking those without a
+/// stream as disconnected, in milliseconds.
 const RECONNECT_GRACE_MS: u64 = 15_000;
-/// Maximum number of conversations that the presence sweep checks per round.
+/// Maximum number of conversations checked per round for customers who did not reconnect after a
+/// leader change.
 const SWEEP_BATCH_SIZE: usize = 256;
-/// Maximum number of state partitions that the presence sweep scans per round.
+/// Maximum number of partitions of the cell's conversations scanned per round for customers who did
+/// not reconnect after a leader change.
 const PARTITIONS_PER_ROUND: usize = 32;
-/// Delay before a failed barrier entry is retried, in milliseconds.
+/// Delay before retrying the barrier, the entry that a leader must commit before it serves, in
+/// milliseconds.
 const BARRIER_RETRY_MS: u64 = 20;
 
 type Outcome = Result<Committed<Reply>, ProposeError>;
@@ -61,9 +65,10 @@ type Proposal = BoxFuture<'static, (ProposalKind, Outcome)>;
 
 /// The purpose of a proposal made by the leader.
 enum ProposalKind {
-    /// A leader task.
+    /// An entry that the leader proposes on its own, such as a timer tick.
     Task(LeaderTask),
-    /// An agent lease change. It needs no retry because leases are checked periodically.
+    /// A change to an agent's presence lease, caused by missed or resumed heartbeats. It needs no
+    /// retry because heartbeats are checked periodically.
     Lease,
     /// A disconnect for a customer who did not reconnect.
     CustomerDisconnected(ConversationId),
@@ -139,14 +144,16 @@ struct LeaderTerm<'a> {
     rounds: u64,
     started: Instant,
     quorum_ok_at: Instant,
-    /// Conversations that the presence sweep has yet to check.
+    /// Conversations that have yet to be checked for a customer who did not reconnect after a
+    /// leader change.
     sweep_queue: Vec<ConversationId>,
-    /// The next state partition for the presence sweep to scan. It is reset whenever all streams
-    /// were ended.
+    /// The next partition of the cell's conversations to scan for customers who did not reconnect.
+    /// It is reset whenever all streams were ended.
     next_partition: usize,
     /// The newest state machine version that every voter supports.
     supported_version: MachineVersion,
-    /// The buckets assigned to the cell, if its state does not reflect them yet.
+    /// The customer hash buckets (the partitions that decide which cell serves a customer) that the
+    /// control group assigns to the cell, if its state does not reflect them yet.
     buckets: Option<Arc<OwnedBuckets>>,
     checkpoints: Checkpointer,
 }
@@ -220,7 +227,8 @@ impl<'a> LeaderTerm<'a> {
         }
     }
 
-    /// Commits the barrier of a new term and starts serving. Returns false if the term ended first.
+    /// Commits the first entry of a new term (the barrier) and starts serving. Returns false if the
+    /// term ended first.
     async fn begin(
         &mut self,
         leadership: &mut watch::Receiver<Leadership>,
@@ -249,9 +257,9 @@ impl<'a> LeaderTerm<'a> {
         true
     }
 
-    /// Commits a barrier after the quorum is restored and resumes serving. Returns false if the
-    /// term ended first. Clients could not be served during the outage, so every lease and offer
-    /// restarts with its full timeout.
+    /// Commits a barrier entry after the quorum is restored and resumes serving. Returns false if
+    /// the term ended first. Clients could not be served during the outage, so every agent's
+    /// heartbeat timeout and every offer's timeout restarts in full.
     async fn resume(&mut self, leadership: &mut watch::Receiver<Leadership>) -> bool {
         let committed = self
             .commit_barrier(Barrier::QuorumRestored, leadership)
@@ -262,8 +270,8 @@ impl<'a> LeaderTerm<'a> {
         committed
     }
 
-    /// Starts serving, and resets lease tracking and the presence sweep because all streams were
-    /// ended.
+    /// Starts serving. All streams were ended, so this restarts the tracking of agent heartbeats
+    /// and the scan for customers who do not reconnect.
     fn start_serving(&mut self) {
         let core = &self.deps.core;
         *core.leases.lock() = LeaseTracker::default();
@@ -328,8 +336,8 @@ impl<'a> LeaderTerm<'a> {
         }
     }
 
-    /// Proposes the barrier entry, retrying until it is applied. Returns false if the term ended
-    /// first.
+    /// Proposes the entry that a leader must commit before serving, retrying until it is applied.
+    /// Returns false if the term ended first.
     async fn commit_barrier(
         &mut self,
         barrier: Barrier,
@@ -395,8 +403,8 @@ impl<'a> LeaderTerm<'a> {
         })
     }
 
-    /// Returns the range that may be evicted from the state, if the archives confirmed it in this
-    /// term.
+    /// Returns the range of ended conversations that may be evicted from memory, if enough replicas
+    /// confirmed in this term that they have archived it.
     fn archived(&self) -> Option<EvictableRange> {
         let confirmed = *self.deps.archived.borrow();
         confirmed.filter(|safe| safe.term == self.term)
@@ -445,8 +453,8 @@ impl<'a> LeaderTerm<'a> {
         }
     }
 
-    /// Builds a tick that lists the agents whose expiring offers must not count as missed, because
-    /// their edge is unreachable or their site is degraded.
+    /// Builds a tick, the log entry that fires timers. It lists the agents whose expiring offers
+    /// must not count as missed, because their edge is unreachable or their site is degraded.
     fn build_tick(&self, now: CellTime) -> Tick {
         let by = now.plus_ms(TICK_APPLY_MARGIN_MS);
         let core = &self.deps.core;
@@ -536,8 +544,8 @@ impl<'a> LeaderTerm<'a> {
         }
     }
 
-    /// Reads the supported state machine version and the bucket assignment from the control group,
-    /// and compares the buckets with the cell's state.
+    /// Reads from the control group the state machine version that the voters support and the
+    /// customer hash buckets assigned to this cell, and compares the buckets with the cell's state.
     fn read_registry(&mut self) {
         let LeaderDeps { registry, core, .. } = self.deps;
         let voters = core.group.status().voters;
@@ -599,8 +607,8 @@ impl<'a> LeaderTerm<'a> {
         }
     }
 
-    /// Runs one round of the presence sweep after a leader change. Customers who have not
-    /// reconnected are marked as disconnected by our fault.
+    /// Checks the next batch of conversations after a leader change. Customers who have not
+    /// reconnected are marked as disconnected by a server-side fault.
     fn sweep_customer_presence(&mut self) {
         let view = &self.deps.core.view;
         let parts = view.with(|cell, _| cell.state().conversation_shard_count());

@@ -13,7 +13,8 @@ pub(crate) struct LeaderInputs {
     pub(crate) now: CellTime,
     /// The earliest deadline in the state.
     pub(crate) deadline: Option<CellTime>,
-    /// True if the state machine has more matching to do.
+    /// True if the state machine has more conversations to match to agents than fit in the last
+    /// entry.
     pub(crate) more_due: bool,
     /// The routing configuration version that is active in the cell.
     pub(crate) active_config: RoutingConfigVersion,
@@ -23,10 +24,11 @@ pub(crate) struct LeaderInputs {
     pub(crate) version: MachineVersion,
     /// The newest state machine version that every voter supports.
     pub(crate) supported_version: MachineVersion,
-    /// True if the cell's state does not yet reflect its assigned buckets.
+    /// True if the cell's state does not yet reflect the customer hash buckets (its share of
+    /// customers) that the control group assigns to it.
     pub(crate) buckets_due: bool,
-    /// True if the archives have confirmed conversations that have not been evicted from the state
-    /// yet.
+    /// True if enough replicas have archived ended conversations that have not been evicted from
+    /// memory yet.
     pub(crate) eviction_due: bool,
 }
 
@@ -37,7 +39,8 @@ pub(crate) enum LeaderTask {
     MatchMore,
     /// Activates the newest state machine version that every voter supports.
     RaiseVersion,
-    /// Records the cell's bucket assignment.
+    /// Records the customer hash buckets (the partitions that decide which cell serves a customer)
+    /// that the control group assigns to the cell.
     HoldBuckets,
     /// Activates the latest routing configuration.
     AdoptConfig,
@@ -94,7 +97,7 @@ pub(crate) fn sleep_ms(inputs: LeaderInputs) -> Option<u64> {
         .map(|deadline| deadline.since_ms(inputs.now))
 }
 
-/// The state of a leader's quorum lease.
+/// Whether a quorum has recently confirmed this node as the Raft leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum QuorumState {
     /// A quorum recently confirmed the leader.
@@ -106,7 +109,8 @@ pub(crate) enum QuorumState {
     Lost,
 }
 
-/// Returns the state of the quorum lease, given when it was last held.
+/// Classifies the leader's contact with a quorum as held, interrupted or lost, given when a quorum
+/// last confirmed it.
 pub(crate) fn quorum_state(ok: bool, last_ok_ms: u64, now_ms: u64, limit_ms: u64) -> QuorumState {
     let since_ms = now_ms.saturating_sub(last_ok_ms);
     if ok {

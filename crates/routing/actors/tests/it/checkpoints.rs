@@ -38,7 +38,8 @@ impl FaultAttribution for NoFault {
     }
 }
 
-/// A registry in which every node supports the newest version.
+/// A fake of the control group's node information, in which every node supports the newest state
+/// machine version.
 struct NewestVersionRegistry;
 
 impl CellRegistry for NewestVersionRegistry {

@@ -50,7 +50,7 @@ impl VoterClient for UnreachableVoters {
     }
 }
 
-/// A registry whose contents the test sets.
+/// A fake of the control group's information about nodes and cells, whose contents the test sets.
 #[derive(Default)]
 struct FakeRegistry {
     versions: Mutex<BTreeMap<u64, MachineVersion>>,

@@ -584,8 +584,8 @@ async fn customer_who_reconnects_immediately_stays_connected() {
         .await;
 }
 
-/// Fills a conversation until it continues in a successor. Returns the customer's stream on the
-/// full conversation and the successor's ID.
+/// Sends messages until the transcript is full and the conversation continues under a new ID.
+/// Returns the customer's stream on the full conversation and the new ID.
 async fn fill_until_continued(
     fixture: &CellFixture,
     customer: &str,

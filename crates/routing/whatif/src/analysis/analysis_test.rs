@@ -90,7 +90,8 @@ fn overloaded_queue(
     setup
 }
 
-/// Gives every third customer a modified copy of the first contact profile.
+/// Gives every third customer a modified copy of the first contact profile (routing inputs such as
+/// account, language and topics).
 fn vary_every_third_contact(
     setup: &mut SimulationSetup,
     change: impl FnOnce(&mut crate::workload::ContactProfile),
@@ -402,7 +403,8 @@ fn agent_reassignment_is_reproduced() {
     assert_eq!(report.baseline, report.actual);
 }
 
-/// Builds the actions of one segment from delays in seconds since its start.
+/// Builds the scripted actions of one segment of a conversation (a wait, or the time with one
+/// agent) from delays in seconds since its start.
 fn actions<const N: usize>(steps: [(u64, ScriptedActionKind); N]) -> Vec<ScriptedAction> {
     let actions = steps.map(|(after_s, kind)| ScriptedAction {
         after_ms: after_s * 1_000,

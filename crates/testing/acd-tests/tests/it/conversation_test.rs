@@ -284,10 +284,10 @@ fn unstaffed_queue_opens_conversation_with_notice() {
     let mut acd = TestAcd::new();
     let open = acd.open_command("a");
     let opened = acd.opened(open);
-    assert_eq!(&*opened.text, "Nobody is here yet");
+    assert_eq!(&*opened.text, "No agent is here yet");
     let last = acd.conversation(opened.conversation).items.last().unwrap();
     assert!(
-        matches!(&last.kind, ItemKind::Notice { kind: NoticeKind::NoAgents, text } if **text == *"Nobody is here yet")
+        matches!(&last.kind, ItemKind::Notice { kind: NoticeKind::NoAgents, text } if **text == *"No agent is here yet")
     );
     let open = Open {
         staffed_elsewhere: true,

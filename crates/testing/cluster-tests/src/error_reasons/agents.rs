@@ -129,12 +129,11 @@ async fn ineligible_agents(
     node: &mut Stubs,
     observed: &mut ObservedReasons,
 ) -> (String, SignedInAgent) {
-    observed.expect_refusal(R::AgentNotFound, log_in(node, "nobody").await);
+    observed.expect_refusal(R::AgentNotFound, log_in(node, "unknown").await);
     log_in(node, "eve").await.unwrap();
-    // tidy: allow(sleep) the calling test runs with a paused clock
     sleep(SILENT).await;
     let id = node.open_conversation("one").await;
-    observed.expect_refusal(R::AgentNotFound, assign(node, &id, "nobody").await);
+    observed.expect_refusal(R::AgentNotFound, assign(node, &id, "unknown").await);
     observed.expect_refusal(R::AgentUnreachable, assign(node, &id, "eve").await);
     observed.expect_refusal(R::AgentNotLoggedIn, assign(node, &id, "ben").await);
     log_in(node, "kim").await.unwrap();
@@ -231,7 +230,6 @@ async fn ownership_refusals(
 async fn expired_offer(node: &mut Stubs, observed: &mut ObservedReasons, ana: &mut SignedInAgent) {
     let id = node.open_conversation("late").await;
     let offer = offer(ana).await;
-    // tidy: allow(sleep) the calling test runs with a paused clock
     sleep(OFFER_EXPIRED).await;
     let late = accept(node, ana, &offer);
     let metadata = observed.expect_refusal(R::OfferEnded, accepted(node, late).await);

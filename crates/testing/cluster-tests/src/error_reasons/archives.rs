@@ -74,7 +74,6 @@ async fn archived_conversation(node: &mut Stubs, dev: &DevCluster, customer: &st
         ..CloseRequest::default()
     };
     node.customers.close(close).await.unwrap();
-    // tidy: allow(sleep) the calling test runs with a paused clock
     sleep(SEAL_WAIT).await;
     evicted(dev, &id).await;
     id

@@ -67,7 +67,7 @@ impl LoneSurvivor {
         let request = SendRequest {
             conversation_id: self.id.clone(),
             request_id: self.node.id(),
-            text: "is anybody there?".to_owned(),
+            text: "is anyone there?".to_owned(),
             ..SendRequest::default()
         };
         self.node.customers.send(request).await

@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status};
 
 use super::Service;
 
-/// The announced maximum time until the next update.
+/// The maximum time until the next statistics update, which the fake announces in each update.
 const NEXT_WITHIN: Duration = Duration::from_secs(60);
 
 macro_rules! methods {

@@ -17,8 +17,8 @@ use types::routing_config::{Residency, VersionedRoutingConfig};
 use super::*;
 use crate::recording::assign_cells_to_directories;
 
-/// Returns the argument for a directory with logs of these cells and no timestamps beyond the
-/// observed entries.
+/// Returns the `finish_directory` argument for a data directory that has logs of these cells. Its
+/// latest wall-clock time is 0, so only the observed entries count.
 fn logs(cells: impl IntoIterator<Item = u32>) -> (impl IntoIterator<Item = CellId>, u64) {
     (cells.into_iter().map(CellId), 0)
 }
