@@ -158,7 +158,8 @@ fn unpack_bundle(file: &std::path::Path) -> anyhow::Result<BTreeMap<String, Vec<
     Ok(files)
 }
 
-/// Opens a conversation that contains the canary text twice, and returns its ID.
+/// Opens a conversation that contains `CUSTOMER_TEXT` twice, so that tests can check that it does
+/// not leak. Returns the conversation ID.
 async fn open_canary_conversation(cluster: &TestCluster) -> anyhow::Result<String> {
     let customer = cluster.client_at(1)?.customer();
     let open = api::OpenRequest {
@@ -177,7 +178,8 @@ async fn open_canary_conversation(cluster: &TestCluster) -> anyhow::Result<Strin
     Ok(conversation_id)
 }
 
-/// Asserts that a support bundle has all expected files and that none of them contains a canary.
+/// Asserts that a support bundle has all expected files and that none of them leaks `CUSTOMER_TEXT`
+/// or `SECRET`.
 fn check_bundle(files: &BTreeMap<String, Vec<u8>>) -> anyhow::Result<()> {
     for name in [
         "meta.json",

@@ -22,7 +22,7 @@ use crate::support::{TIMEOUT, TestCluster, data, people, wait_until, with_timeou
 
 /// Number of customers that send messages while the leader is paused.
 const CUSTOMERS: usize = 4;
-/// Number of messages that each customer must have acknowledged in each phase of the test.
+/// Number of further messages that must be acknowledged to each customer in each phase of the test.
 const MIN_NEW_ACKS: usize = 5;
 
 /// Starts a cluster with the test routing configuration, which has no customer rate limit.
@@ -41,7 +41,7 @@ fn send_request(id: &str, request_id: &str) -> api::SendRequest {
     }
 }
 
-/// Opens a customer stream on one node and reads the welcome.
+/// Opens a customer stream on one node and reads the server's initial welcome message.
 async fn attached(
     cluster: &TestCluster,
     at: usize,

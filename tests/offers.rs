@@ -109,7 +109,7 @@ async fn action_with_stale_epoch_is_refused(
     close(ana, &id, epoch).await
 }
 
-/// Ben has capacity for one conversation, and Ana for two.
+/// Agent Ben has capacity for one conversation, and agent Ana for two.
 async fn work_beyond_capacity_is_refused(
     client: &Client,
     ana: &mut AgentSession,

@@ -19,7 +19,8 @@ use crate::support::{TIMEOUT, TestCluster, binary, people, temp_dir};
 const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Size of a log segment's header.
 const SEGMENT_HEADER_BYTES: usize = 32;
-/// Size of the space that each batch reserves for its marker.
+/// Size of the sync marker, the log frame that follows each batch of writes as evidence that the
+/// batch was synced.
 const MARKER_BYTES: usize = 24;
 
 /// Opens 20 conversations to put data in the log. Returns the ID of the last one.
@@ -105,8 +106,8 @@ async fn corrupt_acknowledged_record_stops_node_with_instructions() -> anyhow::R
     rejoin_under_new_name(&cluster, 1).await
 }
 
-/// Follows the advice in the error: joins a new, empty node at the failed node's addresses, and
-/// checks that it serves clients.
+/// Follows the advice in the startup error for a corrupt log: joins a new, empty node at the failed
+/// node's addresses, and checks that it serves clients.
 async fn rejoin_under_new_name(cluster: &TestCluster, failed: usize) -> anyhow::Result<()> {
     let dir = temp_dir()?;
     let old = &cluster.nodes[failed];

@@ -20,8 +20,9 @@ const IDLE_CONVERSATIONS: usize = 200;
 /// Memory budget for 10,000 streams at 24 KiB each across all nodes, including connection buffers.
 /// This is twice the target, because tests use an unoptimized build.
 const MAX_IDLE_MIB: u64 = 10_000 * 24 / 1_024;
-/// Number of rounds of messages. An agent session buffers 1,024 events on the leader and 256 on
-/// another node's edge. Two rounds of 3,600 messages overflow both, plus the connection's buffers.
+/// Number of rounds of messages sent to an agent who never reads their stream. An agent session
+/// buffers 1,024 events on the leader and 256 on another node's edge. Two rounds of 3,600 messages
+/// overflow both, plus the connection's buffers.
 const UNREAD_ROUNDS: usize = 2;
 /// Messages per round, split across two conversations. Each conversation allows up to 2,000.
 const UNREAD_MESSAGES: usize = 3_600;

@@ -21,7 +21,7 @@ use tokio::time::{Instant, interval, timeout};
 /// Default timeout for waits. It is generous because a busy two-core machine is several times
 /// slower than an idle one.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
-/// Timeout for a replay during which faults are injected.
+/// Timeout for an `antiphon replay` of recorded dialogues during which faults are injected.
 pub const REPLAY_TIMEOUT: Duration = Duration::from_secs(150);
 /// Interval between checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);

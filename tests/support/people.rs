@@ -71,7 +71,8 @@ pub async fn offer(agent_session: &mut AgentSession) -> anyhow::Result<api::Offe
     }
 }
 
-/// Opens a conversation and has the agent accept it. Returns its ID and owner epoch.
+/// Opens a conversation and has the agent accept it. Returns its ID and owner epoch, the fencing
+/// token that the agent's later actions must carry.
 pub async fn open_and_accept(
     client: &Client,
     agent_session: &mut AgentSession,

@@ -60,7 +60,8 @@ impl RawConversationStream {
         })
     }
 
-    /// Observes a conversation from its beginning, and reads the welcome.
+    /// Opens a read-only stream of a conversation from its beginning, and reads the server's
+    /// initial welcome message.
     pub async fn observe(channel: Channel, conversation_id: &str) -> anyhow::Result<Self> {
         let mut attached = Self::open(channel, begin(conversation_id, 0, true)).await?;
         let first = attached.next().await?.context("the stream ended")?;
@@ -111,7 +112,8 @@ pub struct RawAgentSession {
 }
 
 impl RawAgentSession {
-    /// Connects an additional device for an agent that is signed in, and reads only the welcome.
+    /// Connects an additional device for an agent that is signed in, and reads only the server's
+    /// initial welcome message.
     pub async fn open(channel: Channel, agent: &str, device: &str) -> anyhow::Result<Self> {
         let (requests, request_queue) = mpsc::channel(8);
         let hello = agent_session_request::Request::Hello(api::LogInRequest {

@@ -16,7 +16,6 @@ mod executor;
 pub mod index;
 pub mod mailbox;
 mod network;
-pub mod outbound;
 pub mod panics;
 mod preamble;
 mod random;

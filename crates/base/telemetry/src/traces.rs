@@ -25,8 +25,8 @@ use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{
     IdGenerator, Sampler, SdkTracerProvider, Span, SpanData, SpanExporter as _, SpanProcessor,
 };
+use outbound::ExternalService;
 use platform::mailbox::{self, Receiver, Sender};
-use platform::outbound::ExternalService;
 use platform::{Env, Random, Tracer};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;

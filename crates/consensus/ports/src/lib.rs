@@ -30,3 +30,8 @@ pub use hook::IntakeHook;
 pub use state_machine::{
     Halt, HaltRemedy, HaltRequest, LogChain, LogPosition, RestoreError, SnapshotView, StateMachine,
 };
+
+/// The interval between keepalive pings on connections between nodes.
+pub const KEEPALIVE_INTERVAL: std::time::Duration = std::time::Duration::from_millis(500);
+/// How long to wait for the response to a keepalive ping.
+pub const KEEPALIVE_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(700);

@@ -45,8 +45,5 @@ pub use force_new_cluster::force_new_cluster;
 pub use group::{GroupHandle, GroupOptions, GroupSpec, ReplicaProgress, RunningGroup, SkipMarker};
 pub use host::Host;
 pub use profile::Profile;
-pub use transport::{
-    Identity, Inbox, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, RECEIVE_BYTES_MAX, configure_server,
-    http2_over,
-};
+pub use transport::{Identity, Inbox, RECEIVE_BYTES_MAX, configure_server, http2_over};
 pub use types::{Member, decode_command};

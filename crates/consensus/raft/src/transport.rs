@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 use platform::Env;
+use ports::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT};
 use proto_internal::raft::v1 as pb;
 use tokio_util::sync::CancellationToken;
 
@@ -38,10 +39,6 @@ use crate::profile::Profile;
 
 /// Maximum size of a received message: twice the append batch limit, so that a batch always fits.
 pub const RECEIVE_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// The interval between keepalive pings on connections between nodes.
-pub const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(500);
-/// How long to wait for the response to a keepalive ping.
-pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_millis(700);
 /// The keepalive timeout for the append and snapshot channels.
 ///
 /// A ping queues behind earlier data, which can take seconds to drain on a new WAN connection. Call

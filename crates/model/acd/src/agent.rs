@@ -53,9 +53,9 @@ pub struct Agent {
     pub status_override: Option<Box<StatusOverride>>,
     /// The liveness of the agent's client. `Gone` when the agent is signed out.
     pub lease: LeaseState,
-    /// When `lease` last changed.
+    /// When the liveness of the agent's client (`lease`) last changed.
     pub lease_since: CellTime,
-    /// When the client stopped responding. Only meaningful while the lease is not `Alive`.
+    /// When the agent's client stopped responding. Only meaningful while `lease` is not `Alive`.
     pub silent_since: CellTime,
     /// When the agent last finished handling a conversation, or their first sign-in if they have
     /// handled none.
@@ -79,17 +79,18 @@ pub struct Agent {
     pub ramp: Option<CellTime>,
     /// The state of the agent's shift, according to the clocks of a majority of nodes.
     pub shift: Shift,
-    /// Queues whose conversations would probably not finish before the shift ends. The agent still
-    /// gets work from other queues, even in the same routing class.
+    /// Queues whose conversations would probably not finish before the agent's shift ends. The
+    /// agent still gets work from other queues, even those with identical routing requirements.
     pub no_time_queues: Vec<QueueId>,
     /// Missed-offer backoff state, for each channel on which the agent has missed an offer.
     pub backoffs: Vec<ChannelBackoff>,
     /// Idempotency records for the agent's requests of the last ten minutes.
     pub requests: Vec<IdempotencyRecord>,
-    /// The time of the agent's entry in the deadline index, if any.
+    /// When the agent's earliest timer is scheduled to fire, as recorded in the cell's index of
+    /// deadlines, if any.
     pub deadline: Option<CellTime>,
-    /// The agent's last placement in this cell, set when they move to another cell. Signing in here
-    /// again requires a newer placement.
+    /// Set when the agent moves to another cell: the index of the control group entry that last
+    /// assigned them to this cell. Signing in here again requires a newer assignment.
     pub departed_placement: Option<LogIndex>,
 }
 
@@ -114,8 +115,8 @@ pub enum Availability {
     /// The agent's status is not ready, now or after their current work. The agent or a supervisor
     /// may have set it.
     NotReady,
-    /// The agent missed too many offers on a channel (RONA) and gets none there until their next
-    /// action.
+    /// The agent let too many offers on a channel expire (RONA, redirect on no answer) and gets
+    /// none there until their next action.
     NotResponding,
     /// The agent's client has stopped responding.
     Unreachable,
@@ -151,7 +152,8 @@ pub struct StatusOverride {
     pub next_status: Option<AgentStatus>,
 }
 
-/// An agent's missed-offer backoff state on one channel.
+/// The state of the growing pause in offers that an agent gets on one channel after letting offers
+/// expire.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ChannelBackoff {
     /// The channel on which offers were missed.
@@ -165,7 +167,8 @@ pub struct ChannelBackoff {
     pub missed_at: CellTime,
     /// The agent gets no offers on the channel before this time.
     pub until: CellTime,
-    /// Whether offers on the channel are suspended until the agent's next action (RONA).
+    /// Whether offers on the channel are suspended until the agent's next action, because they let
+    /// too many expire (RONA, redirect on no answer).
     pub not_responding: bool,
 }
 

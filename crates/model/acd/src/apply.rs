@@ -24,12 +24,12 @@ use super::reply::{CommandResult, Reply, Ticked};
 use super::state::{ROUTING_CONFIGS_MAX, State};
 use types::ids::{AgentId, CellId, CellTime, ConversationId, LogIndex, RoutingConfigVersion};
 
-/// Retry delay in milliseconds for a command that was refused because of a defect. It is long
-/// because an operator has to investigate first.
+/// Retry delay in milliseconds for a command that was refused because it made the state machine
+/// panic. It is long because an operator has to investigate first.
 pub const DEFECT_RETRY_MS: u64 = 30_000;
-/// Maximum number of conversations that one entry moves to the routing classes of a new routing
-/// configuration. The same limit applies to repinning conversations from an old configuration to
-/// its successor.
+/// Maximum number of waiting conversations that one entry regroups under the rules of a new routing
+/// configuration. The same limit applies to switching conversations from an old configuration
+/// version to its successor.
 pub const RECLASS_MAX: usize = 1_024;
 
 /// The result of applying one log entry.
@@ -64,8 +64,8 @@ impl Cell {
         &self.state
     }
 
-    /// Replaces the state machine's hash chain after an entry has been applied. Only
-    /// `codec::cell::HashChainApplier` calls this.
+    /// Replaces the running hash of the state machine's replies and events after an entry has been
+    /// applied. Only `codec::cell::HashChainApplier` calls this.
     pub fn set_chain(&mut self, chain: Digest) {
         self.state.meta.chain = chain;
     }
@@ -163,8 +163,8 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Handles a caught panic: quarantines the affected conversation, or raises an alarm if there
-    /// is none.
+    /// Handles a caught panic: quarantines the affected conversation (freezes it until a supervisor
+    /// releases it), or raises an alarm if there is none.
     fn handle_defect(&mut self, subject: Option<LogIndex>) -> Refusal {
         let index = self.state.meta.applied;
         let found = subject
@@ -182,8 +182,8 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Returns the events that quarantine a conversation. If producing them also panics, returns
-    /// only the `Quarantined` event.
+    /// Returns the events that quarantine (freeze) a conversation that caused a panic. If producing
+    /// them also panics, returns only the `Quarantined` event.
     fn quarantine_events(&self, conversation: &Conversation) -> Vec<Event> {
         let state = &*self.state;
         let outcome = catch_unwind(AssertUnwindSafe(|| {
@@ -199,7 +199,8 @@ impl ApplyContext<'_> {
         })
     }
 
-    /// Fires due deadlines, each in its own step.
+    /// Fires the timers that are due, each in its own step, so that a panic affects only one
+    /// conversation or agent.
     fn tick(&mut self, tick: &Tick) -> Ticked {
         let mut batch = EventBatch::new(self.state);
         decide::clear_ended_spikes(&mut batch);
@@ -234,7 +235,8 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Seals the oldest ended conversations early while there are too many of them.
+    /// Seals the oldest ended conversations (makes them immutable and ready to archive) ahead of
+    /// their usual time while there are too many of them.
     fn seal_early(&mut self) {
         let (cell, index) = (self.state.meta.cell, self.state.meta.applied);
         for _ in 0..SEALS_MAX {
@@ -252,8 +254,9 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Moves a batch of waiting conversations to the routing classes of the active routing
-    /// configuration. Returns true if more remain.
+    /// Moves a batch of waiting conversations to the routing classes (groups of conversations with
+    /// identical routing requirements) of the active routing configuration. Returns true if more
+    /// remain.
     fn update_routing_classes(&mut self) -> bool {
         let conversations = self.state.with_stale_routing_class(RECLASS_MAX);
         if conversations.is_empty() {
@@ -267,8 +270,9 @@ impl ApplyContext<'_> {
         !self.state.with_stale_routing_class(1).is_empty()
     }
 
-    /// Repins conversations from the oldest routing configurations to their successors while more
-    /// than `ROUTING_CONFIGS_MAX` are retained. Returns true if there are still too many.
+    /// Switches conversations that still use the oldest routing configuration versions to the next
+    /// version while more than `ROUTING_CONFIGS_MAX` are retained. Returns true if there are still
+    /// too many.
     fn repin(&mut self) -> bool {
         let mut budget = RECLASS_MAX;
         while self.state.routing_configs.len() > ROUTING_CONFIGS_MAX {
@@ -288,8 +292,8 @@ impl ApplyContext<'_> {
         false
     }
 
-    /// Parks or unparks a batch of conversations in queues that a supervisor paused or resumed.
-    /// Returns true if more remain.
+    /// Excludes a batch of conversations from matching because a supervisor paused their queue, or
+    /// restores them because it was resumed. Returns true if more remain.
     fn update_parked(&mut self) -> bool {
         if let Some((queue, from)) = self.state.next_suspension_batch(RECLASS_MAX)
             && !mutant!(PauseForgotten)
@@ -299,7 +303,8 @@ impl ApplyContext<'_> {
         !self.state.indexes.queues_to_park.is_empty()
     }
 
-    /// Makes at most 64 matches, each in its own step. Returns true if more remain.
+    /// Matches at most 64 waiting conversations to agents, each in its own step. Returns true if
+    /// more remain.
     fn run_matching(&mut self) -> bool {
         let mut steps = 0;
         while self.state.may_match() {
@@ -384,8 +389,8 @@ impl State {
         }
     }
 
-    /// Returns the second-oldest routing configuration version and up to `limit` conversations
-    /// pinned to the oldest, or `None` if there are none.
+    /// Returns the second-oldest routing configuration version and up to `limit` conversations that
+    /// still use the oldest, or `None` if there are none.
     fn to_repin(&self, limit: usize) -> Option<(RoutingConfigVersion, Vec<ConversationId>)> {
         let mut versions = self.routing_configs.keys().copied();
         let (oldest, next) = (versions.next()?, versions.next()?);

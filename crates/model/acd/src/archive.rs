@@ -1,11 +1,11 @@
-//! Archiving: ended conversations linger in the state, are sealed, and are removed once the
-//! archives have stored them.
+//! Archiving: ended conversations linger in the state, are sealed (made immutable), and are removed
+//! once the nodes' on-disk archives have stored them.
 //!
 //! An ended conversation lingers for ten minutes of cell time, during which it can be rated and
 //! retried requests get their original reply. A deadline then seals it. If very many conversations
 //! end, the oldest are sealed early; an archive can still answer retries, but cannot accept a
-//! rating. A conversation that was continued in another is never sealed early, because a retry of
-//! one of its messages may refer to the later conversation.
+//! rating. A conversation that became full and was continued in another is never sealed early,
+//! because a retry of one of its messages may refer to the later conversation.
 //!
 //! Invariants: a sealed conversation never changes, and only `ArchivedUpto` removes conversations
 //! from the state. The backlog is bounded: when it is full, new conversations are refused.
@@ -30,12 +30,15 @@ pub const ENDED_MAX: u64 = 10_000;
 /// Maximum estimated size in bytes of the ended conversations in the state. Enforced like
 /// [`ENDED_MAX`].
 pub const ENDED_BYTES_MAX: u64 = 64 << 20;
-/// Number of lingering conversations above which the oldest are sealed early. The other half of
-/// [`ENDED_MAX`] is left for conversations that are being archived.
+/// Number of ended but still modifiable conversations above which the oldest are sealed (made
+/// immutable for archiving) early. The other half of [`ENDED_MAX`] is left for conversations that
+/// are being archived.
 pub const LINGERING_MAX: usize = 5_000;
-/// Estimated size in bytes of the lingering conversations above which the oldest are sealed early.
+/// Estimated size in bytes of the ended but still modifiable conversations above which the oldest
+/// are sealed (made immutable for archiving) early.
 pub const LINGERING_BYTES_MAX: u64 = 32 << 20;
-/// Maximum number of conversations that one entry seals early. This is more than one entry can end.
+/// Maximum number of ended conversations that one log entry seals (makes immutable for archiving)
+/// early. It exceeds the number that one entry can end, so sealing keeps up.
 pub const SEALS_MAX: usize = 512;
 /// Maximum number of expired customer records that one `ArchivedUpto` command removes.
 pub const CUSTOMER_EVICTIONS_MAX: usize = 16_384;
@@ -50,11 +53,12 @@ pub(crate) const ARCHIVE_RETRY_MS: u64 = 2_000;
 /// answered from the archive.
 pub const JUST_ARCHIVED_RETRY_MS: u64 = 20;
 
-/// A range of sealed conversations that a quorum of archives has stored. There is one range per UTC
-/// day.
+/// A range of sealed (ended and immutable) conversations that a quorum of nodes has stored in their
+/// on-disk archives. There is one range per UTC day.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ArchivedRange {
-    /// The range contains conversations sealed after this log index.
+    /// The range contains conversations that were sealed (made immutable for archiving) after this
+    /// log index.
     pub after: LogIndex,
     /// The last log index of the range, inclusive.
     pub upto: LogIndex,
@@ -63,17 +67,20 @@ pub struct ArchivedRange {
     pub day: u32,
     /// The number of conversations in the range.
     pub count: u64,
-    /// The chained hash of the conversations in sealing order, starting from zeros.
+    /// A running hash of the range's conversations, in the order in which they became immutable,
+    /// starting from zeros.
     pub digest: Digest,
 }
 
-/// The command that a leader proposes once enough archives have stored everything sealed up to a
-/// log index.
+/// The command that a leader proposes once enough nodes have archived every conversation that was
+/// sealed (made immutable) up to a log index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct ArchivedUpto {
-    /// The log index at which the last conversation of the range was sealed, or any later index.
+    /// The log index at which the last conversation of the range was sealed (made immutable), or
+    /// any later index.
     pub upto: LogIndex,
-    /// The number of conversations sealed after the previous range and up to `upto`.
+    /// The number of conversations sealed (made immutable) after the previous range and up to
+    /// `upto`.
     pub count: u64,
     /// The UTC day that a majority of voters have reached, never earlier than the day of the last
     /// range. If it is the same day, that range is extended.
@@ -88,7 +95,8 @@ pub struct ArchivedUpto {
 /// The cell's record of which conversations have been archived.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ArchiveRecord {
-    /// Every conversation sealed up to this log index has been removed from the state.
+    /// Every conversation sealed (made immutable) up to this log index has been archived and
+    /// removed from the state.
     pub upto: LogIndex,
     /// The archived ranges within the retention period, oldest first.
     pub ranges: Vec<ArchivedRange>,
@@ -100,7 +108,8 @@ impl ArchiveRecord {
         self.ranges.last().filter(|range| range.day == day)
     }
 
-    /// Returns the hash from which the next archived batch of `day` continues.
+    /// Returns the running hash of the conversations already archived on `day`, from which the next
+    /// batch continues.
     pub fn digest_before(&self, day: u32) -> Digest {
         self.range_for_day(day)
             .map(|range| range.digest)
@@ -133,9 +142,11 @@ impl ArchiveRecord {
 pub(crate) struct BacklogEntry {
     /// When the conversation ended.
     ended_at: CellTime,
-    /// Whether the conversation may be sealed early.
+    /// Whether the conversation may be sealed (made immutable for archiving) ahead of its usual
+    /// time when too many have ended.
     may_seal_early: bool,
-    /// The log index at which the conversation was sealed, if it has been.
+    /// The log index at which the conversation was sealed (made immutable for archiving), if it has
+    /// been.
     sealed: Option<LogIndex>,
     /// The estimated memory use, in bytes.
     size_bytes: u64,
@@ -163,14 +174,15 @@ impl BacklogEntry {
 /// An index of all ended conversations that are still in the state.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ArchiveBacklog {
-    /// Unsealed conversations that may be sealed early, ordered by end time, with their size in
-    /// bytes.
+    /// Ended conversations that are not yet sealed (made immutable for archiving) and may be sealed
+    /// early, ordered by end time, with their size in bytes.
     lingering: std::collections::BTreeMap<(CellTime, LogIndex), u64>,
     lingering_bytes: u64,
-    /// Unsealed conversations that must not be sealed early, because they were continued in
-    /// another.
+    /// Ended conversations that must not be sealed (made immutable for archiving) early, because
+    /// they became full and were continued in another.
     continued: std::collections::BTreeSet<LogIndex>,
-    /// Sealed conversations, ordered by the log index of sealing and then by their own index.
+    /// Sealed (immutable, ready to archive) conversations, ordered by the log index of sealing and
+    /// then by the index at which they were opened.
     sealed: std::collections::BTreeSet<(LogIndex, LogIndex)>,
     count: u64,
     bytes: u64,
@@ -189,7 +201,7 @@ impl ArchiveBacklog {
         self.bytes
     }
 
-    /// Returns the number of ended conversations that are sealed.
+    /// Returns the number of ended conversations that are sealed: immutable and ready to archive.
     pub fn sealed(&self) -> usize {
         self.sealed.len()
     }
@@ -221,7 +233,8 @@ impl ArchiveBacklog {
         }
     }
 
-    /// Returns the next conversation to seal early, if too many are lingering.
+    /// Returns the next ended conversation to seal (make immutable for archiving) early, if too
+    /// many are still unsealed.
     pub(crate) fn next_to_seal_early(&self) -> Option<LogIndex> {
         let over =
             self.lingering.len() > LINGERING_MAX || self.lingering_bytes > LINGERING_BYTES_MAX;
@@ -238,7 +251,8 @@ impl ArchiveBacklog {
             .chain(self.continued.iter().copied())
     }
 
-    /// Returns the conversations sealed up to log index `upto`, in sealing order.
+    /// Returns the conversations sealed (made immutable for archiving) up to log index `upto`, in
+    /// sealing order.
     fn sealed_upto(&self, upto: LogIndex) -> impl Iterator<Item = (LogIndex, LogIndex)> + '_ {
         let all = ..=(upto, LogIndex(u64::MAX));
         self.sealed.range(all).copied()
@@ -302,7 +316,7 @@ impl State {
         })
     }
 
-    /// Seals a conversation, after which its record never changes.
+    /// Seals an ended conversation for archiving, after which its record never changes.
     pub(crate) fn seal(&mut self, id: ConversationId, index: LogIndex) {
         self.expire_idempotency_records(id);
         self.update_conversation(id.index, |record| {
@@ -322,7 +336,7 @@ impl State {
         self.evict_customers();
     }
 
-    /// Removes a sealed conversation from the state.
+    /// Removes a conversation from the state once it has been archived.
     pub(crate) fn drop_conversation(&mut self, index: LogIndex) {
         self.set_deadline(index, None);
         let Some(found) = self.conversations.remove(&index) else {
@@ -394,7 +408,8 @@ impl State {
     }
 }
 
-/// Validates the leader's report that the archives have stored a range of sealed conversations.
+/// Validates the leader's report that the nodes' on-disk archives have stored a range of ended
+/// conversations.
 pub(crate) fn archived(state: &State, next: &ArchivedUpto) -> Result<Vec<Event>, Refusal> {
     let meta = &state.meta;
     if next.upto <= meta.archive.upto {

@@ -1,4 +1,5 @@
-//! The set of available agents in a routing class.
+//! The set of available agents in a routing class (a group of conversations with identical routing
+//! requirements).
 //!
 //! Outsourced agents are grouped by the site whose contract limits them. Reaching or dropping below
 //! a limit therefore moves no agents; readers simply skip that site's group. Finding the cheapest
@@ -14,23 +15,27 @@ use std::sync::Arc;
 use super::capacity::AgentRank;
 use types::ids::SiteId;
 
-/// The site whose contract limits an agent, or `None` if the agent is not outsourced.
+/// The site whose outsourcing contract caps an agent's work, or `None` if the agent is not
+/// outsourced.
 pub(crate) type Contract = Option<SiteId>;
 
-/// An agent's routing costs for conversations of other cells, one per queue that defines costs.
-/// `None` if all agents cost the same.
+/// The configured penalties, in milliseconds of waiting, for giving this agent a conversation of
+/// another cell, one per queue that defines such costs. `None` if all agents cost the same.
 pub(crate) type AgentCosts = Option<Arc<[u64]>>;
 
-/// An available agent's entry in a routing class.
+/// An available agent's entry in a routing class (a group of conversations with identical routing
+/// requirements).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct AvailableAgent {
     /// The agent's rank among the available agents.
     pub(crate) key: AgentRank,
-    /// How many more conversations of this class the agent could take, ignoring contract limits.
+    /// How many more conversations of this routing class the agent could take, ignoring the limits
+    /// of outsourcing contracts.
     pub(crate) spare_capacity: u32,
-    /// The contract that limits the agent.
+    /// The outsourcing contract that caps the agent's work, if any.
     pub(crate) contract: Contract,
-    /// The agent's routing costs for conversations of other cells.
+    /// The configured penalties, in milliseconds of waiting, for giving this agent a conversation
+    /// of another cell.
     pub(crate) costs: AgentCosts,
 }
 
@@ -44,21 +49,23 @@ impl AvailableAgent {
     }
 }
 
-/// The available agents who share one contract, or who have none.
+/// The available agents who share one outsourcing contract, or who have none.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct ContractGroup {
-    /// The agents, in offer order.
+    /// The agents, in the order in which they get offers.
     pub(crate) keys: BTreeSet<AgentRank>,
-    /// The sum of the agents' spare capacities, ignoring contract limits.
+    /// How many more conversations these agents could take in total, ignoring the limits of
+    /// outsourcing contracts.
     pub(crate) spare_capacity: u64,
 }
 
-/// All available agents of a routing class, grouped by contract. Empty groups are removed.
+/// All available agents of a routing class (conversations with identical routing requirements),
+/// grouped by outsourcing contract. Empty groups are removed.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct AvailableAgents {
     sets: BTreeMap<Contract, ContractGroup>,
-    /// The same agents grouped by routing costs and contract. Only used if costs differ between
-    /// agents.
+    /// The same agents, grouped by their penalty for serving other cells (routing costs) and by
+    /// outsourcing contract. Only used if costs differ between agents.
     by_costs: BTreeMap<(Arc<[u64]>, Contract), BTreeSet<AgentRank>>,
 }
 
@@ -103,13 +110,13 @@ impl AvailableAgents {
         }
     }
 
-    /// Returns each group with its contract.
+    /// Returns each group of agents with the outsourcing contract that they share.
     pub(crate) fn sets(&self) -> impl Iterator<Item = (&Contract, &ContractGroup)> {
         self.sets.iter()
     }
 
-    /// Returns the groups that may take more work, given the sites in `full` that have reached
-    /// their contract limit.
+    /// Returns the groups of agents who may take more work, given the sites in `full` that have
+    /// reached their outsourcing contract's limit.
     pub(crate) fn unblocked(
         &self,
         full: &BTreeSet<SiteId>,
@@ -119,14 +126,16 @@ impl AvailableAgents {
         unblocked.map(|(_, set)| set)
     }
 
-    /// Returns the groups that are blocked by a contract limit.
+    /// Returns the groups of agents who can take no more work because their outsourcing contract's
+    /// limit is reached.
     pub(crate) fn blocked(&self, full: &BTreeSet<SiteId>) -> impl Iterator<Item = &ContractGroup> {
         let blocked = self.sets.iter();
         let blocked = blocked.filter(move |(contract, _)| is_full(contract, full));
         blocked.map(|(_, set)| set)
     }
 
-    /// Returns the agents who may take more work, grouped by routing costs.
+    /// Returns the agents who may take more work, grouped by their configured penalty for serving
+    /// other cells (routing costs).
     pub(crate) fn grouped_by_costs(
         &self,
         full: &BTreeSet<SiteId>,
@@ -152,7 +161,8 @@ impl AvailableAgents {
     }
 }
 
-/// Returns true if a contract's site is in `full`, the set of sites that have reached their limit.
+/// Returns true if an outsourcing contract's site is in `full`, the set of sites that have reached
+/// their contract's conversation limit.
 pub(crate) fn is_full(contract: &Contract, full: &BTreeSet<SiteId>) -> bool {
     contract.as_ref().is_some_and(|site| full.contains(site))
 }

@@ -15,15 +15,15 @@ use types::ids::{AccountId, AgentId, CellId, CustomerKey, LogIndex, SiteId};
 use types::routing_config::Pool;
 
 impl State {
-    /// Returns the customer's previous cell if it may have an open conversation for them. Returns
-    /// `None` if one is open here.
+    /// Returns the cell that served the customer before a migration, if it may still have an open
+    /// conversation for them. Returns `None` if one is open here.
     pub fn previous_cell_of(&self, account: &AccountId, customer: &CustomerKey) -> Option<CellId> {
         let record = self.customer(account, customer)?;
         record.previous_cell.filter(|_| record.open.is_none())
     }
 
-    /// Returns true if a customer's new conversations start in this cell, or if the cell does not
-    /// know its buckets yet.
+    /// Returns true if a customer's new conversations start in this cell, or if the cell has not
+    /// yet been told which customer hash buckets it owns.
     pub fn is_home_cell_of(&self, account: &AccountId, customer: &CustomerKey) -> bool {
         let (Some(held), Some(plan)) = (self.meta.buckets.as_deref(), self.routing_config()) else {
             return true;
@@ -33,8 +33,8 @@ impl State {
         known.is_none_or(|known| held.owns(&known.site, bucket))
     }
 
-    /// Filters agents and their placements to those who can move to another cell and have not moved
-    /// yet.
+    /// Filters agents, each given with the control group log index that assigned them here, to
+    /// those who can move to another cell and have not moved yet.
     ///
     /// Outsourced agents under one contract move together. Otherwise two cells would each allow the
     /// full contract limit.
@@ -57,16 +57,18 @@ impl State {
         self.customers.shard_count()
     }
 
-    /// Returns the customers of a region, in one shard, who have an open conversation or an
-    /// idempotency record here or in their previous cell.
+    /// Returns the customers of one site's channel accounts (`region`), in one shard of the
+    /// customer map, who have an open conversation or an idempotency record here or in their
+    /// previous cell.
     pub fn active_customers(&self, shard: usize, region: &SiteId) -> Vec<(AccountId, CustomerKey)> {
         self.filter_customers(shard, region, |record| {
             record.open.is_some() || !record.requests.is_empty() || record.previous_cell.is_some()
         })
     }
 
-    /// Returns the customers of a region, in one shard, who have an open conversation here. A
-    /// customer has an open conversation in at most one cell, even after migrating.
+    /// Returns the customers of one site's channel accounts (`region`), in one shard of the
+    /// customer map, who have an open conversation here. A customer has an open conversation in at
+    /// most one cell, even after migrating.
     pub fn open_customers(&self, shard: usize, region: &SiteId) -> Vec<(AccountId, CustomerKey)> {
         self.filter_customers(shard, region, |record| record.open.is_some())
     }

@@ -133,7 +133,8 @@ pub struct AgentRank {
 }
 
 impl AgentRank {
-    /// Computes an agent's rank within a routing class.
+    /// Computes an agent's rank for the next offer within a routing class (a group of conversations
+    /// with identical routing requirements).
     pub fn new(class: &ClassKey, agent: &Agent, load: &Load) -> Self {
         let count = match class.strategy {
             Strategy::LongestIdle | Strategy::BestSkill | Strategy::TierOrder => load.count,
@@ -195,7 +196,8 @@ fn signed(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
 }
 
-/// Returns the sum of an agent's levels in the skills and languages that a routing class compares.
+/// Returns the sum of an agent's proficiency levels in the skills and languages by which `class`
+/// ranks agents.
 fn level_sum(class: &ClassKey, agent: &Agent) -> u64 {
     let level_sum = class.compares.iter().map(|requirement| match requirement {
         Requirement::Skill(skill, _) => agent.profile.skills.get(skill),
@@ -205,8 +207,9 @@ fn level_sum(class: &ClassKey, agent: &Agent) -> u64 {
     level_sum.flatten().map(|level| u64::from(level.0)).sum()
 }
 
-/// Returns an agent's idle-since time, adjusted by converting load, skill and tier to time. The
-/// passage of time does not change the resulting order.
+/// Returns an agent's score under the weighted strategy, lowest first: the time at which they
+/// became idle, moved later for load and tier and earlier for skill. The passage of time does not
+/// change the resulting order.
 fn weighted_score(class: &ClassKey, agent: &Agent, load: LoadRatio) -> i64 {
     let weights = &class.weights;
     let share = u64::from(load.used) * 1_000 / u64::from(load.capacity.max(1));
@@ -241,8 +244,9 @@ impl State {
         self.residency_at_version(self.meta.config_version, account)
     }
 
-    /// Returns an account's residency under a given routing configuration version. If that version
-    /// removed the account, conversations that were already open keep their restriction.
+    /// Returns the sites that may serve a channel account's customers (its data residency) under a
+    /// given routing configuration version. If that version removed the account, conversations that
+    /// were already open keep their restriction.
     pub(crate) fn residency_at_version(
         &self,
         version: RoutingConfigVersion,

@@ -28,10 +28,10 @@ pub struct CellLoadSample {
     pub age_ms: Option<u64>,
     /// How many more conversations of this kind the cell can take, excluding pending requests.
     pub idle: u32,
-    /// The routing cost of being served by the cell, in milliseconds of waiting.
+    /// The configured penalty for being served by that cell, expressed in milliseconds of waiting.
     pub cost_ms: u64,
-    /// Whether the router is backing off because the cell repeatedly refused requests after
-    /// reporting idle agents.
+    /// Whether this cell is temporarily not asking that cell for agents, because it repeatedly
+    /// refused requests after reporting idle agents.
     pub backing_off: bool,
     /// Whether the cell has no agents at a site that may serve the customer.
     pub outside_residency: bool,
@@ -47,7 +47,8 @@ pub struct RemoteQueueState {
     pub own_queued: u32,
     /// The priority of the conversation at the head of the queue, or `None` if the queue is empty.
     pub priority: Option<Priority>,
-    /// The wait of the conversation at the head of the queue, including its boost, in milliseconds.
+    /// The wait of the conversation at the head of the queue, including any head start (boost)
+    /// credited to it, in milliseconds.
     pub waited_ms: u64,
 }
 
@@ -60,9 +61,11 @@ pub enum SkipReason {
     NoRecentReport,
     /// The cell had no idle agent.
     NoIdleAgent,
-    /// The router was backing off after repeated refusals from the cell.
+    /// The cell was temporarily not being asked for agents, because it had refused several
+    /// requests.
     BackingOff,
-    /// The cell's routing cost exceeds the expected local wait.
+    /// The configured penalty for using the cell's agents, expressed as waiting time, exceeds the
+    /// expected local wait.
     TooCostly,
     /// The cell has no ready agent who is eligible for the work.
     NoEligibleAgent,
@@ -83,13 +86,15 @@ pub struct AgentQuery {
     /// The conversation's priority class.
     pub priority: Priority,
     /// How long the conversation has waited or is expected to wait locally, in milliseconds. Cells
-    /// with a higher routing cost are skipped.
+    /// whose configured penalty (routing cost) is higher than this are skipped.
     pub max_cost_ms: u64,
-    /// The time waited plus the boost, in milliseconds.
+    /// The time that the conversation has waited plus any head start (boost) credited to it, in
+    /// milliseconds.
     pub waited_ms: u64,
 }
 
-/// The inputs of a cell selection, stored with the remote agent request.
+/// The inputs from which a cell was chosen to supply an agent, stored with the request to that cell
+/// so that the choice can be explained.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct CellSelection {
     /// The query that the selection answered.
@@ -187,7 +192,7 @@ impl AgentQuery {
             .map(|one| one.cell)
     }
 
-    /// Builds the record of a selection among these samples.
+    /// Builds the stored record of choosing a cell from these load samples.
     pub fn selection(self, mut samples: Vec<CellLoadSample>) -> CellSelection {
         samples.sort_by_key(|one| (self.skip_reason(one).is_some(), self.rank(one)));
         let more = samples.len().saturating_sub(CELLS_MAX);

@@ -9,8 +9,8 @@ use std::fmt;
 use serde::Serialize;
 use types::ids::{CellTime, LogIndex};
 
-/// A 16-byte hash of a sequence: either a prefix of one of the two hash chains, or the
-/// conversations archived on one day.
+/// A 16-byte running hash of a sequence: the log's records, the state machine's replies and events,
+/// or the conversations archived on one day.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Serialize)]
 pub struct Digest(pub [u8; 16]);
 
@@ -26,7 +26,8 @@ impl fmt::Debug for Digest {
     }
 }
 
-/// The values of both hash chains at one log index.
+/// The running hashes of the log and of the state machine's outputs at one log index, which
+/// replicas compare to detect divergence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct ChainHashes {
     /// The log index, at which a command was applied.
@@ -38,7 +39,8 @@ pub struct ChainHashes {
     pub machine: Digest,
 }
 
-/// The latest checkpoint, as stored in the state.
+/// The latest checkpoint: hashes that a majority of voters reported for one log index, used to
+/// detect a diverged replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Checkpoint {
     /// The hashes that a majority of voters agreed on.

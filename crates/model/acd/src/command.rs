@@ -27,8 +27,8 @@ use crate::cross_cell::{RemoteAgentCriteria, ReservationOutcome, ReservationRepl
 /// One entry in a cell's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// The leader's cell time when it proposed the entry. `apply` uses the later of this and the
-    /// current cell time.
+    /// The cell's monotonic clock as the leader read it when proposing the entry. `apply` uses the
+    /// later of this and the state's current time.
     pub at: CellTime,
     /// The leader's wall clock in Unix milliseconds, used only for display.
     pub wall_ms: u64,
@@ -43,13 +43,15 @@ pub enum Command {
     LeaderStarted(LeaderStarted),
     /// Fires at most 256 due deadlines. Proposed by the leader.
     Tick(Tick),
-    /// Continues matching while `more_due` is set. Proposed by the leader.
+    /// Continues matching conversations to agents when an earlier entry reached its work limit and
+    /// set `more_due`. Proposed by the leader.
     MatchMore,
-    /// Raises the active machine version; a lower version is ignored. Proposed by the leader once
-    /// every voter's binary supports it.
+    /// Raises the active version of the state machine's rules; a lower version is ignored. Proposed
+    /// by the leader once every voter's binary supports it.
     RaiseVersion(MachineVersion),
-    /// Assigns customer buckets to the cell, for regions that it has no assignment for yet.
-    /// Proposed by the leader from the control group's state.
+    /// Gives the cell its customer hash buckets (the partitions that decide which cell serves a
+    /// customer), for regions that it has no assignment for yet. Proposed by the leader from the
+    /// control group's state.
     AssignBuckets(Arc<OwnedBuckets>),
     /// Activates a routing configuration. Proposed by the leader.
     ActivateRoutingConfig(VersionedRoutingConfig),
@@ -78,7 +80,8 @@ pub enum Command {
     SetNextStatus(SetStatus),
     /// Temporarily changes an agent's team, pool or skills. Sent by a supervisor.
     ReassignAgent(ReassignAgent),
-    /// Changes an agent's lease state. Proposed by the leader.
+    /// Changes the recorded liveness of an agent's client (the presence lease). Proposed by the
+    /// leader.
     Lease(Lease),
     /// Acknowledges that the agent's client is displaying an offer.
     AckOffer(OfferRef),
@@ -96,12 +99,15 @@ pub enum Command {
     Transfer(Transfer),
     /// Ends the agent's wrap-up (after-contact work).
     FinishWrapUp(OwnerAction),
-    /// Returns a quarantined conversation to its previous queue position. Sent by a supervisor.
+    /// Returns a conversation that was quarantined (frozen after it caused a panic) to its previous
+    /// queue position. Sent by a supervisor.
     Unquarantine(Unquarantine),
-    /// Removes the conversations sealed up to a log index from the state. Proposed by the leader
-    /// once the archives of a majority of voters, on at least two sites, have stored them.
+    /// Removes the ended conversations that were sealed (made immutable) up to a log index from the
+    /// state. Proposed by the leader once the archives of a majority of voters, on at least two
+    /// sites, have stored them.
     ArchivedUpto(ArchivedUpto),
-    /// Records the hashes that a majority of voters had at one log index. Proposed by the leader.
+    /// Records the log and state machine hashes that a majority of voters had at one log index, so
+    /// that a diverged replica can be detected. Proposed by the leader.
     Checkpoint(ChainHashes),
     /// Takes a conversation from its agent and returns it to its previous queue position. Sent by a
     /// supervisor.
@@ -115,17 +121,19 @@ pub enum Command {
     ResumeQueue(QueueAction),
     /// Records that an agent's shift has started, ends soon or has ended. Proposed by the leader.
     SetShift(SetShift),
-    /// Applies overflow steps to all conversations waiting in a queue. Proposed by the leader.
+    /// Applies overflow steps, which make more agents eligible, to all conversations waiting in a
+    /// queue. Proposed by the leader.
     OverflowQueue(OverflowQueue),
-    /// Starts a remote agent request for a waiting conversation. Proposed by the leader.
+    /// Starts a request to another cell for an agent to serve a waiting conversation. Proposed by
+    /// the leader.
     RequestRemoteAgent(RequestRemoteAgent),
     /// Records the other cell's reply to a remote agent request. Proposed by the leader.
     RemoteRequestAnswered(RemoteRequestAnswered),
     /// Cancels a remote agent request that timed out, so that another can start. Proposed by the
     /// leader.
     CancelRemoteRequest(OfferId),
-    /// Records that the agent's cell has committed the release of a reservation. Proposed by the
-    /// leader.
+    /// Records that another cell has committed the release of the agent capacity that it had
+    /// reserved for this cell. Proposed by the leader.
     RemoteRequestReleased(OfferId),
     /// Reserves a local agent for another cell. Proposed by the leader at that cell's request.
     Reserve(Reserve),
@@ -135,11 +143,12 @@ pub enum Command {
     /// Records that a remote agent is unresponsive, gone or back. Proposed by the leader when the
     /// agent's cell reports it.
     RemoteAgentPresence(RemoteAgentPresence),
-    /// Hands a region to another cell, where its customers start new conversations from now on.
-    /// Open conversations stay here. Proposed by the leader at the control group's request.
+    /// Hands a region (the customers of one site's channel accounts) to another cell, where they
+    /// start new conversations from now on. Open conversations stay here. Proposed by the leader at
+    /// the control group's request.
     GiveRegion(SiteId),
-    /// Takes over a region, so that its customers start new conversations here. Proposed by the
-    /// leader at the previous cell's request.
+    /// Takes over a region (the customers of one site's channel accounts), so that they start new
+    /// conversations here. Proposed by the leader at the previous cell's request.
     TakeRegion(Arc<TakeRegion>),
     /// Hands agents to another cell if they are signed out and have no work. Proposed by the leader
     /// at the control group's request.
@@ -154,8 +163,8 @@ pub struct LeaderStarted {
     /// How long the cell had no leader before this one, as observed by the new leader, in
     /// milliseconds.
     pub without_leader_ms: u64,
-    /// Whether all voters restarted. If so, cell time may advance by the elapsed wall clock time,
-    /// up to 24 hours.
+    /// Whether all voters restarted. If so, the cell's own clock may advance by the elapsed wall
+    /// clock time, up to 24 hours.
     pub after_restart_of_all: bool,
 }
 
@@ -221,15 +230,15 @@ impl Command {
         named!(self, &).copied()
     }
 
-    /// Redirects the command to the continuation conversation `next`. Returns `None` if the command
-    /// does not target a conversation.
+    /// Redirects the command to `next`, the conversation that continues a full one. Returns `None`
+    /// if the command does not target a conversation.
     #[must_use]
     pub fn for_continuation(mut self, next: ConversationId) -> Option<Self> {
         *named!(&mut self, &mut)? = next;
         Some(self)
     }
 
-    /// Returns a tick that treats every agent as reachable.
+    /// Returns a `Tick` command, which fires due timers, that treats every agent as reachable.
     pub fn tick() -> Self {
         Self::Tick(Tick::default())
     }
@@ -254,12 +263,14 @@ pub enum Actor {
         agent: AgentId,
         /// The agent's session.
         session: Session,
-        /// The owner epoch that fences the agent's action.
+        /// The conversation's owner epoch as the agent knows it. The action is refused if the
+        /// conversation has changed hands since.
         owner_epoch: OwnerEpoch,
     },
     /// A bot.
     Bot {
-        /// The owner epoch that fences the bot's action.
+        /// The conversation's owner epoch as the bot knows it. The action is refused if the
+        /// conversation has changed hands since.
         owner_epoch: OwnerEpoch,
     },
     /// A supervisor or operator.
@@ -303,8 +314,8 @@ pub struct CustomerPresence {
     pub conversation: ConversationId,
     /// Whether a client is connected.
     pub attached: bool,
-    /// Whether an outage on our side caused the disconnect, in which case the longer abandon
-    /// timeout applies.
+    /// Whether a server-side outage caused the disconnect, in which case the customer gets longer
+    /// to reconnect before the conversation counts as abandoned.
     pub our_fault: bool,
 }
 
@@ -367,7 +378,8 @@ pub struct HandOff {
     pub conversation: ConversationId,
     /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// The owner epoch that fences the bot's action.
+    /// The conversation's owner epoch as the bot knows it. The action is refused if the
+    /// conversation has changed hands since.
     pub owner_epoch: OwnerEpoch,
 }
 
@@ -433,17 +445,18 @@ pub struct SetStatus {
     pub reason: String,
 }
 
-/// The command that changes an agent's lease state.
+/// The command that changes an agent's presence lease, which records whether their client is still
+/// sending heartbeats.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Lease {
     /// The ID of the agent.
     pub agent: AgentId,
     /// The session that the change applies to. The command has no effect on any other session.
     pub session: Session,
-    /// The new lease state.
+    /// The new liveness state of the agent's client.
     pub state: LeaseState,
-    /// Whether an outage on our side (no connection to the client's edge) caused the silence. If
-    /// so, it is not counted against the agent.
+    /// Whether a server-side outage (no connection to the client's edge) caused the missing
+    /// heartbeats. If so, it is not counted against the agent.
     pub our_fault: bool,
 }
 
@@ -480,7 +493,8 @@ pub struct Accept {
     pub request_id: RequestId,
     /// The offer and the responding agent session.
     pub offer: OfferRef,
-    /// The conversation's owner epoch, as given in the offer.
+    /// The conversation's owner epoch (the fencing token that increases when it changes hands), as
+    /// given in the offer.
     pub owner_epoch: OwnerEpoch,
 }
 
@@ -519,14 +533,15 @@ pub struct OwnerAction {
     pub by: Actor,
 }
 
-/// The command that returns a quarantined conversation to its queue.
+/// The command that returns a quarantined conversation (one frozen after it caused a panic) to its
+/// queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unquarantine {
     /// The ID of the conversation.
     pub conversation: ConversationId,
     /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// The supervisor who lifts the quarantine.
+    /// The supervisor who releases the frozen (quarantined) conversation.
     pub supervisor: StaffId,
     /// The reason to record, at most 1 KiB.
     pub reason: String,
@@ -566,8 +581,8 @@ pub struct Open {
     pub topics: Vec<String>,
     /// Customer attributes supplied by the client, at most 16.
     pub attributes: Vec<CustomerAttribute>,
-    /// A queue boost in milliseconds, added to any boost from the routing configuration. The queue
-    /// caps the total.
+    /// A head start in the queue, in milliseconds of waiting time, added to any from the routing
+    /// configuration. The queue's `boost_max_ms` caps the total.
     pub boost_ms: u64,
     /// Whether a bot handles the conversation first.
     pub bot_first: bool,
@@ -580,12 +595,13 @@ pub struct Open {
     /// The customer's last conversation according to the archive, for a customer who has no record
     /// in the state.
     pub previous: Option<ConversationId>,
-    /// The customer's previous cell, if it has confirmed that the customer has no open conversation
-    /// there.
+    /// The cell that served the customer before a migration, if it has confirmed that the customer
+    /// has no open conversation there.
     pub cleared_by_cell: Option<CellId>,
     /// Set if the target queue is outside its opening hours according to the leader's clock.
     pub closed: Option<Box<OutOfHours>>,
-    /// The intake rules that the first message matches, as classified by the leader.
+    /// The intake (queue selection) rules that the first message matches, as classified by the
+    /// leader.
     pub intake_matches: Option<Box<IntakeMatches>>,
     /// The result of the external routing hook, if one was called.
     pub hook_result: Option<Box<RoutingHookResult>>,
@@ -887,7 +903,8 @@ pub struct RemoteRequestAnswered {
 pub struct Reserve {
     /// The ID of the remote agent request. A repeated request gets the same reply.
     pub offer: OfferId,
-    /// Every request from that cell to this one with a lower number has been released.
+    /// Every request for an agent that the requesting cell has sent to this one with a number lower
+    /// than this has been released.
     pub released_below: u64,
     /// The criteria that the agent must meet.
     pub criteria: RemoteAgentCriteria,
@@ -908,18 +925,19 @@ pub struct ReleaseReservation {
 pub struct RemoteAgentPresence {
     /// The ID of the agent.
     pub agent: AgentId,
-    /// The session for which the reservations were made. The agent may have a newer session by now.
+    /// The agent's login session for which their capacity was reserved. The agent may have a newer
+    /// session by now.
     pub session: Session,
     /// The IDs of the affected remote agent requests. Conversations on hold have none.
     pub offers: Vec<OfferId>,
-    /// The agent's lease state. `Gone` means that the agent signed out or started a new session,
-    /// and `Alive` that they are present.
+    /// The liveness of the agent's client. `Gone` means that the agent signed out or started a new
+    /// session, and `Alive` that they are present.
     pub state: LeaseState,
     /// How long the agent has been silent, in milliseconds, excluding the grace time granted after
     /// leader changes.
     pub silent_ms: u64,
-    /// Whether an outage on our side (no connection to the client's edge) caused the silence. If
-    /// so, it is not counted against the agent.
+    /// Whether a server-side outage (no connection to the client's edge) caused the missing
+    /// heartbeats. If so, it is not counted against the agent.
     pub our_fault: bool,
     /// Whether the agent is gone because their shift ended.
     pub off_shift: bool,
@@ -945,7 +963,7 @@ pub struct TakeRegion {
 /// The command that hands signed-out agents with no work to another cell.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GiveAgents {
-    /// The agents, each with the placement that ends. Later sign-ins under that placement or an
-    /// older one are refused.
+    /// The agents, each with the index of the control group entry that assigned them to this cell.
+    /// Later sign-ins under that assignment or an older one are refused.
     pub agents: Vec<(AgentId, LogIndex)>,
 }

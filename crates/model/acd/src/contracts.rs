@@ -91,7 +91,8 @@ impl State {
         sites
     }
 
-    /// Returns the refusal for an agent whose contract limit is reached, or `None` if it is not.
+    /// Returns the refusal for an outsourced agent whose site has reached its contract's
+    /// conversation limit, or `None` if it has not.
     pub(crate) fn contract_refusal(&self, name: &AgentId) -> Option<Refusal> {
         let agent = self.agents.get(name)?;
         let site = &agent.profile.site;
@@ -106,7 +107,7 @@ impl State {
         })
     }
 
-    /// Returns true if an agent is subject to a contract limit.
+    /// Returns true if an agent is subject to an outsourcing contract's conversation limit.
     pub(crate) fn has_contract(&self, name: &AgentId) -> bool {
         let agent = self.agents.get(name);
         agent.is_some_and(|agent| {
@@ -115,8 +116,8 @@ impl State {
         })
     }
 
-    /// Updates the site totals with an agent's current conversations and those handled in the last
-    /// hour.
+    /// Updates the per-site totals that count toward outsourcing contract limits with an agent's
+    /// current conversations and those handled in the last hour.
     pub(crate) fn count_outsourced(&mut self, agent: &Agent, index: &mut AgentIndex) {
         let is_outsourced = agent.profile.pool == Pool::Outsourcer;
         let at_site =
@@ -169,8 +170,8 @@ impl State {
         self.indexes.dirty_personal_queues.extend(waited_for);
     }
 
-    /// Updates the contract state of all sites, because a new routing configuration may change the
-    /// limits.
+    /// Recomputes which sites have reached their outsourcing contract's limit, because a new
+    /// routing configuration may change the limits.
     pub(crate) fn refresh_contracts(&mut self) {
         let sites = self
             .routing_config()
@@ -204,8 +205,8 @@ impl State {
         bound.fold(free, u32::saturating_add)
     }
 
-    /// Returns how many more conversations from `queue` the available agents of a class could take
-    /// in total, given their shifts and contract limits.
+    /// Returns how many more conversations from `queue` the available agents of a routing class
+    /// could take in total, given their shifts and outsourcing contract limits.
     pub(crate) fn class_spare_capacity(
         &self,
         id: ClassId,
@@ -232,8 +233,8 @@ impl State {
     }
 }
 
-/// Replaces one agent's contribution to the per-site totals. Returns the sites whose totals
-/// changed.
+/// Replaces one outsourced agent's contribution to the per-site conversation counts. Returns the
+/// sites whose totals changed.
 fn replace_contribution(
     sums: &mut BTreeMap<SiteId, u32>,
     counted: &mut Option<(SiteId, u32)>,

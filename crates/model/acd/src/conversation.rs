@@ -33,8 +33,8 @@ pub const ITEMS_RESERVE: usize = 64;
 /// Maximum total size in bytes of one conversation's messages and notes. Exceeding it opens a
 /// linked continuation conversation in the same log entry.
 pub const MESSAGE_BYTES_MAX: u64 = 1 << 20;
-/// Maximum number of agents that one conversation skips at a time. The oldest entry is evicted
-/// first.
+/// Maximum number of agents who are temporarily not offered one conversation because they declined
+/// it. The oldest entry is evicted first.
 pub const SKIPPED_AGENTS_MAX: usize = 16;
 
 /// The stored state of one conversation.
@@ -71,8 +71,8 @@ pub struct Conversation {
     pub created_at: CellTime,
     /// The leader's wall clock when the conversation was opened, in Unix milliseconds, for display.
     pub created_wall_ms: u64,
-    /// When the conversation first entered a queue. Together with the boost, this determines its
-    /// queue position. It is never reset.
+    /// When the conversation first entered a queue. Together with its head start (`boost_ms`), this
+    /// determines its queue position. It is never reset.
     pub first_queued_at: CellTime,
     /// When the conversation entered its current queue.
     pub entered_at: CellTime,
@@ -81,8 +81,8 @@ pub struct Conversation {
     /// The routing configuration version that was active when the conversation entered its queue.
     /// The conversation's timers, texts and service level target come from this version.
     pub pinned: RoutingConfigVersion,
-    /// The routing configuration version whose requirements determine the conversation's routing
-    /// class.
+    /// The routing configuration version whose requirements determine which agents may serve the
+    /// conversation, and so which waiting list (routing class) it is in.
     pub class_config_version: RoutingConfigVersion,
     /// The number of overflow steps that apply. Each step makes more agents eligible.
     pub overflow_steps: u8,
@@ -95,22 +95,27 @@ pub struct Conversation {
     pub last_agent: Option<AgentId>,
     /// The strict priority class, fixed when the conversation enters a queue.
     pub priority: Priority,
-    /// The priority class set by the intake table, which overrides that of any queue.
+    /// The priority class set by the intake rules when the conversation was routed, which overrides
+    /// that of any queue.
     pub requested_priority: Option<Priority>,
-    /// The requested boost in milliseconds. It is kept because a later queue may have a higher cap.
+    /// The head start in the queue that was requested for this conversation, in milliseconds of
+    /// waiting time. It is kept because a later queue may allow a larger one.
     pub requested_boost_ms: u64,
-    /// The effective boost in milliseconds: the requested boost, capped by the current queue.
+    /// The effective head start in the queue, in milliseconds of waiting time:
+    /// `requested_boost_ms`, capped at the current queue's `boost_max_ms`.
     pub boost_ms: u64,
     /// The current lifecycle phase.
     pub phase: Phase,
     /// The fencing token that determines which agent or bot may act in the conversation.
     pub owner_epoch: OwnerEpoch,
-    /// The log index at which a defect quarantined the conversation, if it is quarantined.
+    /// The log index at which the conversation caused a state machine panic, if it is still
+    /// quarantined (frozen until a supervisor releases it).
     pub quarantined: Option<LogIndex>,
     /// Set while the customer's client is disconnected.
     pub disconnect: Option<CustomerDisconnect>,
-    /// When the conversation last returned to a queue from an agent or from quarantine, or 0 if
-    /// never. A disconnected customer's abandon timeout starts no earlier than this.
+    /// When the conversation last returned to a queue from an agent or from quarantine (a freeze
+    /// after a panic), or 0 if never. A disconnected customer's abandon timeout starts no earlier
+    /// than this.
     pub returned_at: CellTime,
     /// Whether the customer's client has ever connected.
     pub attached_once: bool,
@@ -136,8 +141,8 @@ pub struct Conversation {
     pub routing_decisions: Vec<Arc<RoutingDecision>>,
     /// The customer's rating.
     pub rating: Option<Box<Rating>>,
-    /// The time of the conversation's entry in the deadline index. Never later than its earliest
-    /// timer.
+    /// When the conversation is next checked for due timers, as recorded in the cell's index of
+    /// deadlines. Never later than its earliest timer.
     pub deadline: Option<CellTime>,
 }
 
@@ -256,14 +261,15 @@ pub struct Active {
     pub replied: bool,
     /// When the agent started waiting for the customer's next message.
     pub awaiting_customer: Option<CellTime>,
-    /// Milliseconds that the first-reply timer had run before `since`. A hold pauses the timer but
-    /// does not reset it.
+    /// Milliseconds that the timer for the agent's first reply had run before `since`. Putting the
+    /// conversation on hold pauses the timer but does not reset it.
     pub first_reply_spent_ms: u64,
     /// Whether the agent was warned that the first reply is due.
     pub first_reply_warned: bool,
     /// Whether the agent was warned that the customer is idle.
     pub silence_warned: bool,
-    /// Whether the queue's lost-agent policy has been applied.
+    /// Whether the queue's `on_agent_lost` policy has already been applied because the agent's
+    /// client stopped responding.
     pub lost_handled: bool,
 }
 
@@ -272,16 +278,18 @@ pub struct Active {
 pub struct OnHold {
     /// The agent who owns the conversation.
     pub agent: AgentId,
-    /// When the hold started.
+    /// When the conversation was put on hold.
     pub since: CellTime,
-    /// The reason for the hold.
+    /// Why the conversation was put on hold.
     pub reason: HoldReason,
-    /// Whether the agent had sent a message before the hold. If not, a first reply is still due
-    /// afterward.
+    /// Whether the agent had sent a message before the conversation was put on hold. If not, a
+    /// first reply is still due afterward.
     pub replied: bool,
-    /// Milliseconds that the first-reply timer had run before the hold.
+    /// Milliseconds that the timer for the agent's first reply had run before the conversation was
+    /// put on hold.
     pub first_reply_spent_ms: u64,
-    /// Whether the agent was warned before the hold that the first reply is due.
+    /// Whether the agent had been warned that their first reply is due before the conversation was
+    /// put on hold.
     pub first_reply_warned: bool,
 }
 
@@ -311,7 +319,8 @@ pub struct Closed {
     pub by: Author,
     /// The last agent who owned the conversation.
     pub agent: Option<AgentId>,
-    /// The log index at which the conversation was sealed. A sealed record never changes.
+    /// The log index at which the conversation was sealed for archiving, if it has been. A sealed
+    /// record never changes.
     pub sealed: Option<LogIndex>,
 }
 
@@ -327,7 +336,7 @@ pub enum Ending {
     },
     /// The conversation was on hold for too long.
     HoldTimedOut,
-    /// The conversation was continued in another one.
+    /// The conversation reached its size limit and was continued in a new one.
     Continued,
 }
 
@@ -336,8 +345,8 @@ pub enum Ending {
 pub struct CustomerDisconnect {
     /// When the client disconnected.
     pub at: CellTime,
-    /// Whether an outage on our side caused the disconnect, in which case the longer abandon
-    /// timeout applies.
+    /// Whether a server-side outage caused the disconnect, in which case the customer gets longer
+    /// to reconnect before the conversation counts as abandoned.
     pub our_fault: bool,
 }
 
@@ -416,7 +425,8 @@ impl Conversation {
         Sequence(self.items.len() as u64)
     }
 
-    /// Validates that a cursor is not past the end of the transcript.
+    /// Validates that a cursor (the sequence number of the last item that a client received) is not
+    /// past the end of the transcript.
     ///
     /// # Errors
     /// Returns `Refusal::CursorFromTheFuture` with the last sequence number.
@@ -513,7 +523,8 @@ impl Conversation {
         self.items.len() + self.remarks.len()
     }
 
-    /// Returns true if the conversation is full, so that further items belong in a continuation.
+    /// Returns true if the conversation has reached its size limit, so that further items belong in
+    /// a new, linked conversation.
     pub fn is_full(&self) -> bool {
         self.entries() >= ITEMS_MAX
     }
@@ -537,7 +548,8 @@ impl Conversation {
         }
     }
 
-    /// Returns true if the conversation is queued and not quarantined.
+    /// Returns true if the conversation is queued and not quarantined (frozen after it caused a
+    /// panic).
     pub fn is_waiting(&self) -> bool {
         matches!(self.phase, Phase::Queued(_)) && self.quarantined.is_none()
     }

@@ -1,4 +1,5 @@
-//! Selects the available agent with the lowest routing cost for a conversation of another cell.
+//! Selects the available agent with the lowest routing cost (a configured penalty, expressed as
+//! waiting time) for a conversation of another cell.
 //!
 //! An agent whose cost exceeds the conversation's budget is never selected. If all agents cost the
 //! same, the queue's normal strategy decides. The routing configuration defines the costs, and
@@ -12,14 +13,16 @@ use super::state::State;
 use types::ids::{AgentId, QueueId};
 use types::routing_config::{AgentProfile, QueueConfig};
 
-/// The highest acceptable routing cost for an agent, in milliseconds of waiting.
+/// The highest routing cost (the configured penalty for using an agent of another cell) that a
+/// conversation accepts, in milliseconds of waiting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CostBudget {
-    /// The expected wait in the conversation's own cell, compared with the agent's full cost
-    /// including the site cost. `None` means no limit.
+    /// The expected wait in the conversation's own cell. It is compared with the whole penalty for
+    /// using the agent, including the part for their site. `None` means no limit.
     ExpectedWait(Option<u64>),
-    /// The time that a queued request had waited at its last refresh. The site cost is already
-    /// subtracted, so this is compared with the remaining cost only.
+    /// How long a request queued in this cell had waited when its sender last refreshed it. The
+    /// penalty for the agent's site is already subtracted, so this is compared only with the rest
+    /// of the agent's cost.
     QueuedWait(u64),
 }
 
@@ -35,8 +38,9 @@ impl CostBudget {
 }
 
 impl State {
-    /// Returns the cheapest available agent of a class for a remote conversation, if their cost is
-    /// within the budget. Ignores `skipped_agents` and breaks ties by offer order.
+    /// Returns the available agent of a routing class with the lowest penalty (routing cost) for a
+    /// conversation of another cell, if that is within the budget. Never returns one of
+    /// `skipped_agents`, and breaks ties by offer order.
     pub(crate) fn cheapest_agent<'s>(
         &'s self,
         class: &'s RoutingClass,
@@ -66,8 +70,9 @@ impl State {
         })
     }
 
-    /// Returns the routing cost of the cheapest idle agent for a kind of work, in milliseconds of
-    /// waiting. Returns `None` if no agent is idle or all cost the same.
+    /// Returns the lowest penalty (routing cost) for giving another cell's work of this kind to an
+    /// idle agent, in milliseconds of waiting. Returns `None` if no agent is idle or all cost the
+    /// same.
     pub(crate) fn least_cost_ms(&self, kind: KindOfWork<'_>) -> Option<u64> {
         let (queue, ..) = kind;
         let plan = self.routing_config()?;
@@ -82,8 +87,8 @@ impl State {
         idle.map(|(agent, _)| rules.cost_ms(&agent.profile)).min()
     }
 
-    /// Recomputes an agent's routing costs if the routing configuration or agent profiles have
-    /// changed.
+    /// Recomputes an agent's penalties for serving other cells (routing costs) if the routing
+    /// configuration or agent profiles have changed.
     pub(crate) fn refresh_agent_costs(&self, agent: &Agent, index: &mut AgentIndex) {
         let state = Some(self.indexes.staffing.generation());
         if agent.session.is_some() && index.costs_generation != state {

@@ -50,7 +50,8 @@ pub const REMOTE_REQUESTS_MAX: usize = 4_096;
 pub const RANGES_MAX: usize = REMOTE_REQUESTS_MAX + 1;
 
 /// Maximum number of requests from one cell that may wait in one queue, or in one agent's personal
-/// queue, of another cell. Sharing the head of a long queue is enough.
+/// queue, of another cell. It is small because only the first few conversations of a long queue
+/// need to compete for agents there.
 pub const QUEUED_REQUESTS_MAX: usize = 4;
 /// Time in milliseconds after which a queued remote request that was not refreshed is no longer
 /// matched. The requesting cell may be down, and would then never release the reserved capacity.
@@ -103,11 +104,13 @@ pub enum RemoteRequestStage {
     },
     /// The agent's cell has reserved capacity for the request.
     Reserved,
-    /// The reservation is no longer needed, and the agent's cell has not confirmed the release yet.
+    /// The reserved agent is no longer needed, and the agent's cell has not yet confirmed that it
+    /// freed their capacity.
     Releasing(ReservationOutcome),
 }
 
-/// How a reservation ended. The agent's cell uses this to update the agent's record.
+/// How the reservation of an agent for another cell's conversation ended. The agent's cell uses
+/// this to update the agent's record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum ReservationOutcome {
     /// The reservation was not used, through no fault of the agent.
@@ -138,7 +141,7 @@ pub struct RemoteAgent {
 /// The reservations that one other cell holds on this cell's agents.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct InboundReservations {
-    /// Every request with a number lower than this has been released.
+    /// Every request for an agent from that cell with a number lower than this has been released.
     pub released_below: u64,
     /// The active reservations, keyed by request number.
     pub live: BTreeMap<u64, Reservation>,
@@ -159,7 +162,8 @@ pub struct QueuedRemoteRequest {
     pub channel: ChannelId,
     /// The version of this cell's routing configuration whose requirements apply to the request.
     pub config_version: RoutingConfigVersion,
-    /// The number of overflow steps that apply to the conversation.
+    /// The number of overflow steps, each of which makes more agents eligible, that apply to the
+    /// conversation.
     pub overflow_steps: u8,
     /// The sites whose agents may serve the conversation.
     pub residency: Residency,
@@ -167,11 +171,11 @@ pub struct QueuedRemoteRequest {
     pub only_agent: Option<AgentId>,
     /// Agents who must not be offered the conversation.
     pub skipped_agents: Vec<AgentId>,
-    /// The request's sort key in the queue. Its index is that of the log entry that queued the
-    /// request.
+    /// The request's sort key in the queue. The key's `index` field is the index of the log entry
+    /// that queued the request.
     pub key: QueueSortKey,
-    /// When the other cell last refreshed the request, in this cell's time. A refresh within half
-    /// of `QUEUED_REQUEST_TTL_MS` is not written to the log.
+    /// When the other cell last resent the request to keep it alive, on this cell's clock. A
+    /// refresh within half of `QUEUED_REQUEST_TTL_MS` is not written to the log.
     pub refreshed_at: CellTime,
 }
 
@@ -192,7 +196,7 @@ pub struct Reservation {
     pub units: u32,
     /// When the reservation was made, in this cell's time.
     pub since: CellTime,
-    /// The other agents of this cell that were considered.
+    /// The other agents of this cell that were considered, kept to explain the routing decision.
     pub alternatives: Arc<RoutingAlternatives>,
 }
 
@@ -207,7 +211,8 @@ pub struct RemoteAgentCriteria {
     pub channel: ChannelId,
     /// The routing configuration version under which the conversation is queued.
     pub config_version: RoutingConfigVersion,
-    /// The number of overflow steps that apply to the conversation.
+    /// The number of overflow steps, each of which makes more agents eligible, that apply to the
+    /// conversation.
     pub overflow_steps: u8,
     /// The sites whose agents may serve the conversation. Sent explicitly because the agent's cell
     /// may not have that configuration version.
@@ -221,8 +226,8 @@ pub struct RemoteAgentCriteria {
     /// The conversation's priority in the other cell's queue, if it should wait there when no agent
     /// is available.
     pub queue_priority: Option<RemoteQueuePriority>,
-    /// The estimated wait in the conversation's own cell, in milliseconds. Agents with a higher
-    /// routing cost are not reserved. `None` means no limit.
+    /// The estimated wait in the conversation's own cell, in milliseconds. An agent is not reserved
+    /// if the configured penalty for using them (routing cost) is higher. `None` means no limit.
     pub max_cost_ms: Option<u64>,
 }
 
@@ -237,7 +242,7 @@ impl RemoteAgentCriteria {
         )
     }
 
-    /// Returns the highest routing cost that is acceptable for an agent.
+    /// Returns the highest penalty for using an agent (routing cost) that this request accepts.
     pub(crate) fn cost_budget(&self) -> CostBudget {
         match self.queue_priority {
             Some(place) => CostBudget::QueuedWait(place.waited_ms),
@@ -259,8 +264,8 @@ impl RemoteAgentCriteria {
 pub struct RemoteQueuePriority {
     /// The conversation's priority class.
     pub priority: Priority,
-    /// The time waited plus the boost, in milliseconds. The router subtracts the cost of being
-    /// served remotely.
+    /// The time waited plus any head start (boost), in milliseconds. The router subtracts the
+    /// configured penalty for being served by another cell.
     pub waited_ms: u64,
 }
 
@@ -291,10 +296,10 @@ pub enum ReservationReply {
     },
     /// No agent is available. The request counts as released.
     NoAgentAvailable,
-    /// The requested agent is signed out or lost, so waiting would not help. The request counts as
-    /// released.
+    /// The requested agent is signed out or has long been unresponsive, so waiting would not help.
+    /// The request counts as released.
     AgentAbsent,
-    /// The request was already released.
+    /// The request was already finished (released), so no agent is reserved for it.
     AlreadyReleased,
     /// No agent is available, and the request waits in the other cell's queue. The requesting cell
     /// logs nothing and sends the request again.
@@ -362,7 +367,7 @@ pub enum CrossCellMessage {
 }
 
 impl OutboundRequests {
-    /// Returns the number below which every request has been released.
+    /// Returns the request number below which every request for an agent has been released.
     pub fn released_below(&self) -> u64 {
         let lowest = self.live.keys().next().copied();
         lowest.unwrap_or(self.last_number.saturating_add(1))
@@ -467,8 +472,8 @@ impl State {
         self.cross_cell.remote_agents.get(&index)
     }
 
-    /// Like `remote_agent`, but also works for a continuation conversation that the current log
-    /// entry opened.
+    /// Like `remote_agent`, but also works for a conversation that the current log entry opened to
+    /// continue a full one.
     pub(crate) fn remote_agent_of(&self, conversation: &Conversation) -> Option<&RemoteAgent> {
         let index = conversation.id.index;
         let before = conversation.previous.filter(|_| index == self.meta.applied);

@@ -33,20 +33,22 @@ pub enum Timer {
     SilenceHold,
     /// The customer has been idle for a while, so the agent is warned.
     SilenceWarn,
-    /// The waiting customer's abandon timeout expires.
+    /// A waiting customer has been disconnected for so long that the conversation counts as
+    /// abandoned.
     AbandonTimeout,
     /// The exclusive period for the preferred agent ends.
     PreferenceEnds,
     /// An agent who declined the conversation may be offered it again.
     SkipEnds,
-    /// The conversation has waited long enough for the next overflow step.
+    /// The conversation has waited long enough for the next overflow step, which makes more agents
+    /// eligible.
     Overflow,
     /// The conversation has been on hold for too long.
     HoldTimeout,
     /// Wrap-up reaches its time limit.
     WrapUpTimeout,
-    /// The ended conversation is sealed for archiving, because its idempotency records have
-    /// expired.
+    /// The ended conversation is sealed (made immutable) for archiving, because its idempotency
+    /// records have expired.
     Seal,
 }
 
@@ -193,9 +195,9 @@ impl State {
     }
 }
 
-/// Returns when an ended conversation is sealed: once it can no longer be rated and its idempotency
-/// records have expired. For a customer's last conversation, this includes the records of their
-/// `Open` requests.
+/// Returns when an ended conversation is sealed (made immutable for archiving): once it can no
+/// longer be rated and its idempotency records have expired. For a customer's last conversation,
+/// this includes the records of their `Open` requests.
 fn sealed_at(state: &State, conversation: &Conversation, ended_at: CellTime) -> CellTime {
     let customer = state.customer(&conversation.account, &conversation.customer);
     let of_opens = customer
@@ -260,7 +262,8 @@ fn add_active(
     }
 }
 
-/// Returns when the queue's lost-agent timeout expires for a conversation, if its owner is lost.
+/// Returns when the queue's `on_agent_lost` policy becomes due for a conversation, if its agent's
+/// client has stopped responding.
 fn lost_due(state: &State, conversation: &Conversation, rules: &QueueConfig) -> Option<CellTime> {
     // A remote agent's own cell reports their presence. Ignore any record left here by an earlier
     // session.
@@ -273,20 +276,21 @@ fn lost_due(state: &State, conversation: &Conversation, rules: &QueueConfig) -> 
     is_lost.then(|| leader.extended_deadline(agent.silent_since, rules.timers.agent_lost_ms))
 }
 
-/// Returns when a first reply with a limit of `period_ms` is due.
+/// Returns when an agent's first reply in a conversation is due, given a limit of `period_ms`.
 fn first_reply_due(leader: &LeaderRecord, active: &Active, period_ms: u64) -> CellTime {
     let left_ms = period_ms.saturating_sub(first_reply_carried_ms(leader, active));
     leader.extended_deadline(active.since, left_ms)
 }
 
-/// Returns how long the first-reply timer has run, excluding holds, in milliseconds.
+/// Returns how long the timer for the agent's first reply has run, excluding time on hold, in
+/// milliseconds.
 pub(crate) fn first_reply_spent_ms(leader: &LeaderRecord, active: &Active, now: CellTime) -> u64 {
     let since_ms = leader.elapsed_ms(active.since, now);
     first_reply_carried_ms(leader, active).saturating_add(since_ms)
 }
 
-/// Returns the first-reply time carried over from before the last hold, or 0 if a leader change has
-/// since restarted all timers.
+/// Returns how long the timer for the agent's first reply ran before the conversation was last put
+/// on hold, or 0 if a leader change has since restarted all timers.
 fn first_reply_carried_ms(leader: &LeaderRecord, active: &Active) -> u64 {
     if leader.full_since > active.since {
         0
@@ -327,8 +331,8 @@ fn add_abandon_timeout(state: &State, conversation: &Conversation, first: &mut E
     );
 }
 
-/// Returns an agent's earliest deadline: the end of a backoff or ramp-up delay, or the expiry of an
-/// hourly usage entry.
+/// Returns an agent's earliest deadline: the end of a pause in offers (after a missed offer or
+/// after sign-in), or when handled conversations stop counting toward an hourly contract limit.
 pub(crate) fn agent_due(agent: &Agent) -> Option<CellTime> {
     let pauses = agent.backoffs.iter().map(|pause| pause.until);
     let hour = agent.hourly_usage.first().map(|part| part.expires_at());

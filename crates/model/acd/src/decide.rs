@@ -46,7 +46,7 @@ use super::state::State;
 use super::transcript::Author;
 use types::ids::{AgentId, ConversationId, LogIndex, RequestId, Session};
 
-/// Maximum size in bytes of a message or remark.
+/// Maximum size in bytes of a message or internal note.
 pub const BODY_BYTES_MAX: usize = 64 * 1_024;
 /// Default retry delay for refusals, in milliseconds.
 pub(crate) const RETRY_MS: u64 = 1_000;
@@ -113,8 +113,9 @@ fn archived(batch: &mut EventBatch<'_>, next: &ArchivedUpto) -> Result<CommandRe
     Ok(CommandResult::Nothing)
 }
 
-/// Returns the conversation that a command will act on, so that it can be recorded before the step
-/// starts. If the command names a conversation that was continued, this is the latest continuation.
+/// Returns the conversation that a command will act on, so that a panic can be attributed to it. If
+/// the command names a conversation that became full and was continued, this is the latest
+/// continuation.
 pub(crate) fn subject_of(state: &State, command: &Command) -> Option<LogIndex> {
     let offer_event = |offer| state.conversation_of(offer).map(|id| id.index);
     let cross_cell_event = |offer| {
@@ -157,7 +158,8 @@ pub(crate) fn find(state: &State, id: ConversationId) -> Result<&Arc<Conversatio
     })
 }
 
-/// Refuses changes to a sealed conversation.
+/// Refuses changes to a sealed conversation: one that has ended and been made immutable for
+/// archiving.
 pub(crate) fn check_unsealed(conversation: &Conversation) -> Result<(), Refusal> {
     if conversation.is_sealed() {
         return Err(wrong_state(conversation));
@@ -165,7 +167,8 @@ pub(crate) fn check_unsealed(conversation: &Conversation) -> Result<(), Refusal>
     Ok(())
 }
 
-/// Looks up a conversation by ID and follows it to its latest continuation.
+/// Looks up a conversation by ID. If it became full and was continued in new ones, returns the
+/// latest of those.
 pub(crate) fn find_latest(
     state: &State,
     id: ConversationId,
@@ -173,7 +176,7 @@ pub(crate) fn find_latest(
     find(state, id).map(|found| state.last_continuation(found))
 }
 
-/// Refuses the command if the conversation is quarantined.
+/// Refuses the command if the conversation is quarantined (frozen after it caused a panic).
 pub(crate) fn check_not_quarantined(conversation: &Conversation) -> Result<(), Refusal> {
     match conversation.quarantined {
         None => Ok(()),
@@ -342,7 +345,7 @@ pub(crate) fn check_length(
     }
 }
 
-/// Refuses a message or remark that is empty or larger than `BODY_BYTES_MAX`.
+/// Refuses a message or internal note that is empty or larger than `BODY_BYTES_MAX`.
 pub(crate) fn check_body(body: &types::ids::Body) -> Result<(), Refusal> {
     if body.bytes.is_empty() {
         return Err(Refusal::MessageEmpty);
@@ -357,8 +360,8 @@ pub(crate) fn check_body(body: &types::ids::Body) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Refuses a remark if the conversation is full. Unlike a message, a remark does not start a
-/// continuation.
+/// Refuses an internal note if the conversation has reached its size limit. Unlike a message, a
+/// note does not open a new conversation to continue it.
 pub(crate) fn check_remark_fits(
     conversation: &Conversation,
     body: &types::ids::Body,

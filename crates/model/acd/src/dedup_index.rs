@@ -3,10 +3,12 @@
 //! Lookup time does not grow with the transcript. The index stores only a short tag per ID, so the
 //! caller compares the full IDs.
 
-/// Up to this many items, tags are scanned linearly. They fit in two cache lines.
+/// Up to this many transcript items, their tags (32-bit hashes of message IDs) are scanned
+/// linearly. They fit in two cache lines.
 const SCANNED_MAX: usize = 32;
 
-/// The tag list grows by four at a time up to this length.
+/// Up to this length, the list of tags (32-bit hashes of message IDs) grows by four at a time
+/// instead of doubling.
 const LINEAR_GROWTH_MAX: usize = 16;
 
 /// Maps message tags (`RequestId::tag`) to transcript positions. Items that are not messages have
@@ -33,12 +35,12 @@ impl MessageDedupIndex {
         self.tags.is_empty()
     }
 
-    /// Returns the tags in transcript order.
+    /// Returns each item's tag (a 32-bit hash of its message ID) in transcript order.
     pub fn tags(&self) -> &[u32] {
         &self.tags
     }
 
-    /// Appends the tag of the next item.
+    /// Appends the tag (a 32-bit hash of the message ID) of the next transcript item.
     pub(crate) fn push(&mut self, tag: u32) {
         let position = self.tags.len();
         if position == self.tags.capacity() && position < LINEAR_GROWTH_MAX {
@@ -56,7 +58,8 @@ impl MessageDedupIndex {
         }
     }
 
-    /// Returns the positions of the items with this tag, in no particular order.
+    /// Returns the transcript positions of the items with this tag (a 32-bit hash of a message ID),
+    /// in no particular order.
     pub(crate) fn positions(&self, tag: u32) -> impl Iterator<Item = usize> + '_ {
         let scanned = if self.slots.is_empty() {
             &self.tags[..]

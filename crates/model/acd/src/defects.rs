@@ -31,7 +31,7 @@ pub const IN_DEADLINE: &str = "\u{2620} deadline";
 #[cfg(any(test, feature = "testing"))]
 pub(crate) const IN_EVOLVE: &str = "\u{2620} evolve";
 
-/// A code location at which a defect can be injected.
+/// A code location at which a test can trigger a panic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum InjectionPoint {
     Decide,
@@ -40,17 +40,19 @@ pub(crate) enum InjectionPoint {
     Evolve,
 }
 
-/// Whether markers trigger panics in this process.
+/// Whether the special texts that tests use to inject a panic take effect in this process.
 #[cfg(any(test, feature = "testing"))]
 static ARMED: AtomicBool = AtomicBool::new(cfg!(test));
 
-/// Enables the markers for the rest of this process. For tests only.
+/// Makes the special texts that inject a panic take effect for the rest of this process. For tests
+/// only.
 #[cfg(any(test, feature = "testing"))]
 pub fn arm_defects() {
     ARMED.store(true, Ordering::Relaxed);
 }
 
-/// Panics if `text` is the marker for this injection point and markers are enabled.
+/// Panics if `text` is the special text that tests use to inject a panic at `point`, and injection
+/// is enabled.
 #[cfg(any(test, feature = "testing"))]
 pub(crate) fn trip(point: InjectionPoint, text: &[u8]) {
     if !ARMED.load(Ordering::Relaxed) {
@@ -72,7 +74,7 @@ pub(crate) fn trip(point: InjectionPoint, text: &[u8]) {
     }
 }
 
-/// Does nothing in this build.
+/// Does nothing, because this build has no panic injection (the `defects` feature is off).
 #[cfg(not(any(test, feature = "testing")))]
 pub(crate) fn trip(_point: InjectionPoint, _text: &[u8]) {}
 
@@ -83,7 +85,7 @@ pub(crate) fn trip(_point: InjectionPoint, _text: &[u8]) {}
 pub enum InjectedState {
     /// The cell holds the maximum number of conversations.
     Full,
-    /// Every bucket belongs to another cell.
+    /// The cell owns no customer hash buckets, so every customer belongs to another cell.
     NoBuckets,
     /// The cell has no active routing configuration.
     NoRoutingConfig,

@@ -70,7 +70,7 @@ pub enum Event {
         conversation: ConversationId,
         /// The new phase.
         phase: Phase,
-        /// The owner epoch from now on.
+        /// The conversation's owner epoch (the fencing token for its owner's actions) from now on.
         owner_epoch: OwnerEpoch,
     },
     /// A conversation's owner changed. Published to the previous owner and to the new owner, who
@@ -92,11 +92,13 @@ pub enum Event {
         conversation: ConversationId,
         /// The queue that it entered.
         queue: QueueId,
-        /// The active routing configuration version, to which the conversation is pinned.
+        /// The active routing configuration version, which the conversation keeps using for its
+        /// timers and texts in this queue.
         pinned: RoutingConfigVersion,
         /// The strict priority class.
         priority: Priority,
-        /// The boost in milliseconds, capped by the queue.
+        /// The conversation's head start in the queue, in milliseconds of waiting time, capped at
+        /// the queue's `boost_max_ms`.
         boost_ms: u64,
         /// Whether this is the conversation's first queue, so that its age starts now.
         first: bool,
@@ -131,8 +133,8 @@ pub enum Event {
         /// When the offer ended.
         at: CellTime,
     },
-    /// An agent is temporarily skipped for a conversation. Not published, but kept for the routing
-    /// decision.
+    /// An agent is temporarily not offered a conversation, for example because they declined it.
+    /// Not published to clients, but kept for the routing decision.
     AgentSkipped {
         /// The ID of the conversation.
         conversation: ConversationId,
@@ -141,16 +143,17 @@ pub enum Event {
         /// The agent's reason for declining. May be empty.
         reason: Box<str>,
     },
-    /// An ended conversation was sealed for archiving. Its expired idempotency records were
-    /// dropped, including those of the customer's `Open` requests. Consumed by the archive writer,
-    /// which ignores duplicates.
+    /// An ended conversation was sealed (made immutable) for archiving. Its expired idempotency
+    /// records were dropped, including those of the customer's `Open` requests. Consumed by the
+    /// archive writer, which ignores duplicates.
     Sealed {
         /// The ID of the conversation.
         conversation: ConversationId,
-        /// The log index at which it was sealed.
+        /// The log index at which the conversation was made immutable.
         index: LogIndex,
     },
-    /// Expired entries were removed from a conversation's skipped agents. Not published.
+    /// Agents who were temporarily excluded from a conversation may be offered it again. Not
+    /// published to clients.
     SkipsExpired {
         /// The ID of the conversation.
         conversation: ConversationId,
@@ -213,15 +216,17 @@ pub enum Event {
         /// The customer's rating.
         rating: Box<Rating>,
     },
-    /// A conversation was quarantined after a defect. Applying this cannot fail. Published to the
-    /// customer, the owner and supervisor streams, and raises an alarm.
+    /// A conversation caused a state machine panic and was frozen until a supervisor releases it.
+    /// Applying this cannot fail. Published to the customer, the owner and supervisor streams, and
+    /// raises an alarm.
     Quarantined {
         /// The ID of the conversation.
         conversation: ConversationId,
-        /// The log index at which the defect occurred.
+        /// The log index of the entry that caused the panic.
         index: LogIndex,
     },
-    /// A supervisor lifted a conversation's quarantine. Published to supervisor streams.
+    /// A supervisor released a conversation that was frozen after a panic. Published to supervisor
+    /// streams.
     Unquarantined {
         /// The ID of the conversation.
         conversation: ConversationId,
@@ -251,22 +256,25 @@ pub enum Event {
         /// The agent or conversation that the deadline belonged to.
         subject: DeadlineSubject,
     },
-    /// The active machine version was raised. Not published.
+    /// The active version of the state machine's rules was raised. Not published to clients.
     VersionRaised {
-        /// The new machine version.
+        /// The new version of the state machine's rules.
         version: MachineVersion,
     },
-    /// Customer buckets were assigned to the cell. Not published.
+    /// Customer hash buckets (the partitions that decide which cell serves a customer) were
+    /// assigned to the cell. Not published to clients.
     BucketsAssigned {
-        /// The additional buckets.
+        /// The customer hash buckets that the cell now also owns.
         buckets: Arc<OwnedBuckets>,
     },
-    /// A region's customers now start conversations in another cell. Not published.
+    /// The customers of one site's channel accounts (a region) now start conversations in another
+    /// cell. Not published to clients.
     RegionGiven {
         /// The region that was migrated.
         region: SiteId,
     },
-    /// A region, or one batch of its customers, was transferred to this cell. Not published.
+    /// The customers of one site's channel accounts (a region), or one batch of them, were
+    /// transferred to this cell. Not published to clients.
     RegionTaken(Arc<TakeRegion>),
     /// A routing configuration was activated. Published to supervisor streams.
     RoutingConfigActivated {
@@ -274,8 +282,8 @@ pub enum Event {
         #[serde(skip)] // `codec` hashes its stored form.
         config: VersionedRoutingConfig,
     },
-    /// Waiting conversations moved to the routing classes of the active routing configuration. Not
-    /// published.
+    /// Waiting conversations were regrouped by their agent requirements under the active routing
+    /// configuration. Not published to clients.
     RoutingClassesUpdated {
         /// The conversations that moved, at most 1,024.
         conversations: Vec<ConversationId>,
@@ -287,7 +295,7 @@ pub enum Event {
     Overflowed {
         /// The ID of the conversation.
         conversation: ConversationId,
-        /// The number of overflow steps that now apply.
+        /// The number of overflow steps, each of which makes more agents eligible, that now apply.
         steps: u8,
     },
     /// Overflow steps now apply to every conversation that enters a queue. Published to supervisor
@@ -298,25 +306,27 @@ pub enum Event {
         /// The number of overflow steps.
         steps: u8,
     },
-    /// Conversations were repinned from the oldest routing configuration to its successor, because
-    /// too many were retained. Not published.
+    /// Conversations were switched from the oldest routing configuration version to its successor,
+    /// because too many versions were retained. Not published to clients.
     Repinned {
-        /// The conversations that were repinned, at most 1,024.
+        /// The conversations that switched to the next routing configuration version, at most
+        /// 1,024.
         conversations: Vec<ConversationId>,
-        /// The routing configuration version that they are now pinned to.
+        /// The routing configuration version that they now use.
         config: RoutingConfigVersion,
     },
-    /// A new leader started and extended every lease and offer. Not published.
+    /// A new leader started and extended every agent presence lease and offer timeout. Not
+    /// published to clients.
     LeaderStarted {
         /// The position of this leader change within a series of rapid changes.
         series: u32,
-        /// Whether every lease and offer restarted with its full period. Otherwise they were
-        /// extended only by the time without a leader.
+        /// Whether every agent presence lease and offer timeout restarted with its full period.
+        /// Otherwise they were extended only by the time without a leader.
         full: bool,
         /// The time without a leader, in milliseconds.
         without_leader_ms: u64,
-        /// Milliseconds by which cell time advanced to follow the wall clock after all voters
-        /// restarted.
+        /// Milliseconds by which the cell's own clock jumped forward to follow the wall clock after
+        /// all voters restarted.
         moved_ms: u64,
     },
     /// A spike of expired offers in a queue started or ended. Published to supervisor streams and
@@ -330,10 +340,11 @@ pub enum Event {
     },
     /// A condition needs human attention. Published to supervisor streams and alarms.
     Alarm(Alarm),
-    /// Sealed conversations were removed from the state because the archives have stored them. Not
-    /// published; later reads use the archive.
+    /// Ended conversations were removed from the state because the nodes' on-disk archives have
+    /// stored them. Not published to clients; later reads use the archive.
     Archived(ArchivedUpto),
-    /// A checkpoint was recorded. Not published.
+    /// The hashes that a majority of voters had at one log index were recorded, to detect diverged
+    /// replicas. Not published to clients.
     Checkpointed {
         /// The hashes that a majority of voters agreed on.
         hashes: ChainHashes,
@@ -357,8 +368,8 @@ pub enum Event {
     ParkingChanged {
         /// The ID of the queue.
         queue: QueueId,
-        /// Conversations at or after this sort key are now parked. One event moves at most 1,024
-        /// conversations.
+        /// Conversations at or after this queue position are now excluded from matching because the
+        /// queue was paused. One event moves at most 1,024 conversations.
         from: Option<QueueSortKey>,
     },
     /// A remote agent request was started. Consumed by the leader, which sends it to the other
@@ -407,7 +418,8 @@ pub enum Event {
     ReservationAnswered {
         /// The ID of the remote agent request.
         offer: OfferId,
-        /// Every request from that cell with a lower number has been released.
+        /// Every request for an agent from that cell with a number lower than this has been
+        /// released.
         released_below: u64,
         /// The new reservation, or `None` if no agent is available.
         reservation: Option<Box<Reservation>>,
@@ -417,7 +429,8 @@ pub enum Event {
     RemoteRequestQueued {
         /// The ID of the remote agent request.
         offer: OfferId,
-        /// Every request from that cell with a lower number has been released.
+        /// Every request for an agent from that cell with a number lower than this has been
+        /// released.
         released_below: u64,
         /// The request's criteria and queue position.
         request: Box<QueuedRemoteRequest>,
@@ -444,7 +457,7 @@ pub struct OfferMade {
     pub queue: QueueId,
     /// The customer's site.
     pub site: SiteId,
-    /// The owner epoch that the agent must send when accepting.
+    /// The conversation's fencing token (owner epoch), which the agent must send when accepting.
     pub owner_epoch: OwnerEpoch,
     /// When the offer expires, unless a leader change extends it.
     pub expires_at: CellTime,
@@ -540,7 +553,7 @@ pub enum DeadlineSubject {
 pub enum Alarm {
     /// The cell's leader changes too often.
     LeaderUnstable {
-        /// The number of leader changes in the current series.
+        /// The number of leader changes in the current run of changes less than a minute apart.
         starts: u32,
     },
     /// Too many of a queue's offers are expiring. Agents are not penalized for missed offers while
@@ -560,7 +573,7 @@ pub enum Alarm {
     },
     /// A command that targets no conversation caused a panic. Only that command was refused.
     Defect {
-        /// The log index at which the defect occurred.
+        /// The log index of the entry that caused the panic.
         index: LogIndex,
     },
 }

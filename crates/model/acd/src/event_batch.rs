@@ -26,12 +26,13 @@ use super::transcript::{Item, ItemKind, RemarkItem, RequeueReason};
 use types::ids::{AgentId, Body, CellTime, LogIndex, OfferId, OwnerEpoch, RequestId, Sequence};
 use types::routing_config::QueueConfig;
 
-/// Returns the owner epoch that follows `epoch`.
+/// Returns the owner epoch (a conversation's fencing token) that follows `epoch`.
 pub(crate) fn next_epoch(epoch: OwnerEpoch) -> OwnerEpoch {
     OwnerEpoch(epoch.0.saturating_add(1))
 }
 
-/// The events that one step has produced so far.
+/// The events produced so far by one step of applying a log entry, such as deciding its command or
+/// firing one timer.
 pub(crate) struct EventBatch<'a> {
     pub(crate) state: &'a State,
     pub(crate) events: Vec<Event>,
@@ -104,8 +105,9 @@ impl<'a> EventBatch<'a> {
         self.state.load_of(name)
     }
 
-    /// Appends an item to a transcript. If even `ITEMS_RESERVE` is used up, only messages,
-    /// continuations and closes are appended.
+    /// Appends an item to a transcript. If the transcript is full and its `ITEMS_RESERVE` extra
+    /// items are used up too, only messages and the items that continue or close the conversation
+    /// are appended.
     pub(crate) fn push_item(&mut self, conversation: &Conversation, kind: ItemKind) -> Sequence {
         let index = conversation.id.index;
         let essential = matches!(

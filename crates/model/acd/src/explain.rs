@@ -32,7 +32,8 @@ pub const MENTIONS_MAX: usize = 8;
 /// A reason that a conversation is waiting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WaitCause<'s> {
-    /// The conversation was quarantined after a defect at this log index.
+    /// The conversation caused a state machine panic at this log index and is frozen until a
+    /// supervisor releases it.
     Quarantined(LogIndex),
     /// A supervisor has paused the queue.
     PausedBySupervisor(&'s QueueOverride),
@@ -75,7 +76,7 @@ pub struct WaitExplanation<'s> {
     pub requires: &'s [Requirement],
     /// The sites whose agents may serve the conversation.
     pub residency: &'s Residency,
-    /// When the next overflow step starts, if there is one.
+    /// When the next overflow step makes more agents eligible, if there is one.
     pub next_overflow_at: Option<CellTime>,
     /// The number of conversations waiting in the queue.
     pub queue_length: u64,
@@ -455,14 +456,16 @@ impl State {
     }
 }
 
-/// Returns the time until which an agent is skipped for a conversation.
+/// Returns the time until which an agent is not offered a conversation, for example after declining
+/// it.
 fn skipped_until(conversation: &Conversation, name: &AgentId) -> Option<CellTime> {
     let skipped = conversation.skipped_agents.iter();
     let mut skipped = skipped.filter(|skipped| skipped.agent == *name);
     skipped.next().map(|skipped| skipped.until)
 }
 
-/// Returns when an agent's backoff or ramp-up delay on a channel ends.
+/// Returns when an agent's pause in offers on a channel ends, if the pause follows a missed offer
+/// or a recent sign-in.
 fn exclusion_ends_at(agent: &Agent, channel: &ChannelId, why: Exclusion) -> Option<CellTime> {
     match why {
         Exclusion::BackOff => agent.backoff(channel).map(|pause| pause.until),

@@ -16,7 +16,7 @@ pub const MINUTES_MAX: usize = 61;
 /// The number of conversations that an agent handled in one minute of cell time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct HandledMinute {
-    /// The zero-based minute of cell time.
+    /// The minute that this count covers, as whole minutes on the cell's own clock.
     pub minute: u64,
     /// The number of conversations handled.
     pub count: u32,
@@ -31,7 +31,8 @@ impl HandledMinute {
 }
 
 impl Agent {
-    /// Returns the number of conversations that count toward the hourly limit.
+    /// Returns the number of handled conversations that count toward the hourly limit of the
+    /// agent's outsourcing contract.
     pub fn handled_last_hour(&self) -> u32 {
         let counts = self.hourly_usage.iter().map(|entry| entry.count);
         counts.fold(0, u32::saturating_add)

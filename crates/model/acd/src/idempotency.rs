@@ -11,7 +11,8 @@ use super::refusal::Refusal;
 use super::reply::CommandResult;
 use types::ids::{AgentId, CellTime, RequestId, StaffId};
 
-/// Maximum number of idempotency records per role in one object.
+/// Maximum number of idempotency records per caller role in one conversation, agent, customer or
+/// queue.
 ///
 /// Two requests per second for ten minutes would not fit. However, a retry adds no record, and a
 /// full table only delays new requests.
@@ -63,7 +64,7 @@ pub struct IdempotencyRecord {
     pub principal: Principal,
     /// The ID of the request.
     pub id: RequestId,
-    /// A hash of the request's payload, excluding the epoch and session.
+    /// A hash of the request's payload, excluding the fencing tokens (owner epoch and session).
     pub payload_hash: u64,
     /// When the request was answered.
     pub at: CellTime,

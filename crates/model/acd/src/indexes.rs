@@ -22,13 +22,14 @@ use types::ids::{
 };
 use types::routing_config::{Pool, Priority};
 
-/// A conversation's sort key in a queue: priority, then boosted age, then opening order. It is
-/// constant while the conversation waits.
+/// A conversation's sort key in a queue: priority, then age including any head start (boost), then
+/// opening order. It is constant while the conversation waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct QueueSortKey {
     /// The strict priority class.
     pub priority: Priority,
-    /// `first_queued_at - boost`, in milliseconds.
+    /// When the conversation first entered a queue, minus its head start (boost), in milliseconds.
+    /// Lower is served first.
     pub rank: i64,
     /// The log index of the conversation.
     pub index: LogIndex,
@@ -42,7 +43,8 @@ impl QueueSortKey {
         index: LogIndex(0),
     };
 
-    /// Returns the wait of the conversation with this key, including its boost, in milliseconds.
+    /// Returns the wait of the conversation with this key, including any head start (boost)
+    /// credited to it, in milliseconds.
     pub fn waited_ms(&self, now: CellTime) -> u64 {
         let now = i64::try_from(now.0).unwrap_or(i64::MAX);
         u64::try_from(now.saturating_sub(self.rank)).unwrap_or(0)
@@ -72,7 +74,7 @@ pub struct Gauges {
     pub on_hold: u64,
     /// Conversations that are in wrap-up.
     pub wrap_up: u64,
-    /// Conversations that are quarantined after a defect.
+    /// Conversations that are frozen because they caused a state machine panic.
     pub quarantined: u64,
 }
 
@@ -90,7 +92,8 @@ pub struct QueueIndex {
     pub gauges: BTreeMap<SiteId, Gauges>,
 }
 
-/// An agent's current work and routing class memberships.
+/// An agent's current work, and the routing classes (groups of conversations with identical routing
+/// requirements) that they can serve.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AgentIndex {
     /// The capacity in use.
@@ -101,14 +104,16 @@ pub struct AgentIndex {
     pub conversations: BTreeSet<LogIndex>,
     /// The agent's personal queue: conversations that wait only for this agent.
     pub personal_queue: BTreeSet<QueueSortKey>,
-    /// The routing classes that the signed-in agent is eligible for. The value is `None` if the
-    /// agent is busy for that class.
+    /// The routing classes (groups of conversations with identical routing requirements) that the
+    /// signed-in agent is eligible for. The value is `None` if the agent is busy for that class.
     pub(crate) class_memberships: BTreeMap<ClassId, Option<AvailableAgent>>,
-    /// The routing classes that the agent's profile qualifies for, as of `class_generation`.
+    /// The routing classes (groups of conversations with identical routing requirements) that the
+    /// agent's profile qualifies for, as of `class_generation`.
     pub(crate) eligible_classes: Vec<ClassId>,
-    /// The generation of the routing classes at which `eligible_classes` was computed.
+    /// The value of the routing classes' change counter when `eligible_classes` was computed, used
+    /// to detect that the list is stale.
     pub(crate) class_generation: u64,
-    /// The agent's contribution to the staffing index.
+    /// What the agent contributes to the counts of agents on duty for each queue.
     pub(crate) staffing_entry: StaffingEntry,
     /// For an outsourced agent, their site and the number of current conversations counted toward
     /// its contract.
@@ -116,9 +121,11 @@ pub struct AgentIndex {
     /// For an outsourced agent, their site and the number of conversations handled in the last
     /// hour.
     pub(crate) outsourced_last_hour: Option<(SiteId, u32)>,
-    /// The agent's routing costs for conversations of other cells, as of `costs_generation`.
+    /// The configured penalties for giving this agent a conversation of another cell, cached as of
+    /// `costs_generation`.
     pub(crate) costs: AgentCosts,
-    /// The generation of the staffing index at which `costs` was computed.
+    /// The value of the staffing index's configuration change counter when `costs` was computed,
+    /// used to detect that it is stale.
     pub(crate) costs_generation: Option<u64>,
 }
 
@@ -140,9 +147,11 @@ pub struct CellIndexes {
     pub(crate) queues: BTreeMap<QueueId, QueueIndex>,
     pub(crate) agents: BTreeMap<AgentId, AgentIndex>,
     pub(crate) classes: RoutingClasses,
-    /// Waiting conversations, ordered by the routing configuration version of their routing class.
+    /// Waiting conversations, ordered by the routing configuration version that determines their
+    /// agent requirements.
     pub(crate) by_class_config: BTreeSet<(RoutingConfigVersion, LogIndex)>,
-    /// Conversations that are not closed, ordered by their pinned routing configuration version.
+    /// Conversations that are not closed, ordered by the routing configuration version that was
+    /// active when they entered their queue.
     pub(crate) pinned: BTreeSet<(RoutingConfigVersion, LogIndex)>,
     /// The agents whose personal queue is not empty.
     pub(crate) personal_queues: BTreeSet<AgentId>,
@@ -168,8 +177,8 @@ pub struct CellIndexes {
     /// The requests of other cells that wait in this cell's queues, keyed by the index in their
     /// sort key.
     pub(crate) queued_requests: BTreeMap<LogIndex, OfferId>,
-    /// The queues whose conversations still need to be parked or unparked after a supervisor paused
-    /// or resumed them.
+    /// The queues whose conversations still need to be excluded from matching, or restored to it,
+    /// after a supervisor paused or resumed them.
     pub(crate) queues_to_park: BTreeSet<QueueId>,
 }
 
@@ -556,8 +565,8 @@ impl State {
         }
     }
 
-    /// Computes the routing classes that a signed-in agent belongs to, and their availability in
-    /// each.
+    /// Computes the routing classes (groups of conversations with identical routing requirements)
+    /// that a signed-in agent can serve, and their availability in each.
     fn memberships_of(
         &self,
         agent: &Agent,

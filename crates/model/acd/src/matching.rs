@@ -58,9 +58,11 @@ pub(crate) struct MatchSearch {
     /// The next queued request of another cell to serve, with its reservation. Never set together
     /// with `hit`.
     pub(crate) reservation: Option<(OfferId, Box<Reservation>)>,
-    /// The routing classes that have no match until something changes.
+    /// The routing classes (groups of conversations with identical routing requirements) that have
+    /// no match until something changes.
     pub(crate) closed: Vec<ClassId>,
-    /// For each routing class, the number of its waiting lists that may still have a match.
+    /// For each routing class (group of conversations with identical routing requirements), the
+    /// number of its per-queue waiting lists that may still have a match.
     lists_left: BTreeMap<ClassId, usize>,
     /// The agents whose personal queue has no match until something changes.
     pub(crate) closed_personal_queues: Vec<AgentId>,
@@ -77,20 +79,21 @@ impl MatchSearch {
     }
 }
 
-/// Holds the conversation that is being matched, so that the right one is quarantined after a
-/// panic.
+/// Holds the conversation that is being matched, so that the right one is frozen (quarantined) if
+/// matching panics.
 pub(crate) type CurrentConversation = std::cell::Cell<Option<LogIndex>>;
 
 impl State {
-    /// Returns true if any routing class or personal queue may have a match.
+    /// Returns true if any shared waiting list or agent's personal queue may have a conversation
+    /// that can be offered.
     pub(crate) fn may_match(&self) -> bool {
         !self.indexes.classes.dirty().is_empty() || !self.indexes.dirty_personal_queues.is_empty()
     }
 
     /// Finds the next conversation to offer across all queues.
     ///
-    /// Candidates are examined in global service order, whichever list they are in, so that a
-    /// defect affects the same conversation on every replica.
+    /// Candidates are examined in global service order, whichever list they are in, so that a panic
+    /// affects the same conversation on every replica.
     pub(crate) fn match_next(&self, current: &CurrentConversation) -> MatchSearch {
         let mut search = MatchSearch::default();
         let mut cursors = self.wait_list_cursors(&mut search);
@@ -202,7 +205,8 @@ impl State {
         })
     }
 
-    /// Selects the available agent of a routing class to offer a conversation to.
+    /// Selects the agent to offer a conversation to, among those available for its routing class
+    /// (the conversations with the same routing requirements).
     fn pick(
         &self,
         id: ClassId,
@@ -365,8 +369,8 @@ impl State {
         target.take(more.min(spare)).collect()
     }
 
-    /// Returns true if an available agent could serve a waiting conversation of another routing
-    /// class.
+    /// Returns true if an available agent could serve a waiting conversation with different routing
+    /// requirements than those of `class`.
     fn is_needed_by_other_class(&self, agent: &AgentId, class: ClassId) -> bool {
         let index = self.indexes.agents.get(agent);
         let memberships = index.into_iter().flat_map(|index| &index.class_memberships);

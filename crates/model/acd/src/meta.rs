@@ -13,13 +13,14 @@ use types::ids::{AccountId, CellId, CellTime, LogIndex, MachineVersion, RoutingC
 use types::routing_config::Residency;
 use types::version::FIRST_VERSION;
 
-/// Leader changes less than this many milliseconds apart form a series.
+/// Leader changes less than this many milliseconds apart count as one series, which is how unstable
+/// leadership is detected.
 pub const SERIES_GAP_MS: u64 = 60_000;
-/// From this leader change in a series onward, timers are extended only by the time without a
-/// leader instead of being restarted.
+/// From this many rapid leader changes in a row onward, timers are extended only by the time
+/// without a leader instead of being restarted.
 pub const SERIES_UNSTABLE: u32 = 3;
-/// Maximum number of timer extensions stored for a series. Additional ones are merged into the
-/// oldest.
+/// Maximum number of timer extensions stored for a series of rapid leader changes. Additional ones
+/// are merged into the oldest.
 pub const EXTENSIONS_MAX: usize = 32;
 /// Maximum time in milliseconds by which cell time may advance to follow the wall clock after all
 /// voters restart.
@@ -32,17 +33,19 @@ pub struct Meta {
     pub cell: CellId,
     /// The index of the last applied log entry.
     pub applied: LogIndex,
-    /// The active machine version, which only increases.
+    /// The active version of the state machine's rules, which only increases.
     pub version: MachineVersion,
-    /// The customer buckets that the cell owns. `None` means that none have been assigned yet, and
-    /// the cell accepts all customers.
+    /// The customer hash buckets (the partitions that decide which cell serves a customer) that the
+    /// cell owns. `None` means that none have been assigned yet, and the cell accepts all
+    /// customers.
     pub buckets: Option<Box<OwnedBuckets>>,
-    /// The current cell time.
+    /// The current time on the cell's own clock, which never goes backward and which all timers
+    /// use.
     pub now: CellTime,
     /// The wall clock of the last entry that had one, in Unix milliseconds.
     pub wall_ms: u64,
-    /// Whether batched work remains for `MatchMore`: matching, moving queued conversations or
-    /// repinning them.
+    /// Whether batched work remains for a `MatchMore` command: matching, moving queued
+    /// conversations, or switching them to a newer routing configuration.
     pub more_due: bool,
     /// The number of the last offer made to a local agent.
     pub offers: u64,
@@ -65,7 +68,8 @@ pub struct Meta {
     /// The state machine's hash chain `h`. The replica or verifier that applies entries advances
     /// it; the state machine never reads it.
     pub chain: Digest,
-    /// The latest checkpoint, if any.
+    /// The latest hashes that a majority of voters agreed on, used to detect a diverged replica, if
+    /// any.
     pub checkpoint: Option<Checkpoint>,
 }
 
@@ -76,16 +80,16 @@ pub struct LeaderRecord {
     pub starts: u64,
     /// When the current leader started.
     pub started_at: CellTime,
-    /// The number of leader changes in the current series.
+    /// The number of leader changes in the current run of changes less than `SERIES_GAP_MS` apart.
     pub series: u32,
-    /// The time of the last leader change that restarted every lease and offer with its full
-    /// period.
+    /// The time of the last leader change that restarted every agent presence lease and offer
+    /// timeout with its full period.
     pub full_since: CellTime,
     /// The later leader changes, which extended timers only by the time without a leader.
     pub extensions: Vec<TimerExtension>,
 }
 
-/// A timer extension from one leader change in an unstable series.
+/// The time added to running timers by one of several leader changes in rapid succession.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TimerExtension {
     /// When the leader started.

@@ -20,9 +20,9 @@ const DAY_MS: u64 = 86_400_000;
 pub struct OccupancyDay {
     /// The UTC day, in days since 1970-01-01.
     pub day: u32,
-    /// The capacity in use, in unit-minutes.
+    /// The agent's capacity units in use, summed over each minute of the day.
     pub used: u64,
-    /// The capacity available, in unit-minutes.
+    /// The agent's available capacity units, summed over each minute of the day.
     pub units: u64,
 }
 

@@ -49,12 +49,12 @@ pub struct QueueRecord {
     /// The last supervisor action that paused or resumed the queue. Routing configuration changes
     /// do not affect it.
     pub supervisor_override: Option<Box<QueueOverride>>,
-    /// Conversations at or after this sort key are parked, which excludes them from matching. This
-    /// covers all conversations while the queue is paused, none while it is not, and some during
-    /// the transition.
+    /// Conversations at or after this queue position are parked, which excludes them from matching.
+    /// This covers all conversations while a supervisor has paused the queue, none otherwise, and
+    /// some while a pause or resume is being applied in batches.
     pub parked_from: Option<QueueSortKey>,
-    /// The number of overflow steps that apply to every conversation in the queue, regardless of
-    /// its wait.
+    /// The number of overflow steps, each of which makes more agents eligible, that apply to every
+    /// conversation in the queue regardless of its wait.
     pub overflow_steps: u8,
     /// Idempotency records for the supervisor requests of the last ten minutes.
     pub requests: Vec<IdempotencyRecord>,
@@ -83,13 +83,14 @@ impl QueueRecord {
             .filter(|supervisor_override| supervisor_override.paused)
     }
 
-    /// Returns true if the conversation with this sort key is parked.
+    /// Returns true if the conversation with this sort key is parked: excluded from matching
+    /// because a supervisor paused the queue.
     pub(crate) fn is_parked(&self, key: QueueSortKey) -> bool {
         self.parked_from.is_some_and(|from| key >= from)
     }
 
-    /// Returns the value that `parked_from` should reach, given whether a supervisor has paused the
-    /// queue.
+    /// Returns the value that `parked_from`, the boundary of the conversations excluded from
+    /// matching, should reach given whether a supervisor has paused the queue.
     pub(crate) fn target_parked_from(&self) -> Option<QueueSortKey> {
         self.paused_by().map(|_| QueueSortKey::FIRST)
     }
@@ -139,7 +140,7 @@ impl QueueRecord {
 /// The offer counts for one second of cell time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SpikeSecond {
-    /// The second of cell time that the counts cover.
+    /// The second that the counts cover, on the cell's own clock.
     pub second: u64,
     /// The number of offers that ended in this second.
     pub ended: u32,
@@ -150,7 +151,7 @@ pub struct SpikeSecond {
 /// A queue's counters for one customer site over five minutes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecentSlice {
-    /// The zero-based index of the five-minute slice of cell time.
+    /// The five-minute interval that the counters cover, numbered from 0 on the cell's own clock.
     pub slice: u64,
     /// The customer site.
     pub site: SiteId,
@@ -237,8 +238,8 @@ pub struct CustomerRecord {
     pub last: Option<ConversationId>,
     /// Idempotency records for the `Open` requests of the last ten minutes.
     pub requests: Vec<IdempotencyRecord>,
-    /// The customer's previous cell, which may still have an open conversation. Cleared when the
-    /// customer starts a conversation here.
+    /// The cell that served the customer before a migration, which may still have an open
+    /// conversation. Cleared when the customer starts a conversation here.
     pub previous_cell: Option<CellId>,
 }
 

@@ -49,7 +49,7 @@ pub enum Refusal {
         /// The score that was given.
         score: u32,
     },
-    /// The queue is not in the routing configuration, or is retired.
+    /// The queue is not in the routing configuration, or was removed from it.
     #[error("queue {queue} does not exist")]
     QueueNotFound {
         /// The requested queue ID.
@@ -122,7 +122,7 @@ pub enum Refusal {
         /// A similar name that exists, if any.
         suggestion: Option<String>,
     },
-    /// The agent is not in the routing configuration, or is retired.
+    /// The agent is not in the routing configuration, or was removed from it.
     #[error("agent {agent} does not exist")]
     AgentNotFound {
         /// The requested agent ID.
@@ -200,9 +200,9 @@ pub enum Refusal {
     /// The command's owner epoch is stale, because the conversation has changed owner.
     #[error("owner epoch {given} is stale; the current epoch is {current}")]
     StaleOwnerEpoch {
-        /// The epoch in the command.
+        /// The owner epoch (the conversation's fencing token) in the command.
         given: OwnerEpoch,
-        /// The conversation's current epoch.
+        /// The conversation's current owner epoch, which increases whenever it changes hands.
         current: OwnerEpoch,
         /// The agent who now owns the conversation, if any.
         owner: Option<AgentId>,
@@ -239,26 +239,28 @@ pub enum Refusal {
         /// The reused request ID.
         request_id: RequestId,
     },
-    /// The idempotency table is full.
+    /// The table that remembers recent request IDs, so that retries are idempotent, is full.
     #[error("too many requests in a short time")]
     TooManyRequests {
         /// Retry with the same request ID after this many milliseconds.
         retry_after_ms: u64,
     },
-    /// The cursor is past the end of the transcript.
+    /// The client's cursor (the sequence number of the last item that it received) is past the end
+    /// of the transcript.
     #[error("cursor {given} is past the last transcript item ({last})")]
     CursorFromTheFuture {
-        /// The cursor in the request.
+        /// The sequence number of the last transcript item that the client claims to have received.
         given: Sequence,
         /// The sequence number of the last item.
         last: Sequence,
     },
-    /// The command hit a defect in the state machine, or its conversation is quarantined after one.
+    /// The command made the state machine panic, or its conversation is frozen (quarantined) after
+    /// an earlier panic.
     #[error("quarantined after a state machine defect at log index {index}")]
     MachineDefect {
-        /// The quarantined conversation, if the defect concerns one.
+        /// The conversation that was frozen because of the panic, if the panic concerns one.
         conversation: Option<ConversationId>,
-        /// The log index at which the defect occurred.
+        /// The log index of the entry that caused the panic.
         index: LogIndex,
         /// Retry with the same request ID after this many milliseconds.
         retry_after_ms: u64,
@@ -314,15 +316,15 @@ pub enum Refusal {
         /// Retry with the same request ID after this many milliseconds.
         retry_after_ms: u64,
     },
-    /// The leader's archive report does not match the sealed conversations. Clients never see this
-    /// refusal.
+    /// The leader's report of archived conversations does not match those that were sealed (made
+    /// immutable for archiving). Clients never see this refusal.
     #[error(
         "{count} conversations were sealed up to log index {upto}, but {reported} were reported as archived"
     )]
     ArchiveMismatch {
         /// The log index in the report.
         upto: LogIndex,
-        /// The number of conversations that were sealed.
+        /// The number of conversations that were sealed (made immutable for archiving).
         count: u64,
         /// The number of conversations that were reported as archived.
         reported: u64,
@@ -335,7 +337,8 @@ pub enum Refusal {
         /// The remaining wrap-up time in milliseconds.
         remaining_ms: u64,
     },
-    /// The owner epoch is current, but the agent does not own the conversation.
+    /// The command's fencing token (owner epoch) is current, but the agent does not own the
+    /// conversation.
     #[error("agent {agent} does not own the conversation")]
     NotOwner {
         /// The agent who sent the command.
@@ -351,7 +354,8 @@ pub enum Refusal {
         /// The action that was attempted.
         action: &'static str,
     },
-    /// A lease cannot expire this soon after a leader change.
+    /// An agent's presence lease cannot expire this soon after a leader change, because the new
+    /// leader has not had time to receive heartbeats.
     #[error("the leader started too recently to expire an agent's lease")]
     LeaseTooEarly {
         /// Retry after this many milliseconds.

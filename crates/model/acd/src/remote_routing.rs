@@ -31,19 +31,20 @@ pub struct CellLoad {
     pub idle: u32,
     /// The number of conversations waiting in the queue in this cell.
     pub waiting: u32,
-    /// The fewest overflow steps at which an eligible agent is signed in, or `None` if there is no
-    /// such agent.
+    /// The fewest overflow steps (relaxations of the queue's requirements) at which an eligible
+    /// agent is signed in, or `None` if there is no such agent.
     pub staffed_from: Option<u8>,
-    /// The fewest overflow steps at which an eligible agent is ready, even if busy, or `None` if
-    /// there is no such agent.
+    /// The fewest overflow steps (relaxations of the queue's requirements) at which an eligible
+    /// agent is ready, even if busy, or `None` if there is no such agent.
     pub served_from: Option<u8>,
     /// The priority of the conversation at the head of the queue, or `None` if the queue is empty.
     pub priority: Option<Priority>,
-    /// The wait of the conversation at the head of the queue, including its boost, in milliseconds.
-    /// 0 if the queue is empty.
+    /// The wait of the conversation at the head of the queue, including any head start (boost)
+    /// credited to it, in milliseconds. 0 if the queue is empty.
     pub waited_ms: u64,
-    /// The routing cost of the cheapest idle agent, in milliseconds of waiting. `None` if all
-    /// agents have the cost that the queue sets for their site.
+    /// The lowest configured penalty (routing cost) for giving another cell's conversation to an
+    /// idle agent here, in milliseconds of waiting. `None` if all agents have the cost that the
+    /// queue sets for their site.
     pub cost_ms: Option<u64>,
 }
 
@@ -63,7 +64,8 @@ impl State {
         }
     }
 
-    /// Returns a conversation's wait, including its boost, in milliseconds.
+    /// Returns a conversation's wait, including any head start (boost) credited to it, in
+    /// milliseconds.
     pub fn waited_ms(&self, conversation: &Conversation, now: CellTime) -> u64 {
         QueueSortKey::from_conversation(conversation).waited_ms(now)
     }
@@ -180,7 +182,7 @@ impl State {
     }
 
     /// Returns each eligible agent's spare capacity for a kind of work by scanning all agents. Used
-    /// when the work has no routing class yet.
+    /// when the available agents for such work are not indexed in a routing class yet.
     pub(crate) fn spare_capacities<'s>(
         &'s self,
         kind: KindOfWork<'s>,
@@ -203,8 +205,8 @@ impl State {
         })
     }
 
-    /// Returns the routing class for a kind of work under the active routing configuration, if one
-    /// exists.
+    /// Returns the routing class (the shared waiting list and set of available agents) for a kind
+    /// of work under the active routing configuration, if one exists.
     pub(crate) fn existing_class(&self, kind: KindOfWork<'_>) -> Option<(ClassId, &RoutingClass)> {
         let classes = &self.indexes.classes;
         let id = classes.find(self.meta.config_version, kind, None)?;

@@ -51,8 +51,8 @@ pub struct Opened {
 /// The result of storing a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct Sent {
-    /// The conversation that stores the message. It differs from the requested one if that was
-    /// continued.
+    /// The conversation that stores the message. It differs from the requested one if that became
+    /// full and was continued in a new one.
     pub conversation: ConversationId,
     /// The message's sequence number in the transcript.
     pub sequence: Sequence,
@@ -76,11 +76,12 @@ pub struct LoggedIn {
 pub struct Owned {
     /// The ID of the conversation.
     pub conversation: ConversationId,
-    /// The owner epoch that the agent must send with later actions.
+    /// The conversation's fencing token (owner epoch), which the agent must send with later
+    /// actions.
     pub owner_epoch: OwnerEpoch,
 }
 
-/// The result of a tick.
+/// The result of a `Tick` command, which fires the timers that are due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct Ticked {
     /// The number of deadlines fired, including those that were only rescheduled.

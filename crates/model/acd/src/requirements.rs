@@ -12,8 +12,8 @@ use super::state::State;
 use types::ids::RoutingConfigVersion;
 use types::routing_config::{QueueConfig, Requirement, are_implied};
 
-/// How far a conversation has overflowed: the number of steps, and any requirements carried over
-/// from an earlier routing configuration.
+/// How far a waiting conversation's agent requirements have been relaxed: the number of overflow
+/// steps, and any requirements carried over from an earlier routing configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct OverflowLevel {
     steps: u8,
@@ -37,8 +37,8 @@ impl OverflowLevel {
 }
 
 impl Conversation {
-    /// Classifies the conversation under another routing configuration version, at the given
-    /// overflow level.
+    /// Makes the conversation take its agent requirements from another routing configuration
+    /// version, at the given overflow level.
     pub(crate) fn set_class_config(&mut self, plan: RoutingConfigVersion, level: OverflowLevel) {
         self.class_config_version = plan;
         self.set_overflow_level(level);

@@ -18,15 +18,17 @@ use super::state::State;
 use types::ids::{AgentId, ChannelId, QueueId, RoutingConfigVersion, SiteId};
 use types::routing_config::{QueueConfig, Requirement, Residency, Strategy, StrategyWeights};
 
-/// Maximum number of routing classes that one routing configuration may produce; `antiphon routing
-/// check` rejects more. Older configurations that are still pinned may add to the total.
+/// Maximum number of routing classes (distinct combinations of requirements, channel and strategy)
+/// that one routing configuration may produce; `antiphon routing check` rejects more. Older
+/// configurations that conversations still use may add to the total.
 pub const CLASSES_MAX: usize = 256;
 
 /// The in-memory ID of a routing class. It is local to this replica, is never stored and never
 /// affects a decision.
 pub(crate) type ClassId = u16;
 
-/// The properties that define a routing class.
+/// The properties that define a routing class: conversations with equal keys share one waiting list
+/// and one set of available agents.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClassKey {
     /// The requirements that an agent must meet.
@@ -113,7 +115,8 @@ impl WorkKind {
     }
 }
 
-/// A routing class with its waiting conversations and eligible agents.
+/// The waiting conversations that have identical routing requirements, with the agents who are
+/// eligible for them.
 #[derive(Debug, Clone)]
 pub(crate) struct RoutingClass {
     pub(crate) key: ClassKey,
@@ -129,7 +132,7 @@ pub(crate) struct RoutingClass {
     pub(crate) dirty: bool,
 }
 
-/// All routing classes of a cell.
+/// All routing classes (groups of conversations with identical routing requirements) of a cell.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct RoutingClasses {
     slots: Vec<Option<RoutingClass>>,
@@ -137,8 +140,8 @@ pub(crate) struct RoutingClasses {
     cache: BTreeMap<QueueId, Vec<(WorkKind, ClassId)>>,
     /// The IDs of the classes whose `dirty` flag is set.
     dirty: Vec<ClassId>,
-    /// For each queue, the agents whose shift would end before another of its conversations.
-    /// Usually almost empty.
+    /// For each queue, the agents whose shift would end before they could finish another of its
+    /// conversations. Usually almost empty.
     short_on_time: BTreeMap<QueueId, BTreeSet<AgentId>>,
     /// The sites whose outsourced agents have reached their contract limit.
     at_contract_limit: BTreeSet<SiteId>,
@@ -357,8 +360,8 @@ impl RoutingClasses {
         free.filter(move |agent| late.is_none_or(|late| !late.contains(*agent)))
     }
 
-    /// Returns the cheapest available agent of a class for a queue, with the routing cost in
-    /// milliseconds of waiting.
+    /// Returns the available agent of a class with the lowest routing cost for a queue, and that
+    /// cost: the configured penalty for serving another cell, in milliseconds of waiting.
     ///
     /// Ties are broken by offer order. `cost_index` is the queue's index in each agent's cost
     /// vector.
@@ -397,8 +400,8 @@ impl RoutingClasses {
         open.map(|set| set.keys.len()).sum()
     }
 
-    /// Returns the agents who would be available for a class if their contract limit had not been
-    /// reached.
+    /// Returns the agents who would be available for a class if the limit of their outsourcing
+    /// contract had not been reached.
     pub(crate) fn blocked_by_contract<'c>(
         &'c self,
         class: &'c RoutingClass,
@@ -407,13 +410,14 @@ impl RoutingClasses {
         kept.flat_map(|set| set.keys.iter().map(|key| &key.agent))
     }
 
-    /// Returns the number of agents in a class who are blocked by a contract limit.
+    /// Returns the number of agents in a class who are blocked by the limit of an outsourcing
+    /// contract.
     pub(crate) fn count_blocked_by_contract(&self, class: &RoutingClass) -> usize {
         let kept = class.available.blocked(&self.at_contract_limit);
         kept.map(|set| set.keys.len()).sum()
     }
 
-    /// Returns true if an available agent is not blocked by a contract limit.
+    /// Returns true if an available agent is not blocked by the limit of an outsourcing contract.
     pub(crate) fn is_within_contract(&self, free: &AvailableAgent) -> bool {
         !is_full(&free.contract, &self.at_contract_limit)
     }
@@ -427,12 +431,14 @@ impl RoutingClasses {
         }
     }
 
-    /// Returns the agents whose shift would end before another conversation from `queue`.
+    /// Returns the agents whose shift would end before they could finish another conversation from
+    /// `queue`.
     pub(crate) fn short_on_time_for(&self, queue: &QueueId) -> impl Iterator<Item = &AgentId> {
         self.short_on_time.get(queue).into_iter().flatten()
     }
 
-    /// Returns true if an agent's shift would end before another conversation from `queue`.
+    /// Returns true if an agent's shift would end before they could finish another conversation
+    /// from `queue`.
     pub(crate) fn is_short_on_time(&self, agent: &AgentId, queue: &QueueId) -> bool {
         let late = self.short_on_time.get(queue);
         late.is_some_and(|late| late.contains(agent))

@@ -33,13 +33,15 @@ pub enum Exclusion {
     Unreachable,
     /// The agent has no capacity for this conversation.
     AtCapacity,
-    /// The agent missed too many consecutive offers on this channel (RONA).
+    /// The agent let too many consecutive offers on this channel expire (RONA, redirect on no
+    /// answer).
     NotResponding,
     /// The agent is in a backoff period after a missed offer.
     BackOff,
-    /// The agent is in login ramp-up and recently received an offer.
+    /// The agent signed in recently, so their offers are spaced out, and the last one was too
+    /// recent.
     Ramp,
-    /// The agent's shift is over, or would end before another conversation.
+    /// The agent's shift is over, or would end before they could finish another conversation.
     OffShift,
     /// The agent recently declined this conversation.
     RecentlyDeclined,
@@ -137,7 +139,8 @@ pub enum RoutingMethod {
     ToPersonalQueue,
     /// A supervisor took the conversation from the agent who owned it or that it was waiting for.
     Requeued,
-    /// A supervisor returned the conversation to its queue from quarantine.
+    /// A supervisor returned the conversation to its queue after a state machine panic had frozen
+    /// (quarantined) it.
     Unquarantined,
     /// A supervisor ended the conversation.
     Ended,
@@ -193,7 +196,7 @@ pub struct RoutingDecision {
     pub at: CellTime,
     /// The routing configuration version whose requirements applied.
     pub config_version: RoutingConfigVersion,
-    /// The number of overflow steps that applied.
+    /// The number of overflow steps, each of which makes more agents eligible, that applied.
     pub overflow_steps: u8,
     /// The conversation's wait since it first entered a queue, in milliseconds.
     pub waited_ms: u64,

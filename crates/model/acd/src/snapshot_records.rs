@@ -32,7 +32,8 @@ pub enum SnapshotRecord {
     EndedOffer(EndedOffer),
     /// The remote agent requests to another cell. Ordered by that cell.
     RemoteRequests(CellId, OutboundRequests),
-    /// The reservations that another cell holds. Ordered by that cell.
+    /// The capacity of this cell's agents that is reserved for another cell's conversations.
+    /// Ordered by that cell.
     Reservations(CellId, InboundReservations),
     /// The remote agent of a conversation. Ordered by conversation.
     RemoteAgent(LogIndex, RemoteAgent),

@@ -51,7 +51,8 @@ pub struct QueueStaffing {
     pub ready: u32,
     /// Agents whose status is not ready.
     pub not_ready: u32,
-    /// Agents whose offers are suspended on a channel because they missed too many (RONA).
+    /// Agents whose offers are suspended on a channel because they let too many expire (RONA,
+    /// redirect on no answer).
     pub not_responding: u32,
     /// Agents whose clients have stopped responding.
     pub unreachable: u32,

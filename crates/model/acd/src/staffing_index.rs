@@ -11,13 +11,14 @@ use super::state::State;
 use types::ids::{AgentId, QueueId, SiteId};
 use types::routing_config::Residency;
 
-/// A queue, a number of overflow steps and a residency restriction.
+/// The work whose staffing is queried: a queue, the number of overflow steps that relax its
+/// requirements, and the sites that may serve it.
 type StaffingQuery<'w> = (&'w QueueId, u8, &'w Residency);
 
 /// The degree to which an agent is available for more work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub(crate) enum DutyLevel {
-    /// The agent is signed out, lost or off shift.
+    /// The agent is signed out, unresponsive for too long, or off shift.
     #[default]
     Absent,
     /// The agent is on duty.
@@ -34,7 +35,8 @@ pub(crate) struct StaffingEntry {
     site: Option<SiteId>,
     /// The queues and overflow steps that the agent is eligible for.
     serves: Vec<(QueueId, u8)>,
-    /// The generation of the `StaffingIndex` at which `serves` was computed.
+    /// The value of the `StaffingIndex`'s configuration change counter when `serves` was computed,
+    /// used to detect that it is stale.
     computed_at: Option<u64>,
     /// The queues for which the agent had too little shift time left when `serves` was computed.
     no_time_queues: Vec<QueueId>,
@@ -56,7 +58,7 @@ struct StaffingCount {
     ready: usize,
 }
 
-/// Compares only the counts, not the generation.
+/// Compares only the agent counts, not the configuration change counter (`generation`).
 impl PartialEq for StaffingIndex {
     fn eq(&self, other: &Self) -> bool {
         self.counts == other.counts

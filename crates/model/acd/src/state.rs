@@ -26,7 +26,7 @@ pub const SHARDS: usize = 1_024;
 /// Number of shards for ended offers.
 pub const OFFER_SHARDS: usize = 64;
 /// Maximum number of routing configurations retained for conversations that refer to them. Above
-/// this, conversations are repinned from the oldest to its successor.
+/// this, conversations that use the oldest are switched to its successor.
 pub const ROUTING_CONFIGS_MAX: usize = 16;
 /// Maximum number of conversations in a cell, including ended ones that are not archived yet. At 4
 /// KiB each, this is 8 GiB.
@@ -126,7 +126,7 @@ impl State {
         &self.meta
     }
 
-    /// Returns the current cell time.
+    /// Returns the current time on the cell's own clock, which never goes backward.
     pub fn now(&self) -> CellTime {
         self.meta.now
     }
@@ -152,8 +152,8 @@ impl State {
         }
     }
 
-    /// Follows a conversation's continuations and returns the last one, or the conversation itself
-    /// if it has none.
+    /// Follows the links from a full conversation to those that continue it and returns the last
+    /// one, or the conversation itself if it was never continued.
     pub fn last_continuation<'s>(
         &'s self,
         conversation: &'s Arc<Conversation>,
@@ -236,7 +236,8 @@ impl State {
         self.conversations.get(index)
     }
 
-    /// Returns the rules of a conversation's queue, as pinned when it entered the queue.
+    /// Returns the rules of a conversation's queue, from the routing configuration version that was
+    /// active when it entered the queue.
     pub(crate) fn rules(&self, conversation: &Conversation) -> Option<&QueueConfig> {
         self.queue_config(conversation.pinned, &conversation.queue)
     }

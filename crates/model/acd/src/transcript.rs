@@ -52,7 +52,7 @@ pub enum RequeueReason {
     NoFirstReply,
     /// The customer wrote to a conversation on hold, and the agent had no free capacity.
     AgentBusy,
-    /// The conversation was quarantined after a defect.
+    /// The conversation caused a state machine panic and was frozen until a supervisor releases it.
     Quarantined,
     /// A supervisor took the conversation from its agent.
     BySupervisor,
@@ -97,7 +97,7 @@ pub enum ItemKind {
     },
     /// The conversation was put on hold.
     Held {
-        /// The reason for the hold.
+        /// Why the conversation was put on hold.
         reason: HoldReason,
     },
     /// The conversation was resumed from hold.

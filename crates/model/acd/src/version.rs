@@ -20,8 +20,8 @@ use super::command::Command;
 use types::ids::MachineVersion;
 use types::version::{FIRST_VERSION, NO_VERSION};
 
-/// The error for a command that is newer than the active machine version. Such a command must not
-/// be proposed, and halts every replica if it is.
+/// The error for a command that is newer than the active version of the state machine's rules. Such
+/// a command must not be proposed, and halts every replica if it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the command requires machine version {required}, but version {active} is active")]
 pub struct CommandTooNew {
@@ -32,7 +32,7 @@ pub struct CommandTooNew {
 }
 
 impl Command {
-    /// Returns the machine version that must be active before this command is proposed.
+    /// Returns the state machine version that must be active before this command is proposed.
     pub fn required_version(&self) -> MachineVersion {
         match self {
             // A leader must be able to start its term and raise the version under any version.
@@ -53,7 +53,7 @@ impl Command {
 }
 
 impl Cell {
-    /// Returns the active machine version.
+    /// Returns the active version of the state machine's rules.
     pub fn version(&self) -> MachineVersion {
         self.state().meta().version
     }

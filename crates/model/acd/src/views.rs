@@ -46,9 +46,10 @@ pub struct QueueView {
     /// The service level under the queue's definition, in basis points, or `None` before the first
     /// sample.
     pub service_level_bp: Option<u32>,
-    /// The number of signed-in, eligible agents whose clients are not lost.
+    /// The number of signed-in, eligible agents, excluding those whose clients have been silent for
+    /// long enough to count as lost.
     pub staffed: u32,
-    /// The number of staffed agents who are available on at least one channel.
+    /// The number of agents counted in `staffed` who are available on at least one channel.
     pub free: u32,
     /// The signed-in agents who are eligible at any overflow step, by availability.
     pub staffing: QueueStaffing,
@@ -78,12 +79,13 @@ impl Cell {
         self.state().first_deadline().map(|(at, _)| at)
     }
 
-    /// Returns true if `MatchMore` has work to do.
+    /// Returns true if a `MatchMore` command is needed to continue work, such as matching, that an
+    /// earlier log entry left unfinished.
     pub fn more_due(&self) -> bool {
         self.state().meta.more_due
     }
 
-    /// Returns the current cell time.
+    /// Returns the current time on the cell's own clock, which never goes backward.
     pub fn now(&self) -> CellTime {
         self.state().meta.now
     }
@@ -206,8 +208,8 @@ impl State {
         self.is_spike(ended, expired)
     }
 
-    /// Returns true if `expired` out of `ended` offers exceeds the spike threshold of the active
-    /// routing configuration.
+    /// Returns true if `expired` out of `ended` offers exceeds the configured threshold above which
+    /// missed offers are not counted against agents.
     pub(crate) fn is_spike(&self, ended: u32, expired: u32) -> bool {
         let Some(policy) = self.routing_config().map(|plan| &plan.policy) else {
             return false;

@@ -31,9 +31,10 @@ const SEED: u64 = 0x9E37_79B9_7F4A_7C15;
 #[derive(Clone)]
 pub struct IntentModel {
     names: Vec<String>,
-    /// The inverse document frequency of each bucket. Rarer features have higher values.
+    /// The inverse document frequency of each feature hash bucket. Rarer features have higher
+    /// values.
     idf: Vec<f32>,
-    /// One weight per bucket and intent, grouped by bucket.
+    /// One weight per feature hash bucket and intent, grouped by bucket.
     weights: Vec<f32>,
 }
 
@@ -198,8 +199,8 @@ impl std::fmt::Debug for IntentModel {
     }
 }
 
-/// Computes the smoothed inverse document frequency of each bucket. It is 1 for a feature that
-/// occurs in every phrase.
+/// Computes the smoothed inverse document frequency of each feature hash bucket. It is 1 for a
+/// feature that occurs in every phrase.
 fn idf(examples: &[Example]) -> Vec<f32> {
     let mut phrases_with = vec![0.0_f32; BUCKETS];
     for (bucket, _) in examples.iter().flat_map(|(_, features)| features) {

@@ -19,7 +19,8 @@ fn pairs(text: &'static str) -> impl Iterator<Item = (&'static str, &'static str
     lines.filter_map(|line| line.split_once(' '))
 }
 
-/// Returns the `(team, question)` pairs of the sample.
+/// Returns the sample of BANKING77 customer questions as `(team, question)` pairs, where the team
+/// is the label to predict.
 fn questions() -> Vec<(&'static str, &'static str)> {
     let teams: BTreeMap<&str, &str> = pairs(GROUPS).collect();
     pairs(SLICE)

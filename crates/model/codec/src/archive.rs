@@ -16,7 +16,7 @@ use crate::snapshot::{conversation_from_wire, conversation_to_wire};
 /// The current format version of an archived conversation, which this release writes.
 pub const ARCHIVE_FORMAT: u32 = 1;
 
-/// Encodes a sealed conversation for the archive.
+/// Encodes a sealed (ended and immutable) conversation for a node's on-disk archive.
 pub fn encode(conversation: &Conversation) -> Vec<u8> {
     let mut encoded = conversation_to_wire::conversation(conversation);
     if mutant!(ArchiveLosesLastItem) {

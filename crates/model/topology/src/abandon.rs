@@ -13,7 +13,7 @@ use super::state::ControlState;
 use types::fingerprint::Fingerprint;
 use types::ids::{CellId, SiteId, StaffId};
 
-/// The record that remains of an abandoned cell.
+/// The record that remains of a cell that was given up permanently after losing its quorum.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AbandonedCell {
     /// The name of the cell.
@@ -56,17 +56,19 @@ pub(super) fn decide(topology: &ControlState, command: &AbandonCell) -> ControlD
 }
 
 impl ControlState {
-    /// Returns the fallback cell: the default cell, which owns every region that has no cell of its
-    /// own, or the oldest running cell if the default cell is not running.
+    /// Returns the cell that takes over customers by default: the default cell, which owns every
+    /// region (one site's customers) that has no cell of its own, or the oldest running cell if the
+    /// default cell is not running.
     pub fn fallback_cell(&self) -> Option<CellId> {
         let runs = |id: &CellId| self.cells.get(id).is_some_and(|cell| cell.running);
         let first = self.buckets.default_cell.filter(runs);
         first.or_else(|| self.cells.keys().copied().find(runs))
     }
 
-    /// Chooses the cell that should take over a region: the fallback cell if it satisfies the
-    /// region's residency, or else another running cell that does. If none does, the fallback cell
-    /// serves the accounts whose residency allows it.
+    /// Chooses the cell that should take over a region (one site's customers) from an abandoned
+    /// cell: the fallback cell if it satisfies the region's data residency, or else another running
+    /// cell that does. If none does, the fallback cell serves the accounts whose residency allows
+    /// it.
     ///
     /// This is evaluated once, when the successor is assigned (see `lineage`).
     pub(super) fn choose_successor_cell(&self, region: &SiteId) -> Option<CellId> {
@@ -79,7 +81,7 @@ impl ControlState {
         eligible.next().or(fallback)
     }
 
-    /// Returns true if the cell was abandoned.
+    /// Returns true if the cell was given up permanently after losing its quorum.
     pub fn is_abandoned(&self, cell: CellId) -> bool {
         self.abandoned_cells.contains_key(&cell)
     }
@@ -98,8 +100,8 @@ impl ControlState {
         names.find(|name| !used.contains(name)).unwrap_or_default()
     }
 
-    /// Permanently removes `cells`. Each of their regions moves later, when its successor has taken
-    /// it over.
+    /// Permanently removes `cells`. Each region (one site's customers) that they served moves
+    /// later, when the cell chosen as its successor has taken it over.
     pub(super) fn abandon_cells(&mut self, cells: &BTreeSet<CellId>, by: Option<&StaffId>) {
         let before = self.clone();
         for id in cells {

@@ -16,13 +16,14 @@ use types::ids::NodeId;
 /// How long a node must be unreachable or drained before its votes move to other nodes, in
 /// milliseconds. Sites use the same threshold.
 pub const ABSENT_AFTER_MS: u64 = EXTENDED_OUTAGE_AFTER_MS;
-/// How long an absent node must be available again before it may vote, in milliseconds. The delay
-/// keeps votes from moving back and forth during a rolling upgrade.
+/// How long a node that lost its votes through a long absence must be available again before it may
+/// vote, in milliseconds. The delay keeps votes from moving back and forth during a rolling
+/// upgrade.
 pub const PRESENT_AFTER_MS: u64 = 600_000;
 
 impl NodeRecord {
-    /// Returns true if the node is an active member and is not absent, so that it may be made a
-    /// voter.
+    /// Returns true if the node is an active member and is not marked absent (unreachable or
+    /// drained for a long time), so that it may be made a voter.
     pub fn is_available(&self) -> bool {
         self.is_active() && !self.absent
     }

@@ -1,4 +1,5 @@
-//! Tests for absent nodes and for the voters that replace them.
+//! Tests for nodes that are unreachable or drained for a long time, and for the voters that replace
+//! them.
 
 use std::collections::BTreeSet;
 
@@ -17,8 +18,8 @@ const FRA_2: NodeId = NodeId(4);
 const SHA_2: NodeId = NodeId(5);
 const IAD_2: NodeId = NodeId(6);
 
-/// Builds a cluster with two nodes at `fra`, two at `sha` and one at `iad`. All five vote in a cell
-/// whose home site is `fra`.
+/// Builds a cluster with two nodes at site `fra`, two at site `sha` and one at site `iad`. All five
+/// vote in a cell whose home site is `fra`.
 fn five_voters() -> ControlFixture {
     let mut bench = ControlFixture::with_cell();
     bench.join_second_node("fra");
@@ -183,7 +184,8 @@ fn absence_and_return_each_take_ten_minutes() {
     assert_eq!(poll(&bench, &no_nodes, 1_900_000), [(SHA_2, false)]);
 }
 
-/// Builds the five-voter cluster and drains the secondary voter of the home site over `spread_ms`.
+/// Builds the five-voter cluster and drains the second voter at the cell's home site, moving its
+/// clients over `spread_ms`.
 fn drained_within(spread_ms: u64) -> ControlFixture {
     let mut bench = five_voters();
     let drain = ControlCommand::Drain(Drain {

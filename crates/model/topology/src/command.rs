@@ -23,8 +23,8 @@ pub const FIRST_CELL: CellId = CellId(1);
 /// An entry in the control group's Raft log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ControlEntry {
-    /// The leader's control time when it proposed the entry. `apply` advances the state's time to
-    /// `max(now, at)`.
+    /// The control group's monotonic clock as the leader read it when proposing the entry. `apply`
+    /// advances the state's time to `max(now, at)`.
     pub at: CellTime,
     /// The leader's wall clock in Unix milliseconds, for display only.
     pub wall_ms: u64,
@@ -72,21 +72,21 @@ pub enum ControlCommand {
     Refound(ForceNewCluster),
     /// Stages a change to the layout, which specifies the sites where each cell has voters.
     StageLayout(StageLayout),
-    /// Activates the staged layout.
+    /// Activates the staged layout, an operator's choice of the sites where each cell has voters.
     ApplyLayout(ApplyLayout),
     /// Abandons a cell that has permanently lost its quorum. Requested by an operator.
     GiveUpCell(AbandonCell),
-    /// Records that a cell has taken over a region's customers from the previous owner. Proposed by
-    /// the control group's leader. Idempotent.
+    /// Records that a cell has taken over a region (one site's customers) from the cell that served
+    /// it before. Proposed by the control group's leader. Idempotent.
     MoveRegion {
-        /// The region that moved.
+        /// The site whose customers moved to another cell.
         region: SiteId,
-        /// The region's new cell.
+        /// The cell that now serves the site's customers.
         cell: CellId,
     },
     /// Moves agents to the cells of their sites. The control group's leader proposes this after the
-    /// previous cells have released the agents. Each agent is listed with the log index of the
-    /// placement that ended, so that a delayed duplicate has no effect.
+    /// previous cells have released the agents. Each agent is listed with the log index that
+    /// assigned them to their previous cell, so that a delayed duplicate has no effect.
     MoveAgents(Vec<(AgentId, LogIndex)>),
     /// Records a site's health. Proposed by the control group's leader. Idempotent.
     SetSiteState {
@@ -100,7 +100,8 @@ pub enum ControlCommand {
     SetNodeAbsent {
         /// The node whose availability changed.
         node: NodeId,
-        /// Whether the node is now absent.
+        /// Whether the node now counts as absent: unavailable for so long that other nodes vote
+        /// instead.
         absent: bool,
     },
     /// Records the round-trip times from a site to the other sites. Proposed by the control group's
@@ -140,7 +141,7 @@ impl fmt::Debug for ClusterId {
     }
 }
 
-/// The cluster's timing profile. It is chosen at `init` and must be the same on every node.
+/// The cluster's set of Raft timeouts. It is chosen at `init` and must be the same on every node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TimingProfile {
     /// For sites in one building or city. The heartbeat interval is 100 ms.
@@ -178,7 +179,8 @@ impl fmt::Display for TimingProfile {
 /// A site as described by one of its nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SiteDescriptor {
-    /// The ID of the site, which also identifies its region in the bucket map.
+    /// The ID of the site, which also identifies its customers as a region in the map from
+    /// customers to cells.
     pub site: SiteId,
     /// The IANA time zone, at most 64 bytes. The first node of a site sets it.
     pub time_zone: String,
@@ -200,7 +202,7 @@ pub struct BootstrapCluster {
     pub cluster: ClusterId,
     /// The cluster's display name, at most 128 bytes.
     pub cluster_name: String,
-    /// The cluster's timing profile.
+    /// The cluster's set of Raft timeouts.
     pub profile: TimingProfile,
     /// If true, all sites share one cell. Otherwise each site gets its own.
     pub one_cell: bool,
@@ -228,7 +230,7 @@ pub struct Join {
     pub site: SiteDescriptor,
     /// The node's listen addresses.
     pub addresses: NodeAddresses,
-    /// The timing profile that the node is configured with.
+    /// The set of Raft timeouts that the node is configured with.
     pub profile: TimingProfile,
     /// The node's software version, at most 64 bytes.
     pub software_version: String,
@@ -243,7 +245,7 @@ pub struct AnnounceNode {
     pub node: NodeId,
     /// The node's listen addresses.
     pub addresses: NodeAddresses,
-    /// The timing profile that the node is configured with.
+    /// The set of Raft timeouts that the node is configured with.
     pub profile: TimingProfile,
     /// The node's software version, at most 64 bytes.
     pub software_version: String,
@@ -300,8 +302,8 @@ pub enum DrainTarget {
     Site(SiteId),
 }
 
-/// A request to drain a node or site. Until it is resumed, other nodes lead its groups and serve
-/// its clients.
+/// A request to drain a node or site. Until it is resumed, other nodes lead its Raft groups and
+/// serve its clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Drain {
     /// The idempotency key of the request.
@@ -336,8 +338,8 @@ pub struct ForceNewCluster {
     pub cluster: ClusterId,
     /// The surviving node.
     pub node: NodeId,
-    /// The cells of which the node has a replica. All other cells are abandoned, including any that
-    /// the tail of the node's log creates.
+    /// The cells of which the surviving node has a replica. All other cells are given up
+    /// permanently, including any that the last entries of the node's log create.
     pub surviving_cells: BTreeSet<CellId>,
 }
 
@@ -352,7 +354,8 @@ pub struct StageLayout {
     pub change: LayoutChange,
 }
 
-/// A change to the staged layout.
+/// A change to the staged layout: the operator's pending choice of the sites where each cell has
+/// voters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LayoutChange {
     /// Sets the sites where a cell has voters.
@@ -363,7 +366,8 @@ pub enum LayoutChange {
         /// choose.
         sites: BTreeSet<SiteId>,
     },
-    /// Stages a copy of an earlier layout.
+    /// Stages a copy of an earlier layout (choice of voter sites), so that an operator can roll
+    /// back to it.
     Restore {
         /// The version to restore. Version 0 is the automatic placement before the first layout was
         /// applied.
@@ -373,7 +377,8 @@ pub enum LayoutChange {
     Discard,
 }
 
-/// A request to activate the staged layout.
+/// A request to activate the staged layout, an operator's choice of the sites where each cell has
+/// voters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApplyLayout {
     /// The idempotency key of the request.
@@ -400,7 +405,7 @@ pub struct CreateCell {
     pub members: BTreeMap<SiteId, NodeId>,
 }
 
-/// A request to permanently abandon a cell.
+/// A request to permanently give up a cell that has lost its quorum.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AbandonCell {
     /// The idempotency key of the request.
@@ -416,9 +421,9 @@ pub struct AbandonCell {
 pub struct PlaceCell {
     /// The ID of the cell.
     pub cell: CellId,
-    /// The primary voter at each site.
+    /// The cell's first (primary) voter at each site.
     pub members: BTreeMap<SiteId, NodeId>,
-    /// The secondary voter at each site that has two voters.
+    /// The cell's additional (secondary) voter at each site that has two voters.
     pub secondary_voters: BTreeMap<SiteId, NodeId>,
 }
 

@@ -76,8 +76,8 @@ pub(super) fn decide(topology: &ControlState, command: &ControlCommand) -> Contr
     }
 }
 
-/// Records a region move only if it is pending and `cell` is its destination. Any other move, such
-/// as a delayed duplicate, is ignored without an error.
+/// Records that a region (one site's customers) moved to `cell`, but only if that move is pending.
+/// Any other move, such as a delayed duplicate, is ignored without an error.
 fn decide_move_region(
     topology: &ControlState,
     region: &SiteId,
@@ -430,8 +430,9 @@ fn decide_apply_routing_config(
     ))
 }
 
-/// Handles a retried apply. The configuration is compared with the version that the first request
-/// stored, so that the state never has to contain a hash of a configuration.
+/// Handles a retried request to apply a routing configuration. The configuration is compared with
+/// the version that the first request stored, so that the state never has to contain a hash of a
+/// configuration.
 fn retried_apply(
     topology: &ControlState,
     apply: &ApplyRoutingConfig,
@@ -452,7 +453,8 @@ fn retried_apply(
     Ok((outcome, Vec::new()))
 }
 
-/// An idempotent request, whose outcome is recorded in the table of its scope.
+/// An idempotent request, whose outcome is recorded in the idempotency table for its kind of
+/// request (`RequestScope`).
 pub(super) struct IdempotentRequest<'a> {
     pub(super) scope: RequestScope,
     pub(super) by: &'a StaffId,

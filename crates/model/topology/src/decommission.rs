@@ -48,8 +48,9 @@ pub(super) fn decide(topology: &ControlState, command: &DecommissionNode) -> Con
     Ok(request.record_outcome(topology, ControlOutcome::Nothing, Some(event)))
 }
 
-/// Checks that a named successor can vote wherever the node does and is not being decommissioned
-/// itself. Two nodes that succeed each other would make `placement` loop forever.
+/// Checks that the node named to take over a decommissioned node's votes can vote wherever that
+/// node does and is not being decommissioned itself. Two nodes that succeed each other would make
+/// `placement` loop forever.
 fn check_successor(
     topology: &ControlState,
     command: &DecommissionNode,
@@ -79,7 +80,7 @@ fn check_successor(
     }
 }
 
-/// Checks that every group still has voters at enough sites without the node.
+/// Checks that every Raft group still has voters at enough sites without the node.
 pub(super) fn check_voters_remain(
     topology: &ControlState,
     node: NodeId,

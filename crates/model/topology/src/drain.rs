@@ -1,5 +1,5 @@
-//! Draining: an operator takes a node or site out of service, so that it leads no groups and serves
-//! no clients.
+//! Draining: an operator takes a node or site out of service, so that it leads no Raft groups and
+//! serves no clients.
 //!
 //! Invariant: a drain is refused unless every group still has a voter that can lead it.
 //! `leadership` chooses the new leaders, `placement` chooses the new voters, and the server
@@ -51,7 +51,7 @@ impl ControlState {
         self.sites.get(&node.site)?.drained.as_ref()
     }
 
-    /// Returns true if the node may lead groups and accept clients.
+    /// Returns true if the node may lead Raft groups and accept clients.
     pub fn is_in_service(&self, id: NodeId) -> bool {
         let known = self.nodes.get(&id);
         known.is_some_and(|node| node.is_active()) && self.drained(id).is_none()
@@ -77,7 +77,7 @@ impl ControlState {
         })
     }
 
-    /// Returns true if no node of the site may lead groups or accept clients.
+    /// Returns true if no node of the site may lead Raft groups or accept clients.
     pub(super) fn is_site_out_of_service(&self, site: &SiteId) -> bool {
         let mut nodes = self.member_nodes().filter(|(_, node)| node.site == *site);
         nodes.all(|(id, _)| !self.is_in_service(id))
@@ -143,8 +143,8 @@ fn check_target(topology: &ControlState, target: &DrainTarget) -> Result<(), Con
     }
 }
 
-/// Checks that after the drain every group still has a voter that may lead and whose site is not
-/// down.
+/// Checks that after the drain every Raft group still has a voter that may lead and whose site is
+/// not down.
 fn check_leaders_remain(
     topology: &ControlState,
     target: &DrainTarget,

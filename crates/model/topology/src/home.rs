@@ -24,16 +24,18 @@ pub struct AgentPlacement {
     pub since: LogIndex,
 }
 
-/// The reason why a customer has no home cell. All reasons are temporary, so the caller can retry.
+/// The reason why no cell can be named to create a customer's conversations. All reasons are
+/// temporary, so the caller can retry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum HomeCellError {
     /// There is no routing configuration yet, or the customer's cell has not been determined yet.
     #[error("the first cell has not formed yet")]
     Forming,
-    /// No cell that could accept the customer satisfies the channel account's residency.
+    /// No cell that could accept the customer keeps its data within the sites that the channel
+    /// account's data residency allows.
     #[error("no cell is located entirely at the sites where this customer's data may be stored")]
     OutsideResidency,
-    /// The bucket map refers to a cell that this node does not know.
+    /// The map from customers to cells refers to a cell that this node does not know.
     #[error("cell {cell}, which owns this customer, is not known to this node yet")]
     UnknownCell {
         /// The ID of the unknown cell.
@@ -43,8 +45,8 @@ pub enum HomeCellError {
 
 impl ControlState {
     /// Returns the cell in which a customer's conversations are created: the owner of the
-    /// customer's bucket in the channel account's region. An unknown account has no region and
-    /// resolves to the default cell, which refuses it.
+    /// customer's hash bucket in the channel account's region (its site's customers). An unknown
+    /// account has no region and resolves to the default cell, which refuses it.
     ///
     /// # Errors
     /// Returns `Forming` while no cell is running and the region's own cell has yet to be created,
@@ -81,9 +83,9 @@ impl ControlState {
         }
     }
 
-    /// Returns true if `cell` is the final owner of the region, so that no other cell will be
-    /// created for it. The region's customers then need not wait until a cell is running, which
-    /// requires all of its members, one of which may have failed.
+    /// Returns true if `cell` will keep the region (one site's customers), because no other cell
+    /// will be created for it. Those customers then need not wait for a cell to start running,
+    /// which needs all of its members and so could be blocked by one failed node.
     fn is_final_owner(&self, cell: &CellRecord, region: Option<&SiteId>) -> bool {
         let cluster = self.cluster.as_ref();
         cluster.is_some_and(|cluster| cluster.one_cell) || region == Some(&cell.home)
@@ -94,9 +96,9 @@ impl ControlState {
         !self.cells.is_empty() && self.cells.values().all(|cell| !cell.running)
     }
 
-    /// Returns the cell that an agent belongs to: the owner of the agent's region, or the previous
-    /// cell until that cell releases the agent. Returns `None` if no cell exists or the agent is
-    /// not in the routing configuration.
+    /// Returns the cell that an agent belongs to: the one that serves their site, or their previous
+    /// cell until that cell releases them. Returns `None` if no cell exists or the agent is not in
+    /// the routing configuration.
     pub fn agent_placement(&self, agent: &AgentId) -> Option<AgentPlacement> {
         self.agent_placements.get(agent).copied().or_else(|| {
             let since = LogIndex(0);
@@ -106,19 +108,21 @@ impl ControlState {
     }
 
     /// Returns the cell for the agent's site in the newest configuration that contains the agent.
-    /// Never returns an abandoned cell.
+    /// Never returns a cell that was given up permanently.
     fn cell_by_site(&self, agent: &AgentId) -> Option<CellId> {
         let mut plans = self.routing_configs.iter().rev();
         let profile = plans.find_map(|stored| stored.plan.agents.get(agent))?;
         self.cell_for(&profile.site)
     }
 
-    /// Returns the cell that owns a region, or the region's successor if that cell was abandoned.
+    /// Returns the cell that serves a region (one site's customers) or, if that cell was given up
+    /// permanently, the one chosen to take over.
     pub(super) fn cell_for(&self, region: &SiteId) -> Option<CellId> {
         self.effective_cell(Some(region), self.buckets.cell_of_region(region)?)
     }
 
-    /// Returns `cell`, or its successor for the region if `cell` was abandoned.
+    /// Returns `cell` or, if it was given up permanently, the cell chosen to take over the region
+    /// (one site's customers).
     fn effective_cell(&self, region: Option<&SiteId>, cell: CellId) -> Option<CellId> {
         match (self.is_abandoned(cell), region) {
             (true, Some(region)) => self.assigned_successor(region),
@@ -127,13 +131,15 @@ impl ControlState {
         }
     }
 
-    /// Returns the next pending region move as `(region, from, to)`. A region must move if its site
-    /// has a running cell that does not own it yet, or if its cell was abandoned.
+    /// Returns the next region (one site's customers) that must move between cells, as `(region,
+    /// from, to)`. A region must move if its site has a running cell that does not own it yet, or
+    /// if its cell was abandoned.
     pub fn region_to_move(&self) -> Option<(SiteId, CellId, CellId)> {
         self.regions_to_move().next()
     }
 
-    /// Returns all pending region moves as `(region, from, to)`.
+    /// Returns every region (one site's customers) that must move between cells, as `(region, from,
+    /// to)`.
     pub(super) fn regions_to_move(&self) -> impl Iterator<Item = (SiteId, CellId, CellId)> + '_ {
         self.buckets.regions.keys().filter_map(|region| {
             let from = self.buckets.cell_of_region(region)?;
@@ -155,7 +161,8 @@ impl ControlState {
     }
 
     /// Returns the agents whose cell differs from their site's cell, grouped by the cell that must
-    /// release them. Each agent is listed with the log index of their current placement.
+    /// release them. Each agent is listed with the log index that assigned them to their current
+    /// cell.
     pub fn agents_to_move(&self) -> BTreeMap<CellId, Vec<(AgentId, LogIndex)>> {
         let mut found = BTreeMap::<CellId, Vec<_>>::new();
         for (agent, placement) in &self.agent_placements {
@@ -203,7 +210,7 @@ impl ControlState {
         }
     }
 
-    /// Places released agents in the cells of their sites.
+    /// Assigns agents to the cells of their sites after their previous cells have released them.
     pub(super) fn move_agents(&mut self, agents: &[AgentId]) {
         for agent in agents {
             if let Some(cell) = self.cell_by_site(agent) {

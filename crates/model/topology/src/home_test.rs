@@ -44,8 +44,8 @@ fn cell(name: &str) -> CellRecord {
     }
 }
 
-/// Returns a state with two cells. The first owns the lower half of the buckets of `fra`, and the
-/// second owns the upper half.
+/// Returns a state with two cells. The first owns the lower half of the customer hash buckets of
+/// site `fra`, and the second owns the upper half.
 fn two_cells() -> ControlState {
     let half = usize::from(BUCKETS / 2);
     let stored = StoredRoutingConfig {
@@ -65,7 +65,7 @@ fn two_cells() -> ControlState {
     }
 }
 
-/// Returns one customer from each half of the buckets.
+/// Returns one customer from each half of the customer hash buckets.
 fn one_of_each() -> (CustomerKey, CustomerKey) {
     let bucket =
         |name: &CustomerKey| Bucket::for_customer(&small_config().tenant, &web(), name).number();
@@ -185,8 +185,8 @@ fn sha() -> SiteId {
     SiteId::new("sha").expect("well formed")
 }
 
-/// Returns a state in which region `fra` is still owned by a cell whose home is `sha`, along with
-/// an agent of `fra`.
+/// Returns a state in which the customers of site `fra` are still served by a cell whose home site
+/// is `sha`, along with an agent of `fra`.
 fn with_pending_move() -> (ControlState, AgentId) {
     let mut topology = two_cells();
     topology.cluster = Some(ClusterRecord {

@@ -7,7 +7,7 @@
 use super::reply::{ControlOutcome, ControlRefusal};
 use types::ids::{CellTime, RequestId};
 
-/// How long a request is remembered, in milliseconds of control time.
+/// How long a request is remembered, in milliseconds on the control group's own clock.
 pub const REQUEST_RETENTION_MS: u64 = 600_000;
 /// Maximum number of records per table. An operator applies a configuration only a few times in ten
 /// minutes.
@@ -22,7 +22,7 @@ pub struct ControlRequestRecord {
     pub request_id: RequestId,
     /// A hash of the request's payload.
     pub fingerprint: u64,
-    /// When the request was processed, in control time.
+    /// When the request was processed, on the control group's own clock.
     pub at: CellTime,
     /// The outcome to return for a retry.
     pub outcome: ControlOutcome,

@@ -15,14 +15,16 @@ use super::state::ControlState;
 use types::fingerprint::Fingerprint;
 use types::ids::{CellId, SiteId, StaffId};
 
-/// The number of applied layouts that are retained, including the active one.
+/// The number of applied layouts (operator choices of voter sites) that are retained, including the
+/// active one.
 pub const LAYOUTS_RETAINED: usize = 16;
 
-/// The sites where each cell has voters. The cluster places cells that are not listed
-/// automatically.
+/// The sites where each cell has voters. For cells that are not listed, the cluster chooses the
+/// sites automatically.
 pub type VoterSites = BTreeMap<CellId, BTreeSet<SiteId>>;
 
-/// A version of the layout, with its author and time.
+/// A version of the layout (an operator's choice of the sites where each cell has voters), with its
+/// author and time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layout {
     /// The version number. Every staged change uses one, even if it is never applied.
@@ -35,12 +37,13 @@ pub struct Layout {
     pub voter_sites: VoterSites,
 }
 
-/// The previous, active and staged layouts.
+/// The previous, active and staged layouts: an operator's choices of the sites where each cell has
+/// voters.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LayoutHistory {
     /// The most recently assigned version number, or 0 if there is none.
     pub last_version: u64,
-    /// The staged layout, if any.
+    /// The layout that an operator has prepared but not yet applied, if any.
     pub staged: Option<Layout>,
     /// The applied layouts, oldest first. The last one is active.
     pub applied: Vec<Layout>,
@@ -66,7 +69,8 @@ impl LayoutHistory {
         self.staged = staged.cloned();
     }
 
-    /// Activates a layout. The first call also stores the automatic placement as version 0.
+    /// Activates a layout. The first call also stores the voter sites that the cluster had chosen
+    /// automatically as version 0, so that they can be restored.
     pub(super) fn apply(&mut self, layout: &Layout, present: impl FnOnce() -> VoterSites) {
         self.staged = None;
         if self.applied.is_empty() {

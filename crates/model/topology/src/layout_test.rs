@@ -1,4 +1,4 @@
-//! Tests for operator-defined layouts.
+//! Tests for layouts, in which an operator chooses the sites where each cell has voters.
 
 use std::collections::BTreeSet;
 

@@ -11,15 +11,15 @@ use super::sites::{SiteFailover, SiteState};
 use super::state::{ControlState, SiteRecord};
 use types::ids::{NodeId, SiteId};
 
-/// How long the preferred site must have been able to lead a group before leadership fails back, in
-/// milliseconds.
+/// How long the preferred site must have been able to lead a Raft group before leadership moves
+/// back to it, in milliseconds.
 pub const FAILBACK_DELAY_MS: u64 = 60_000;
-/// Minimum interval between failback attempts for one group, in milliseconds. Each failed transfer
-/// costs the group an election.
+/// Minimum interval between attempts to move one Raft group's leadership back to its preferred
+/// site, in milliseconds. Each failed transfer costs the group an election.
 pub const FAILBACK_INTERVAL_MS: u64 = 300_000;
-/// Minimum interval between failbacks of different groups from one node, in milliseconds. One
-/// group's streams can reconnect before the next group's are closed, and a site that cannot handle
-/// the load shows it with the first group.
+/// Minimum interval between one node's transfers of different Raft groups back to their preferred
+/// site, in milliseconds. One group's client streams can reconnect before the next group's are
+/// closed, and a site that cannot handle the load shows it with the first group.
 pub const FAILBACK_STAGGER_MS: u64 = 10_000;
 
 /// A recommended leadership transfer, with its target node.
@@ -92,15 +92,17 @@ fn has_failed_over(topology: &ControlState, node: NodeId) -> bool {
 /// Delays and rate-limits failback so that leadership does not flap.
 #[derive(Debug, Default)]
 pub struct FailbackDamper {
-    /// For each group, when failback first became possible.
+    /// For each Raft group, when it first became possible to move its leadership back to the
+    /// preferred site.
     since: BTreeMap<u32, u64>,
-    /// For each group, when failback was last attempted.
+    /// For each Raft group, when moving its leadership back to the preferred site was last
+    /// attempted.
     last_attempt: BTreeMap<u32, u64>,
 }
 
 impl FailbackDamper {
-    /// Returns the node to which the group's leadership should be transferred now, if any. `now_ms`
-    /// must be monotonic.
+    /// Returns the node to which the Raft group's leadership should be transferred now, if any.
+    /// `now_ms` must be monotonic.
     pub fn due(
         &mut self,
         group: u32,

@@ -1,5 +1,5 @@
-//! Region lineage: the successor of a region whose cell was abandoned, and the cells that owned the
-//! region before.
+//! Region lineage: for a region (one site's customers), the cell that takes it over after its own
+//! was given up permanently, and the cells that owned it before.
 //!
 //! Invariants: once a successor is assigned, it does not change until it has taken over the region
 //! or is itself abandoned. A previous owner, which may still have open conversations of the
@@ -15,31 +15,36 @@ use std::collections::BTreeSet;
 use super::state::ControlState;
 use types::ids::{CellId, SiteId};
 
-/// The cells related to a region other than its current owner in the bucket map.
+/// The cells that served a region (one site's customers) before its current cell, and the cell
+/// chosen to serve it next.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RegionLineage {
-    /// The cell that will take over the region because its owner was abandoned.
+    /// The cell that will take over the region's customers because the cell that served them was
+    /// given up permanently.
     pub successor: Option<CellId>,
-    /// The previous owners, which may still have open conversations of the region's customers.
+    /// The cells that served the region before, which may still have open conversations of its
+    /// customers.
     pub previous_cells: BTreeSet<CellId>,
 }
 
 impl ControlState {
-    /// Returns the assigned successor of a region whose cell was abandoned.
+    /// Returns the cell chosen to take over a region (one site's customers) whose cell was given up
+    /// permanently.
     pub(super) fn assigned_successor(&self, region: &SiteId) -> Option<CellId> {
         let successor = self.lineages.get(region)?.successor?;
         self.cells.contains_key(&successor).then_some(successor)
     }
 
-    /// Returns the region's previous owners other than `except`. They may still have open
-    /// conversations of its customers.
+    /// Returns the cells other than `except` that served a region (one site's customers) before.
+    /// They may still have open conversations of its customers.
     pub fn previous_owners(&self, region: &SiteId, except: CellId) -> Vec<CellId> {
         let lineage = self.lineages.get(region).into_iter();
         let previous_cells = lineage.flat_map(|lineage| &lineage.previous_cells).copied();
         previous_cells.filter(|cell| *cell != except).collect()
     }
 
-    /// Assigns a successor to each region whose cell was abandoned and that has no successor yet.
+    /// For each region (one site's customers) whose cell was given up permanently, chooses the cell
+    /// that takes over, unless one is already chosen.
     pub(super) fn assign_successors(&mut self) {
         let regions = self.buckets.regions.keys();
         let lost = regions.filter(|region| {
@@ -55,7 +60,7 @@ impl ControlState {
         }
     }
 
-    /// Makes `cell` the owner of a region.
+    /// Makes `cell` the one that serves a region (one site's customers).
     pub(super) fn move_region(&mut self, region: &SiteId, cell: CellId) {
         let before = self.clone();
         let from = before.buckets.cell_of_region(region);
@@ -65,7 +70,8 @@ impl ControlState {
         self.update_residual_accounts(&before);
     }
 
-    /// Records in the lineage that a region moved from one cell to another.
+    /// Records in the history of a region (one site's customers) that it moved from one cell to
+    /// another.
     pub(super) fn record_lineage(&mut self, region: &SiteId, (from, to): (Option<CellId>, CellId)) {
         let lineage = self.lineages.entry(region.clone()).or_default();
         lineage.successor = None;
@@ -74,7 +80,8 @@ impl ControlState {
         self.prune_lineages();
     }
 
-    /// Removes abandoned cells from all lineages, since their open conversations are lost.
+    /// Removes cells that were given up permanently from every region's history of cells, since
+    /// their open conversations are lost.
     pub(super) fn prune_lineages(&mut self) {
         let cells = &self.cells;
         self.lineages.retain(|_, lineage| {

@@ -20,9 +20,10 @@ use types::ids::{
 };
 use types::routing_config::{Residency, RoutingConfig, VersionedRoutingConfig};
 
-/// The region's initial owner. It does not satisfy the residency of all of the region's accounts.
+/// The cell that initially serves the test site's customers. It does not satisfy the data residency
+/// of all of that site's channel accounts.
 const ONE: CellId = CellId(1);
-/// The cell of the region's own site.
+/// The cell whose home is the site of the customers under test.
 const TWO: CellId = CellId(2);
 /// A cell that satisfies every residency but is not running yet.
 const THREE: CellId = CellId(3);
@@ -30,15 +31,17 @@ const THREE: CellId = CellId(3);
 /// An event in the scenario.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Step {
-    /// The control group's leader runs the handover for the next move, or records a finished one.
+    /// The control group's leader runs the handover for the next move of customers between cells,
+    /// or records a finished one.
     LeaderStep,
     /// A new control leader takes over and knows nothing of the handover in progress.
     LeaderChange,
-    /// The region's own cell is lost and abandoned.
+    /// The cell at the customers' own site is lost and given up permanently.
     AbandonCell,
     /// The third cell starts running.
     StartThirdCell,
-    /// The customer sends a message through an edge that has the latest bucket map.
+    /// The customer sends a message through an edge that has the latest map from customers to
+    /// cells.
     CustomerMessage,
 }
 
@@ -126,8 +129,8 @@ fn control(plan: &Arc<RoutingConfig>) -> ControlStateMachine {
 struct World {
     control: ControlStateMachine,
     cells: BTreeMap<CellId, Cell>,
-    /// A region and the cell that has taken it over, if the control group has not recorded the move
-    /// yet.
+    /// A region (one site's customers) and the cell that has taken it over, if the control group
+    /// has not recorded the move yet.
     taken: Option<(SiteId, CellId)>,
     written: u64,
 }
@@ -206,8 +209,8 @@ impl World {
         }
     }
 
-    /// Runs the handover between the control group's leader and the cells that precedes the
-    /// recording of a move.
+    /// Hands customers from their old cell to the new one, as the control group's leader does
+    /// before it records the move.
     fn run_handover(&mut self) {
         let topology = self.control.state();
         let Some((region, from, to)) = topology.region_to_move() else {
@@ -284,7 +287,7 @@ impl World {
 }
 
 /// Explores all orders of the remaining steps. After each prefix, it also sends a message to every
-/// cell, as edges with stale bucket maps would.
+/// cell, as edges with a stale map from customers to cells would.
 fn explore(world: &World, remaining: &[(Step, usize)], done: &[Step]) {
     let mut probed = world.clone();
     for cell in [ONE, TWO, THREE] {

@@ -13,7 +13,7 @@ use super::state::{CellRecord, ControlState, NodeRecord};
 use types::ids::{CellId, NodeId, SiteId};
 use types::routing_config::Residency;
 
-/// Minimum number of voter sites that a group needs to survive the loss of one site.
+/// Minimum number of voter sites that a Raft group needs to survive the loss of one site.
 pub const VOTING_SITES_MIN: usize = 3;
 /// The number of sites that get a secondary voter in a three-site cell. Each of them can then lose
 /// a node, and no site has a majority of the five votes.
@@ -55,8 +55,8 @@ pub fn control_voters(topology: &ControlState) -> BTreeMap<SiteId, NodeId> {
         .collect()
 }
 
-/// Returns the substitute for an absent node: the oldest available node of its site. Returns `None`
-/// if the node is not absent.
+/// Returns the node that votes in place of one that has long been unavailable (absent): the oldest
+/// available node of its site. Returns `None` if the node is not absent.
 fn substitute(topology: &ControlState, site: &SiteId, absent: NodeId) -> Option<NodeId> {
     topology.nodes.get(&absent).filter(|node| node.absent)?;
     let mut nodes = topology.member_nodes();
@@ -64,9 +64,9 @@ fn substitute(topology: &ControlState, site: &SiteId, absent: NodeId) -> Option<
     found.map(|(id, _)| id)
 }
 
-/// Returns the node that holds a site's control group vote, following the chain of named
-/// successors. A named successor keeps the vote after its predecessor is removed, because an older
-/// node of the site may have failed as well.
+/// Returns the node that holds a site's control group vote, following the successors that operators
+/// named when decommissioning nodes. A named successor keeps the vote after its predecessor is
+/// removed, because an older node of the site may have failed as well.
 fn control_successor(topology: &ControlState, site: &SiteId) -> Option<NodeId> {
     let of_site = |id: &NodeId| topology.nodes.get(id).filter(|node| node.site == *site);
     let follow = |first: &NodeId| {
@@ -83,8 +83,8 @@ fn control_successor(topology: &ControlState, site: &SiteId) -> Option<NodeId> {
     topology.nodes.keys().find_map(follow)
 }
 
-/// Returns each site's candidate for a new cell: its oldest active node, preferring one that is not
-/// absent.
+/// Returns the node that would vote for each site in a new cell: its oldest active node, preferring
+/// one that has not been unavailable for long.
 pub fn candidate_members(topology: &ControlState) -> BTreeMap<SiteId, NodeId> {
     let oldest = oldest_of_each_site(topology).into_iter();
     let members = oldest.map(|(site, node)| {
@@ -94,7 +94,8 @@ pub fn candidate_members(topology: &ControlState) -> BTreeMap<SiteId, NodeId> {
     members.collect()
 }
 
-/// Returns the candidate node of each site that `residency` allows.
+/// Returns the node that would vote in a new cell for each site that the data residency restriction
+/// allows.
 fn allowed_candidates(topology: &ControlState, residency: &Residency) -> BTreeMap<SiteId, NodeId> {
     let mut candidates = candidate_members(topology);
     candidates.retain(|site, _| residency.allows(site));
@@ -165,7 +166,7 @@ pub fn desired_voters(topology: &ControlState, id: CellId) -> BTreeSet<NodeId> {
     desired_placement(topology, id).voters().collect()
 }
 
-/// Returns the desired placement of a cell: its primary voters, plus a secondary voter at two of
+/// Returns the desired voters of a cell: one primary voter per site, plus a second voter at two of
 /// three sites.
 pub fn desired_placement(topology: &ControlState, id: CellId) -> PlaceCell {
     let members = desired_members(topology, id);
@@ -415,8 +416,8 @@ fn grow_to_three_sites(
     }
 }
 
-/// Gives a vote to a healthy home site that has none, taking it from a site that is not among the
-/// nearest.
+/// Gives a vote to a cell's healthy home site (where its leader should run) if it has none, taking
+/// it from a site that is not among the nearest.
 fn restore_home_vote(
     topology: &ControlState,
     (home, residency): (&SiteId, &Residency),

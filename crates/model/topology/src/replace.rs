@@ -53,7 +53,8 @@ impl ControlState {
 }
 
 /// Decommissions the listed nodes as if one at a time. A node of the successor site takes over
-/// their votes where it can. In groups where it already votes, the cluster chooses.
+/// their votes where it can. In Raft groups where that node already votes, the cluster chooses
+/// another.
 fn decommission_nodes(
     topology: &ControlState,
     replace: &ReplaceSite,

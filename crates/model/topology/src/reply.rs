@@ -45,7 +45,7 @@ pub enum ControlOutcome {
         /// The cell's assigned ID.
         cell: CellId,
     },
-    /// The layout was staged or applied.
+    /// The layout (an operator's choice of voter sites) was staged or applied.
     Layout {
         /// The layout's version, or 0 if nothing is staged.
         version: u64,
@@ -71,7 +71,7 @@ pub enum ControlEvent {
         cluster: ClusterId,
         /// The cluster's display name.
         name: String,
-        /// The cluster's timing profile.
+        /// The cluster's set of Raft timeouts.
         profile: TimingProfile,
         /// Whether all sites share one cell.
         one_cell: bool,
@@ -91,7 +91,8 @@ pub enum ControlEvent {
     NodeDecommissioning {
         /// The ID of the node.
         node: NodeId,
-        /// The requesting operator and the named successor.
+        /// The operator who requested the decommissioning, and the node that they named to take
+        /// over its votes.
         decommissioning: DecommissionRecord,
     },
     /// A node or site was drained or resumed.
@@ -127,7 +128,7 @@ pub enum ControlEvent {
         /// The ID of the cell.
         cell: CellId,
     },
-    /// A cell was permanently abandoned.
+    /// A cell that had lost its quorum was given up permanently.
     CellAbandoned {
         /// The ID of the cell.
         cell: CellId,
@@ -136,17 +137,18 @@ pub enum ControlEvent {
     },
     /// The cluster was reduced to a single surviving node and given a new ID.
     NewClusterForced(ForceNewCluster),
-    /// The staged layout changed. `None` means that nothing is staged.
+    /// The staged layout (an operator's pending choice of voter sites) changed. `None` means that
+    /// nothing is staged.
     LayoutStaged(Option<Layout>),
-    /// A layout was activated.
+    /// A layout (an operator's choice of the sites where each cell has voters) was activated.
     LayoutApplied(Layout),
     /// A new version of the routing configuration was activated.
     RoutingConfigApplied(Arc<StoredRoutingConfig>),
-    /// A region moved to another cell, where its customers' conversations now start.
+    /// A region (one site's customers) moved to another cell, where their conversations now start.
     RegionMoved {
-        /// The region that moved.
+        /// The site whose customers moved to another cell.
         region: SiteId,
-        /// The region's new cell.
+        /// The cell that now serves the site's customers.
         cell: CellId,
     },
     /// Agents moved to the cells of their sites.
@@ -158,11 +160,13 @@ pub enum ControlEvent {
         /// The site's new state.
         state: SiteState,
     },
-    /// A node became absent, or available again.
+    /// A node has been unavailable for so long that other nodes vote instead, or has become
+    /// available again.
     NodeAbsenceChanged {
         /// The ID of the node.
         node: NodeId,
-        /// Whether the node is now absent.
+        /// Whether the node now counts as absent: unavailable for so long that other nodes vote
+        /// instead.
         absent: bool,
     },
     /// A site's recorded round-trip times changed.
@@ -186,7 +190,7 @@ pub enum ControlEvent {
 pub enum RequestScope {
     /// Requests about nodes and sites.
     Nodes,
-    /// Requests about cells and the layout.
+    /// Requests about cells and the sites where they have voters.
     Cells,
     /// Requests that apply a routing configuration.
     RoutingConfig,
@@ -204,12 +208,12 @@ pub enum ControlRefusal {
         /// The ID of the existing cluster.
         cluster: ClusterId,
     },
-    /// The node's timing profile differs from the cluster's.
+    /// The node's timing profile (its set of Raft timeouts) differs from the cluster's.
     #[error("the cluster uses timing profile {cluster}, but the node uses {node}")]
     ProfileMismatch {
-        /// The cluster's profile.
+        /// The cluster's set of Raft timeouts.
         cluster: TimingProfile,
-        /// The node's profile.
+        /// The set of Raft timeouts that the node is configured with.
         node: TimingProfile,
     },
     /// A current member already has this name.
@@ -245,7 +249,7 @@ pub enum ControlRefusal {
     NoSuccessor {
         /// The node that was to be decommissioned.
         node: NodeId,
-        /// The name of the group: `control` or a cell name.
+        /// The name of the Raft group: `control` or a cell name.
         group: String,
     },
     /// No node at the sites that the cell's residency allows can take over this node's vote.
@@ -261,7 +265,8 @@ pub enum ControlRefusal {
         /// The sites where the cell may have voters.
         residency: Residency,
     },
-    /// The named successor cannot take over the node's votes.
+    /// The node that the operator named as successor cannot take over the decommissioned node's
+    /// votes.
     #[error(
         "node {successor} cannot take over the votes of node {node}: it is being decommissioned, \
          already votes in the same cell, or is at a site that cannot have another vote"
@@ -269,7 +274,7 @@ pub enum ControlRefusal {
     InvalidSuccessor {
         /// The node that was to be decommissioned.
         node: NodeId,
-        /// The named successor.
+        /// The node that the operator named to take over the votes.
         successor: NodeId,
     },
     /// The site was to replace its own failed nodes, but it has none.
@@ -284,10 +289,10 @@ pub enum ControlRefusal {
         /// The successor site.
         site: SiteId,
     },
-    /// The drain would leave a group without a node that can lead it.
+    /// The drain would leave a Raft group without a node that can lead it.
     #[error("no node would remain to lead {group}")]
     NoEligibleLeader {
-        /// The name of the group: `control` or a cell name.
+        /// The name of the Raft group: `control` or a cell name.
         group: String,
     },
     /// The last node of the cluster cannot be removed.
@@ -384,13 +389,15 @@ pub enum ControlRefusal {
         /// The site without a node.
         site: SiteId,
     },
-    /// The layout version was never applied or is no longer retained.
+    /// This version of the layout (an operator's choice of voter sites) was never applied or is no
+    /// longer retained.
     #[error("layout version {version} is not in the history")]
     LayoutNotFound {
         /// The requested version.
         version: u64,
     },
-    /// The staged layout is not the version that the operator reviewed.
+    /// The staged layout (the pending choice of voter sites) is not the version that the operator
+    /// reviewed.
     #[error("the staged layout version is {staged}, not {expected}")]
     LayoutVersionMismatch {
         /// The version that the operator tried to apply.

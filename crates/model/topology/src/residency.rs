@@ -147,8 +147,8 @@ impl ControlState {
         }
     }
 
-    /// Records the cells that restricted accounts have moved away from, because those cells still
-    /// store the accounts' data.
+    /// Records the cells that channel accounts with a data residency restriction have moved away
+    /// from, because those cells still store the accounts' data.
     pub(super) fn update_residual_accounts(&mut self, before: &Self) {
         if let Some(stored) = before.routing_configs.last() {
             let accounts = stored.plan.channel_accounts.iter();
@@ -181,8 +181,8 @@ impl ControlState {
         found.is_some_and(|found| self.buckets.cell_of_region(&found.site) == Some(cell))
     }
 
-    /// Returns the accounts whose customers cannot start conversations because their cell violates
-    /// their residency.
+    /// Returns the channel accounts whose customers cannot start conversations because their cell
+    /// has a voter at a site that their data residency forbids.
     pub fn accounts_without_home(&self) -> impl Iterator<Item = (&AccountId, &Residency)> {
         let accounts = self.routing_configs.last().into_iter();
         let accounts = accounts.flat_map(|stored| &stored.plan.channel_accounts);

@@ -26,8 +26,8 @@ fn restriction() -> Residency {
     Residency::restricted_to(["dub", "fra", "muc"].map(site).into())
 }
 
-/// Returns a configuration whose only account belongs to `fra` and is restricted to `dub`, `fra`
-/// and `muc`.
+/// Returns a configuration whose only channel account belongs to site `fra` and whose data is
+/// restricted to the sites `dub`, `fra` and `muc`.
 fn restricted_config() -> RoutingConfig {
     let mut plan = small_config();
     let account = plan

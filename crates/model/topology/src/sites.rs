@@ -36,8 +36,9 @@ pub enum SiteState {
     ExtendedOutage,
 }
 
-/// The roles that have moved away from a site because of an outage. They return when the site is
-/// resumed. A site that was drained when it went down does not fail over.
+/// Which of a site's Raft roles (leadership, votes) have moved to other sites because of an outage.
+/// They return when the site is resumed. A site that was drained when it went down does not fail
+/// over.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SiteFailover {
     /// The site has not failed over.
@@ -124,8 +125,8 @@ pub enum StalledGroup<'a> {
     Cell(&'a str),
 }
 
-/// Returns the first group that has no quorum without `site`, meaning that none of its other voters
-/// can reach a majority.
+/// Returns the first Raft group that has no quorum without `site`, meaning that none of its other
+/// voters can reach a majority.
 ///
 /// `reachable` maps each node to the peers that it has a working connection to. Nodes that did not
 /// report are counted as down.
@@ -168,7 +169,8 @@ pub struct Debouncer {
 }
 
 impl Debouncer {
-    /// Returns the sites whose new state should be recorded now. `now` is control time.
+    /// Returns the sites whose new state should be recorded now. `now` is read from the control
+    /// group's own clock.
     ///
     /// Pending changes restart their timers when `observed` is `None` and after a leader change,
     /// which delays them only by seconds.

@@ -12,7 +12,8 @@ use super::validate_test::small_config;
 use super::{ControlCommand, ControlRefusal};
 use types::ids::{CellId, CellTime, NodeId};
 
-/// Builds reachability reports. The nodes of `fra`, `sha` and `iad` are 1, 2 and 3.
+/// Builds reports of which nodes each site can reach. The sites `fra`, `sha` and `iad` have nodes
+/// 1, 2 and 3, respectively.
 fn reachability(rows: &[(&str, &[u64])]) -> Reachability {
     let row = |(from, nodes): &(&str, &[u64])| {
         let nodes: BTreeSet<NodeId> = nodes.iter().copied().map(NodeId).collect();
@@ -48,8 +49,8 @@ fn unreachable_site_is_down_and_partly_reachable_site_is_degraded() {
     );
 }
 
-/// Returns the group that has no quorum without `fra`, given the peers that each responding node
-/// reaches.
+/// Returns the Raft group that has no quorum without site `fra`, given the peers that each
+/// responding node reaches.
 fn stalled<'a>(bench: &'a ControlFixture, rows: &[(u64, &[u64])]) -> Option<StalledGroup<'a>> {
     let row = |(from, nodes): &(u64, &[u64])| {
         let nodes = nodes.iter().copied().map(NodeId).collect();

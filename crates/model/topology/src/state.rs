@@ -47,7 +47,7 @@ pub struct ClusterRecord {
     pub id: ClusterId,
     /// The cluster's display name.
     pub name: String,
-    /// The cluster's timing profile.
+    /// The cluster's set of Raft timeouts.
     pub profile: TimingProfile,
     /// If true, all sites share one cell. Otherwise each site has its own.
     pub one_cell: bool,
@@ -62,10 +62,11 @@ pub struct SiteRecord {
     pub state: SiteState,
     /// When the site entered this state, in Unix milliseconds, for display.
     pub since_wall_ms: u64,
-    /// When the site entered this state, in control time. An extended outage counts from when the
-    /// site went down.
+    /// When the site entered this state, on the control group's own clock. An extended outage
+    /// counts from when the site went down.
     pub since: CellTime,
-    /// The roles that have moved to other sites because of an outage.
+    /// Which of the site's Raft roles (leadership, votes) have moved to other sites because of an
+    /// outage.
     pub failover: SiteFailover,
     /// The details of the drain, if the site is drained.
     pub drained: Option<DrainRecord>,
@@ -73,7 +74,7 @@ pub struct SiteRecord {
     pub rtt_ms: SiteRtts,
 }
 
-/// The details of a drain. A drained node or site leads no groups and serves no clients.
+/// The details of a drain. A drained node or site leads no Raft groups and serves no clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DrainRecord {
     /// When the drain started, in Unix milliseconds, for display.
@@ -141,7 +142,7 @@ pub struct CellRecord {
     pub name: String,
     /// The cell's home site, where its leader should run.
     pub home: SiteId,
-    /// The primary voter at each site.
+    /// The cell's first (primary) voter at each site.
     pub members: BTreeMap<SiteId, NodeId>,
     /// The secondary voter at each site that has two voters. It lets leadership stay at the home
     /// site when one node there fails.
@@ -200,23 +201,25 @@ pub struct ControlState {
     pub nodes: BTreeMap<NodeId, NodeRecord>,
     /// All cells by ID, excluding abandoned ones.
     pub cells: BTreeMap<CellId, CellRecord>,
-    /// The cells that were permanently abandoned.
+    /// The cells that were given up permanently after losing their quorum.
     pub abandoned_cells: BTreeMap<CellId, AbandonedCell>,
     /// The operator-defined layouts, which specify where cells have voters.
     pub layouts: LayoutHistory,
-    /// The map from customer buckets to cells.
+    /// The map from customer hash buckets to cells, which decides where a customer's conversations
+    /// are created.
     pub buckets: BucketMap,
-    /// The previous owners and the assigned successor of each region that has any.
+    /// For each region (one site's customers) that has any, the cells that served it before and the
+    /// cell chosen to take it over.
     pub lineages: BTreeMap<SiteId, RegionLineage>,
-    /// For each cell, the restricted channel accounts that have moved to another cell but whose
-    /// data it still stores.
+    /// For each cell, the channel accounts with a data residency restriction that have moved to
+    /// another cell but whose data it still stores.
     pub residual_accounts: BTreeMap<CellId, BTreeSet<AccountId>>,
-    /// The explicit placements of agents who belong, or once belonged, to a cell other than their
-    /// site's.
+    /// The explicit cell assignments of agents who belong, or once belonged, to a cell other than
+    /// their site's.
     pub agent_placements: BTreeMap<AgentId, AgentPlacement>,
     /// The retained versions of the routing configuration, oldest first. The last one is active.
     pub routing_configs: Vec<Arc<StoredRoutingConfig>>,
-    /// The idempotency tables, one per scope.
+    /// The idempotency tables, one for each kind of request.
     pub requests: BTreeMap<RequestScope, ControlRequestTable>,
 }
 
@@ -307,8 +310,8 @@ impl ControlStateMachine {
         })
     }
 
-    /// Returns the cell in which this bucket's conversations are created, or `None` if no cell
-    /// exists yet.
+    /// Returns the cell in which the customers of this hash bucket start conversations, or `None`
+    /// if no cell exists yet.
     pub fn cell_of(&self, region: &SiteId, bucket: Bucket) -> Option<CellId> {
         self.state.buckets.cell_of(region, bucket)
     }
@@ -440,7 +443,8 @@ impl ControlStateMachine {
         state.update_residual_accounts(&before);
     }
 
-    /// Removes all nodes except the survivor, and clears all drains, failovers and layouts.
+    /// For disaster recovery, removes all nodes except the survivor, and clears all drains,
+    /// failovers and operator choices of voter sites.
     fn force_new_cluster(&mut self, force_new_cluster: &ForceNewCluster) {
         let others: Vec<NodeId> = self.state.member_nodes().map(|(id, _)| id).collect();
         for id in others

@@ -30,8 +30,8 @@ pub const TIMER_MS_MAX: u64 = 7 * 24 * 3_600 * 1_000;
 pub const TEXT_BYTES_MAX: usize = 4_096;
 /// Maximum length of a display name or team name, in bytes.
 pub const LABEL_BYTES_MAX: usize = 256;
-/// Maximum priority boost: one day, so that a boost cannot starve other conversations for longer
-/// than that.
+/// Maximum boost (head start in the queue, in waiting time): one day, so that a boost cannot starve
+/// other conversations for longer than that.
 pub const BOOST_MS_MAX: u64 = 24 * 3_600 * 1_000;
 
 /// One segment of a key path in the routing configuration.
@@ -148,7 +148,8 @@ pub enum ValidationProblem {
     /// An overflow step has the same requirements as the previous step.
     #[error("this overflow step makes no additional agents eligible")]
     OverflowStepRedundant,
-    /// The last overflow step still excludes a frontline agent who speaks the queue's language.
+    /// The last overflow step still excludes an agent of the frontline pool who speaks the queue's
+    /// language, so customers could wait while that agent is idle.
     #[error(
         "customers could wait indefinitely: agent {agent} {lacks} and can never serve this \
          queue; end `overflow` with {{ after = \"{after_min}m\", any_agent = true }} so that \
@@ -159,7 +160,8 @@ pub enum ValidationProblem {
         agent: String,
         /// The requirements that this agent does not meet.
         lacks: String,
-        /// The suggested delay of the missing step, in minutes.
+        /// The suggested delay, in minutes, of an additional overflow step that admits these
+        /// agents.
         after_min: u64,
     },
     /// No agent meets the queue's requirements.
@@ -190,7 +192,8 @@ pub enum ValidationProblem {
         /// The lowest channel cost, in units.
         cheapest: u32,
     },
-    /// The configuration needs more work classes than a cell supports.
+    /// The configuration needs more work classes (combinations of requirements, strategy and
+    /// channel) than a cell supports.
     #[error(
         "{sets} combinations of requirements and strategy x {channels} channels make {classes} \
          work classes; the limit is {limit}"
@@ -202,9 +205,10 @@ pub enum ValidationProblem {
         /// The number of channels, plus one for each distinct residency restriction on a channel's
         /// accounts.
         channels: usize,
-        /// The number of work classes: `sets` times `channels`.
+        /// The number of work classes, each of which needs its own waiting list: `sets` times
+        /// `channels`.
         classes: usize,
-        /// The maximum number of work classes.
+        /// The maximum number of work classes (combinations of requirements, strategy and channel).
         limit: usize,
     },
     /// A number is out of range.
@@ -247,19 +251,22 @@ pub enum ValidationProblem {
         /// The maximum length, in bytes.
         most: usize,
     },
-    /// An intake rule is shadowed by an earlier rule.
+    /// An intake (queue selection) rule can never apply, because an earlier rule matches everything
+    /// that it does.
     #[error("this rule is unreachable: rule {by} matches everything that it matches")]
     RuleUnreachable {
         /// The one-based position of the earlier rule.
         by: usize,
     },
-    /// An intake rule sets a boost, but its queue does not allow boosts.
+    /// An intake rule sets a boost (a head start in the queue), but its queue does not allow
+    /// boosts.
     #[error("queue \"{queue}\" does not allow a boost: its boost_max is 0")]
     BoostNotAllowed {
         /// The name of the queue.
         queue: String,
     },
-    /// A channel account sets a boost, but none of the queues that it routes to allows boosts.
+    /// A channel account sets a boost (a head start in the queue), but none of the queues that it
+    /// routes to allows boosts.
     #[error(
         "no queue that this channel account routes to allows a boost: boost_max is 0 in all of them"
     )]

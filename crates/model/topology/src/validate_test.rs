@@ -31,8 +31,8 @@ fn ana() -> AgentId {
     AgentId::new("ana").expect("well formed")
 }
 
-/// Returns a configuration with one site, one queue that requires orders at level 2 and German at
-/// level 3, and one agent who meets both.
+/// Returns a configuration with one site, one queue that requires the skill `orders` at level 2 and
+/// German at level 3, and one agent who meets both.
 pub(super) fn small_config() -> RoutingConfig {
     let site = SiteId::new("fra").expect("well formed");
     let agent = AgentProfile {

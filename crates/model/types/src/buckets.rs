@@ -1,4 +1,5 @@
-//! Buckets: the hash partitions of a region's customers.
+//! Buckets: the hash partitions of a region, which is the set of customers of one site's channel
+//! accounts.
 //!
 //! Every node maps a customer to the same bucket. The topology assigns buckets to cells, and a cell
 //! opens conversations only for the buckets that it owns.
@@ -11,18 +12,21 @@ use serde::{Serialize, Serializer};
 use crate::fingerprint::Fingerprint;
 use crate::ids::{AccountId, CustomerKey, SiteId, TenantId};
 
-/// The number of buckets per region. It must never change, because that would remap every customer.
+/// The number of hash buckets into which each site's customers are partitioned. It must never
+/// change, because that would remap every customer.
 pub const BUCKETS: u16 = 1_024;
 
-/// A bucket within a region. Its number is less than `BUCKETS`.
+/// A hash partition of one site's customers, which decides the cell that serves them. Its number is
+/// less than `BUCKETS`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Bucket(u16);
 
 impl Bucket {
-    /// The first bucket of a region.
+    /// The customer hash bucket with the lowest number.
     pub const FIRST: Self = Self(0);
 
-    /// Returns the bucket of a customer on a channel account.
+    /// Returns the hash bucket of a customer on a channel account, which decides the cell that
+    /// serves them.
     pub fn for_customer(tenant: &TenantId, account: &AccountId, customer: &CustomerKey) -> Self {
         let hash = Fingerprint::default()
             .text(tenant.as_str())
@@ -32,7 +36,7 @@ impl Bucket {
         Self(u16::try_from(bucket).unwrap_or(0))
     }
 
-    /// Returns the bucket with this number, or `None` if the number is out of range.
+    /// Returns the customer hash bucket with this number, or `None` if the number is out of range.
     pub fn from_number(number: u16) -> Option<Self> {
         (number < BUCKETS).then_some(Self(number))
     }
@@ -46,7 +50,7 @@ impl Bucket {
 /// The size of a `BucketSet`, in bytes.
 pub const SET_BYTES: usize = BUCKETS as usize / 8;
 
-/// A bitmap of the buckets of one region, lowest bucket first.
+/// A bitmap of the customer hash buckets of one region (one site's customers), lowest bucket first.
 #[derive(Clone, PartialEq, Eq)]
 pub struct BucketSet([u8; SET_BYTES]);
 
@@ -57,7 +61,7 @@ impl Serialize for BucketSet {
 }
 
 impl BucketSet {
-    /// The set of all buckets.
+    /// The set of all customer hash buckets.
     pub const ALL: Self = Self([u8::MAX; SET_BYTES]);
 
     /// Creates a set from its bitmap.
@@ -107,38 +111,41 @@ impl fmt::Debug for BucketSet {
     }
 }
 
-/// The customer buckets that a cell owns.
+/// The customer hash buckets that a cell owns. Customers in those buckets start their conversations
+/// in that cell.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
 pub struct OwnedBuckets {
-    /// The owned buckets of each region.
+    /// The customer hash buckets that the cell owns in each region (one site's customers).
     pub regions: BTreeMap<SiteId, BucketSet>,
-    /// Whether the cell owns all buckets of the regions that are not listed in `regions`.
+    /// Whether the cell also serves all customers of the sites that are not listed in `regions`.
     pub owns_unlisted_regions: bool,
 }
 
 impl OwnedBuckets {
-    /// Returns true if the cell owns this bucket of `region`, so that its customers start
-    /// conversations here.
+    /// Returns true if the cell owns this hash bucket of `region` (one site's customers), so that
+    /// the customers in it start conversations here.
     pub fn owns(&self, region: &SiteId, bucket: Bucket) -> bool {
         self.regions
             .get(region)
             .map_or(self.owns_unlisted_regions, |set| set.contains(bucket))
     }
 
-    /// Returns true if the cell owns any bucket of `region`.
+    /// Returns true if the cell owns any hash bucket of `region` (one site's customers).
     pub fn owns_any(&self, region: &SiteId) -> bool {
         let set = self.regions.get(region);
         set.map_or(self.owns_unlisted_regions, |set| !set.is_empty())
     }
 
-    /// Returns true if this already has an assignment for every region that `more` covers.
+    /// Returns true if `self` already records bucket ownership for every region (one site's
+    /// customers) that `more` covers.
     pub fn covers(&self, more: &Self) -> bool {
         let mut named = more.regions.keys();
         named.all(|region| self.regions.contains_key(region))
             && (self.owns_unlisted_regions || !more.owns_unlisted_regions)
     }
 
-    /// Adds the regions of `more` that have no assignment yet.
+    /// Copies the bucket ownership from `more` for the regions (sites' customers) that `self` has
+    /// no record of yet.
     pub fn add(&mut self, more: &Self) {
         for (region, set) in &more.regions {
             self.regions

@@ -1,4 +1,5 @@
-//! A stable 64-bit hash (XXH3) for request payloads and bucket assignment.
+//! A stable 64-bit hash (XXH3), used to compare request payloads and to partition customers into
+//! the buckets that are assigned to cells.
 
 use xxhash_rust::xxh3::Xxh3;
 

@@ -103,7 +103,8 @@ impl_debug_as_text!(
     AttributeId,
 );
 
-/// Gives access to the shared string of IDs that a packed transcript stores in its string table.
+/// Gives an ID type access to its shared string, so that the compact in-memory form of a transcript
+/// can store the ID in its string table.
 macro_rules! impl_shared_text {
     ($($name:ident),* $(,)?) => {
         $(impl $name {
@@ -255,7 +256,7 @@ number_id!(
     Sequence(u64)
 );
 number_id!(
-    /// An index in a group's Raft log.
+    /// An index in a Raft group's log.
     LogIndex(u64)
 );
 number_id!(

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use config::IntakeConfig;
 use grpc::hook::v1::intake_service_client::IntakeServiceClient;
+use outbound::{ExternalService, ServiceConnector, root_cause_of};
 use parking_lot::Mutex;
-use platform::outbound::{ExternalService, ServiceConnector, root_cause_of};
 use platform::{Env, Throttle};
 use ports::IntakeHook;
 use proto_api::hook::v1::{DecideRequest, DecideResponse};

@@ -241,8 +241,8 @@ async fn receive(conn: &ForwardConn, mut incoming: Streaming<ForwardResponse>) {
 /// Returns the HTTP/2 settings for forwarding connections.
 fn endpoint() -> Endpoint {
     Endpoint::from_static("http://peer")
-        .http2_keep_alive_interval(raft::KEEPALIVE_INTERVAL)
-        .keep_alive_timeout(raft::KEEPALIVE_TIMEOUT)
+        .http2_keep_alive_interval(ports::KEEPALIVE_INTERVAL)
+        .keep_alive_timeout(ports::KEEPALIVE_TIMEOUT)
         .keep_alive_while_idle(true)
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES)

@@ -126,8 +126,8 @@ impl ListenerLimits {
             local_resets: 256,
             header_bytes: 16 * 1024,
             window_bytes: 8 * 1024 * 1024,
-            keepalive_interval: raft::KEEPALIVE_INTERVAL,
-            keepalive_timeout: raft::KEEPALIVE_TIMEOUT,
+            keepalive_interval: ports::KEEPALIVE_INTERVAL,
+            keepalive_timeout: ports::KEEPALIVE_TIMEOUT,
             handshake_timeout: Duration::from_secs(5),
             max_age: None,
         }

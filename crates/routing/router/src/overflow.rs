@@ -258,7 +258,7 @@ impl OverflowController {
         changed
     }
 
-    /// Returns the extra overflow steps needed for customers whom only certain sites may serve
+    /// Returns the extra overflow steps needed for customers that only certain sites may serve
     /// (data residency). They may have no eligible agent even though other customers do.
     fn residency_overflow(
         &self,

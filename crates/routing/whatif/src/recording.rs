@@ -1,5 +1,5 @@
-//! Reconstructs a workload from journals: customer arrivals, agent availability and the actual
-//! outcomes.
+//! Reconstructs a workload from journals (retained Raft logs): customer arrivals, agent
+//! availability and the actual outcomes.
 //!
 //! Everything is derived from the results of log entries, and the only message text kept is each
 //! customer's first. Memory use is bounded by the customers in the requested period. The result
@@ -46,12 +46,12 @@ const COOL_DOWN_MS: u64 = 3_600_000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ReplayedDecisions {
-    /// The number of offers, each reproduced exactly.
+    /// The number of offers to agents that replaying the log reproduced exactly.
     pub offers: u64,
-    /// The number of remote cell selections, each recomputed from the inputs logged with its remote
-    /// agent request.
+    /// The number of choices of which other cell to ask for an agent, each recomputed from the
+    /// inputs that were logged with the request.
     pub choices: u64,
-    /// The number of those selections that now choose a different cell.
+    /// The number of recomputed choices of another cell that differ from the logged choice.
     pub choices_changed: u64,
 }
 
@@ -60,7 +60,8 @@ pub struct ReplayedDecisions {
 pub struct Recorder {
     /// The period to analyze, by arrival time in Unix milliseconds.
     requested: Range<u64>,
-    /// The period to record, which adds the warm-up and cool-down.
+    /// The period to record: the requested one, extended by `WARM_UP_MS` before and `COOL_DOWN_MS`
+    /// after.
     recorded_period: Range<u64>,
     cells: BTreeMap<CellId, CellHistory>,
     /// The cells whose logs were read, including those without entries.
@@ -92,7 +93,7 @@ impl Recorder {
         newest.map(|(_, plan)| plan)
     }
 
-    /// Returns how many times the routing configuration changed during the covered period.
+    /// Returns how many times the routing configuration changed during `covered_period`.
     pub fn config_changes(&self) -> usize {
         let all = || {
             self.cells
@@ -226,8 +227,8 @@ impl Recorder {
         }
     }
 
-    /// Returns the supervisors' queue pauses and resumptions. Those before the warm-up are moved to
-    /// its start.
+    /// Returns the supervisors' queue pauses and resumptions. Those before the warm-up (the hour
+    /// replayed ahead of the requested period) are moved to its start.
     fn pauses(&self, cells: &BTreeMap<CellId, usize>) -> Vec<QueuePauseChange> {
         let all = self.cells.iter().flat_map(|(cell, history)| {
             let pauses = history.pauses.iter();
@@ -241,8 +242,8 @@ impl Recorder {
         all.collect()
     }
 
-    /// Returns the supervisors' agent reassignments. Those before the warm-up are moved to its
-    /// start.
+    /// Returns the supervisors' changes to agents' teams, pools and skills. Those before the
+    /// warm-up (the hour replayed ahead of the requested period) are moved to its start.
     fn reassignments(&self, agents: &BTreeMap<&AgentId, usize>) -> Vec<Reassignment> {
         let history = self.cells.values();
         let mut all: Vec<_> = history.flat_map(|history| &history.reassignments).collect();
@@ -317,8 +318,8 @@ fn intake_matcher(plan: &RoutingConfig) -> impl Fn(&ContactRecord) -> Vec<u32> {
     }
 }
 
-/// Builds a contact profile from routing inputs. The matching intake rules are given only if the
-/// queue is to be selected again.
+/// Builds the simulator's profile of a customer from their recorded routing inputs. The matching
+/// intake rules are given only if the queue is to be selected again.
 fn contact(
     (inputs, matching_rules): (&RoutingInputs, Option<Vec<u32>>),
     cells: &BTreeMap<CellId, usize>,
@@ -358,7 +359,8 @@ pub struct Recording {
     pub actual: RunResult,
     /// The number of cells.
     pub cells: usize,
-    /// The start of the warm-up, in Unix milliseconds.
+    /// The start of the warm-up (the hour replayed ahead of the requested period), in Unix
+    /// milliseconds.
     pub start_wall_ms: u64,
     /// The arrival times that count toward the results, in milliseconds since the start of the
     /// warm-up.

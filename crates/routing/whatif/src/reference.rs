@@ -25,7 +25,8 @@ pub enum PoolingMode {
 /// Defines which agents can serve which customers.
 #[derive(Debug, Clone, Default)]
 pub struct Eligibility {
-    /// The work type of each contact profile.
+    /// The work type of each of the workload's contact profiles. An agent can serve a customer if
+    /// the agent has that type in `agents`.
     pub kinds: Vec<usize>,
     /// The work types that each agent can serve.
     pub agents: Vec<Vec<usize>>,

@@ -64,7 +64,8 @@ const LOCAL_LANGUAGE_SHARE: f64 = 0.8;
 /// wrap-up.
 const HANDLE_MS: f64 = 540_000.0;
 const WRAP_UP_MS: f64 = 60_000.0;
-/// The coefficient of variation (standard deviation divided by mean) of both durations.
+/// The coefficient of variation (standard deviation divided by mean) of conversation and wrap-up
+/// durations.
 const SPREAD: f64 = 0.8;
 /// The mean time that customers wait before abandoning, in milliseconds.
 const PATIENCE_MS: f64 = 300_000.0;
@@ -72,8 +73,8 @@ const PATIENCE_MS: f64 = 300_000.0;
 const ACCEPT_MS: (u64, u64) = (1_000, 5_000);
 /// Concurrent chats per agent. This matches the routing configuration's default.
 const CONCURRENT_CHATS: usize = 4;
-/// The offset between sites in the arrival profile, in weeks, so that each site sees different
-/// volumes on the same day.
+/// How many weeks apart the sites start in the table of daily arrival counts, so that each site
+/// sees different volumes on the same day.
 const WEEKS_APART: usize = 6;
 
 /// The parameters of a synthetic workload.
@@ -93,9 +94,10 @@ pub struct Scenario {
 pub struct SimulationSetup {
     /// The customers and agents.
     pub workload: Workload,
-    /// Which agents can serve which customers, for the reference model.
+    /// Which agents can serve which customers, for the idealized queues in `reference`.
     pub eligibility: Eligibility,
-    /// The same eligibility rules as a routing configuration.
+    /// The routing configuration that expresses the rules of `eligibility` for the real state
+    /// machines.
     pub routing_config: Arc<RoutingConfig>,
 }
 

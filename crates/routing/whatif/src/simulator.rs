@@ -43,8 +43,8 @@ use wait_estimates::{EwtHitCounts, WaitEstimators};
 pub struct CellLatency {
     /// The round-trip time between two cell leaders, in milliseconds.
     pub round_trip_ms: u64,
-    /// The time to commit a log entry for a remote agent request on a quorum of voters, in
-    /// milliseconds.
+    /// The time to commit, on a quorum of voters, a log entry of a request for another cell's
+    /// agent, in milliseconds.
     pub commit_ms: u64,
 }
 
@@ -76,7 +76,7 @@ enum SimulationEvent {
     WrapUpDone(usize),
     Tick(usize),
     RouterPoll(usize),
-    /// A router action reaches its target cell.
+    /// A message from a cell's router, such as a request for an agent, reaches its target cell.
     ActionArrives(usize, Box<RouterAction>),
     /// The result of a router action returns to the originating cell and is logged there.
     ActionReturns(usize, Box<(RouterAction, ActionOutcome)>),
@@ -101,7 +101,8 @@ struct Simulator<'p> {
     /// Indexes of the agents who will log out once their current work ends.
     leaving: BTreeSet<usize>,
     result: RunResult,
-    /// The routing monitor, if monitoring is enabled.
+    /// Collects routing quality statistics, such as agents who are idle while work waits, if
+    /// monitoring is enabled.
     monitor: Option<RoutingMonitor>,
     estimators: Vec<WaitEstimators>,
     /// The estimated wait time (EWT) quoted to each customer, in milliseconds.
@@ -125,8 +126,9 @@ pub fn simulate_observed(
     simulator.result
 }
 
-/// Runs a simulation with an observer and also returns routing statistics. This is slower, because
-/// the state machine's invariants are checked after every entry.
+/// Runs a simulation, calls `observer` with each applied log entry, and also returns routing
+/// statistics. This is slower, because the state machine's invariants are checked after every
+/// entry.
 pub fn simulate_monitored(
     workload: &Workload,
     config: &SimulationConfig,
@@ -322,7 +324,8 @@ impl Simulator<'_> {
         (may_be_there && before.ago_ms <= sticky.within_ms).then(|| agent.name.clone())
     }
 
-    /// Returns the queue of a new conversation if it is outside business hours.
+    /// Returns the queue that a new conversation would enter, if that queue is outside its business
+    /// hours.
     fn out_of_hours(&self, cell: usize, open: &Open) -> Option<Box<OutOfHours>> {
         let queue = self.cells[cell].cell.state().queue_for(open)?;
         let hours = self
@@ -342,8 +345,8 @@ impl Simulator<'_> {
         })
     }
 
-    /// Applies a command as the cell's leader would, runs any remaining matching, and schedules the
-    /// next tick and router poll.
+    /// Applies a command as the cell's leader would, finishes matching conversations to agents, and
+    /// schedules the next timer tick and router poll.
     fn propose(&mut self, cell: usize, command: Command) -> Reply {
         let reply = self.apply(cell, command);
         while self.cells[cell].cell.more_due() {

@@ -10,7 +10,8 @@ use types::routing_config::CustomerAttribute;
 /// All customers, agents and supervisor actions of a simulation.
 #[derive(Debug, Clone, Default)]
 pub struct Workload {
-    /// The distinct contact profiles that customers arrive with.
+    /// The distinct sets of routing inputs, such as account, language and topics, that customers
+    /// arrive with.
     pub contacts: Vec<ContactProfile>,
     /// The customers, in order of arrival.
     pub customers: Vec<SimulatedCustomer>,
@@ -20,16 +21,17 @@ pub struct Workload {
     pub duty_changes: Vec<DutyChange>,
     /// Queue pauses and resumptions by supervisors, in time order within each cell.
     pub pauses: Vec<QueuePauseChange>,
-    /// Agent reassignments by supervisors, in time order for each agent.
+    /// Supervisors' changes to agents' teams, pools and skills, in time order for each agent.
     pub reassignments: Vec<Reassignment>,
-    /// The conversation script of each customer. Empty if all customers use the default behavior.
+    /// The scripted actions, such as holds and transfers, of each customer's conversation. Empty if
+    /// agents simply accept and later close every conversation.
     pub scripts: Vec<ConversationScript>,
 }
 
 /// The routing inputs shared by customers who contact the same account about the same subject.
 #[derive(Debug, Clone)]
 pub struct ContactProfile {
-    /// The index of the cell in which their conversations are created.
+    /// The index of the cell in which these customers' conversations are created.
     pub cell: usize,
     /// The channel account that they contact.
     pub account: AccountId,
@@ -43,8 +45,8 @@ pub struct ContactProfile {
     pub topics: Vec<String>,
     /// The customer attributes supplied by their client.
     pub attributes: Vec<CustomerAttribute>,
-    /// The decision of the company's routing hook or, in a replay, the recorded result of the
-    /// intake rules.
+    /// The decision of the company's external routing service (the routing hook) or, in a replay,
+    /// the recorded result of the intake rules.
     pub hook_decision: Option<RoutingHookResult>,
     /// The zero-based indexes of the intake rules that match their first message and contact
     /// history.
@@ -56,7 +58,7 @@ pub struct ContactProfile {
 pub struct SimulatedCustomer {
     /// The arrival time, in milliseconds since the start of the run.
     pub at_ms: u64,
-    /// The index of the customer's contact profile.
+    /// The index of the customer's routing inputs in `Workload::contacts`.
     pub contact: usize,
     /// How long the customer waits for an agent before abandoning, in milliseconds.
     pub patience_ms: u64,
@@ -115,10 +117,11 @@ pub enum OfferResponseKind {
     NoAnswer,
 }
 
-/// A scripted action within one segment of a conversation.
+/// A scripted action within one segment of a conversation (a wait, or the time with one agent).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ScriptedAction {
-    /// The delay after the start of the segment, in milliseconds.
+    /// The delay after the start of the wait or agent assignment that the action belongs to, in
+    /// milliseconds.
     pub after_ms: u64,
     /// The action to perform.
     pub kind: ScriptedActionKind,
@@ -185,14 +188,15 @@ pub struct QueuePauseChange {
     pub paused: bool,
 }
 
-/// A supervisor overriding an agent's assignment, or restoring the configured one.
+/// A supervisor overriding an agent's team, pool or skills, or restoring the configured ones.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reassignment {
     /// The time of the change, in milliseconds since the start of the run.
     pub at_ms: u64,
     /// The index of the agent.
     pub agent: usize,
-    /// The new assignment. An empty one restores the routing configuration's assignment.
+    /// The overrides of the agent's team, pool and skills. An empty value restores those in the
+    /// routing configuration.
     pub assignment: AgentAssignment,
 }
 

@@ -25,7 +25,8 @@ use types::routing_config::*;
 
 const OPEN: u64 = 100_000;
 const AGENTS: u64 = 400;
-/// Number of life cycles between two archive runs.
+/// Number of complete conversations to run between two removals of ended conversations from the
+/// state.
 const ARCHIVED_EVERY: u64 = 256;
 /// Number of long-lived background conversations that each agent handles.
 const CONVERSATIONS_PER_AGENT: u32 = 250;
@@ -136,8 +137,8 @@ impl BenchCell {
             .unwrap_or_else(|refusal| panic!("{refusal}"))
     }
 
-    /// Seals the ended conversations that are due or over the limit and removes them from the
-    /// state, as a leader does once they are archived.
+    /// Seals (makes immutable) the ended conversations that are old enough or exceed the cell's
+    /// limit, and removes them from the state, as a leader does once they are archived.
     fn archive(&mut self) {
         // Advance time so slowly that no background conversation's timer fires during a
         // measurement.

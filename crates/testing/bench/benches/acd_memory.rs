@@ -145,7 +145,7 @@ impl BenchCell {
     }
 
     /// Opens a conversation with a customer message and has an agent accept it. Returns the
-    /// conversation ID and that agent as an actor.
+    /// conversation ID and the `Actor` value that identifies the agent in later commands.
     fn open_and_accept(&mut self, customer: u64) -> (ConversationId, Actor) {
         let opened = self.apply(Command::Open(Open {
             display_name: "Jo Miller".into(),

@@ -1,6 +1,6 @@
 //! Measures the memory used by one conversation actor, with a counting allocator.
 //!
-//! The benchmark reports what is freed when actors without streams are passivated: the task, the
+//! The benchmark reports what is freed when actors without streams stop for idleness: the task, the
 //! mailbox and the entry in the actor table. It excludes streams and the conversation's state,
 //! which the `acd_memory` benchmark measures.
 //!
@@ -20,8 +20,8 @@ static ALLOCATOR: CountingAllocator = CountingAllocator;
 const CONVERSATIONS: u64 = 20_000;
 /// Amount by which the paused clock advances per step. Each step lets a few dozen tasks run.
 const STEP: Duration = Duration::from_millis(50);
-/// Number of steps after which every actor has been passivated: 100 seconds, about three times the
-/// idle timeout.
+/// Number of clock steps after which every actor has stopped for idleness: 100 seconds, about three
+/// times the idle timeout.
 const STEPS_MAX: usize = 2_000;
 
 /// Disables the customer rate limit and the queue length limits.

@@ -147,7 +147,8 @@ fn cell_with_conversation() -> Cell {
     cell
 }
 
-/// Measures the overhead of the hash chain by applying the same entries with and without it.
+/// Measures the overhead of the state machine's running hash by applying the same entries with and
+/// without it.
 fn chain(criterion: &mut Criterion) {
     const MESSAGES: u64 = 1_000;
     let start = cell_with_conversation();

@@ -1,8 +1,7 @@
-//! Measures the commit throughput and latency of one group.
+//! Measures the commit throughput and latency of one Raft group.
 //!
 //! Three nodes run in one process over loopback TCP, with real files and 300-byte commands, at
-//! several levels of concurrency. The optional argument is the data directory (default
-//! `/tmp`).
+//! several levels of concurrency. The optional argument is the data directory (default `/tmp`).
 
 use std::collections::BTreeMap;
 use std::io;

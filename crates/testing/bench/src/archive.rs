@@ -40,8 +40,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 const MEMORY_SAMPLES: u64 = 10;
 /// Number of lookups of each kind on each node.
 const LOOKUPS: usize = 2_000;
-/// Timeout for archiving all conversations. A closed conversation stays in the state for ten
-/// minutes before it is sealed, and is evicted a few seconds later.
+/// Timeout for archiving all conversations. A closed conversation stays in memory for ten minutes
+/// before it becomes final, and is archived and evicted a few seconds later.
 const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// A sample of server memory usage, taken partway through the load.

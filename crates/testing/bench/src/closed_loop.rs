@@ -18,8 +18,8 @@ use tokio::time::{Instant, sleep};
 pub const TEXT_BYTES: usize = 256;
 /// How long to wait for in-flight messages to be acknowledged when the load stops.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// Number of recent send times kept per conversation, and so the furthest that an observer can lag
-/// and still be measured.
+/// Number of recent send times kept per conversation. Delivery latency cannot be measured for a
+/// read-only stream that lags by more messages than this.
 const RECENT_SENDS: usize = 8;
 
 /// The sending state of one conversation.
@@ -36,7 +36,7 @@ struct LoadConversation {
 pub struct WindowLatencies {
     /// Latency from send to acknowledgment.
     pub ack: LatencyHistogram,
-    /// Latency from send to delivery to an observer on another node.
+    /// Latency from send to delivery on a read-only stream connected to another node.
     pub delivery: LatencyHistogram,
 }
 
@@ -140,7 +140,8 @@ impl ClosedLoop {
         std::mem::replace(&mut self.state().measuring, window).unwrap_or_default()
     }
 
-    /// Returns the cursor of each conversation.
+    /// Returns the sequence number of the last item seen in each conversation, from which a new
+    /// stream can resume.
     pub fn cursors(&self) -> Vec<u64> {
         self.state()
             .conversations
@@ -180,7 +181,8 @@ impl ClosedLoop {
         self.send_next(state);
     }
 
-    /// Records that an observer received a message of the conversation at `index`.
+    /// Records that a read-only stream received a message of the conversation at `index`, to
+    /// measure delivery latency.
     pub fn on_delivery(&self, index: usize, request_id: &str) {
         let now = Instant::now();
         let number = u64::from_str_radix(request_id, 16);

@@ -151,8 +151,9 @@ async fn attach_one(
     }
 }
 
-/// Builds a closed loop that writes to the streams, and spawns a response reader for each. A
-/// stream's index is also its conversation's index in the loop.
+/// Builds a closed-loop load (each acknowledgment triggers the next message) that writes to the
+/// streams, and spawns a response reader for each. A stream's index is also its conversation's
+/// index in the load.
 pub fn spawn_writers(
     executor: &Executor,
     attached: Vec<AttachedStream>,
@@ -176,8 +177,8 @@ pub fn spawn_writers(
     (closed_loop, readers)
 }
 
-/// Spawns a task per observer stream to record deliveries. `conversation_index` maps a stream's
-/// index to its conversation's index in the closed loop.
+/// Spawns a task per read-only stream to record when messages are delivered. `conversation_index`
+/// maps a stream's index to its conversation's index in the `ClosedLoop`.
 pub fn observe(
     executor: &Executor,
     attached: Vec<AttachedStream>,

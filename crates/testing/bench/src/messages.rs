@@ -28,7 +28,8 @@ use crate::usage;
 
 /// How long the load runs before measurement starts.
 const WARM_UP: Duration = Duration::from_secs(2);
-/// One in this many conversations has an observer.
+/// One in this many conversations has a read-only stream on another node, which measures delivery
+/// latency.
 const OBSERVER_STRIDE: usize = 10;
 
 /// The measurements taken with all writers connected to one node.
@@ -38,7 +39,7 @@ pub struct MessageStats {
     pub acked_per_s: f64,
     /// Latency from send to acknowledgment.
     pub ack_ms: Percentiles,
-    /// Latency from send to delivery to an observer on another node.
+    /// Latency from send to delivery on a read-only stream connected to another node.
     pub delivery_ms: Percentiles,
     /// Total CPU seconds used by the three servers per 1,000 acknowledged messages.
     pub server_cpu_s_per_1000: f64,
@@ -121,13 +122,14 @@ struct MessagesBench<'a> {
     executor: &'a Executor,
     cluster: &'a LocalCluster,
     opened: Vec<OpenedConversation>,
-    /// The number of the next message. It carries over between the two rounds so that request IDs
-    /// stay unique.
+    /// The number of the next message. It carries over between the measurements on the leader's
+    /// node and on a follower, so that request IDs stay unique.
     next: u64,
 }
 
 impl MessagesBench<'_> {
-    /// Runs one round with the writers on one node and the observers on another.
+    /// Runs one measurement with the sending streams on one node and the read-only streams on
+    /// another.
     async fn measure(
         &mut self,
         writers_at: usize,

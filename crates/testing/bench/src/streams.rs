@@ -34,7 +34,8 @@ const IN_FLIGHT: usize = 16;
 /// Number of messages in flight when the customer rate limit applies. It is low enough that no
 /// customer reaches the limit of 16 messages in ten seconds.
 const IN_FLIGHT_LIMITED: usize = 2;
-/// Number of conversations that are written to at full speed, each with [`UNREAD_EACH`] observers.
+/// Number of conversations that are written to at full speed, each with [`UNREAD_EACH`] streams
+/// that their clients never read.
 const BUSY_CONVERSATIONS: usize = 4;
 /// Number of unread streams per busy conversation. A conversation allows up to 64 streams.
 const UNREAD_EACH: usize = 60;
@@ -207,7 +208,8 @@ struct StreamsBench<'a> {
 }
 
 impl<'a> StreamsBench<'a> {
-    /// Lifts the limits and attaches the background writers to the leader's node.
+    /// Disables the customer rate limit and queue size limits, and attaches the background writers
+    /// to the leader's node.
     async fn start(
         args: &BenchStreamsArgs,
         executor: &'a Executor,

@@ -273,8 +273,8 @@ pub fn archive_files(data: &[u8]) {
     });
 }
 
-/// Queries an archive with a fuzzed segment. Any record with a matching blob hash is valid, so this
-/// only checks that the results are bounded and readable.
+/// Queries an archive with a fuzzed segment file. The fuzzer can produce new records whose content
+/// hash is valid, so this only checks that the results are bounded and readable.
 async fn read_through(archive: &Archive, bytes: usize) {
     let page = PageRequest {
         after: None,

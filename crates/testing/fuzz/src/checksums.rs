@@ -83,7 +83,8 @@ pub fn value(key: &[u8], value: &mut [u8]) {
     }
 }
 
-/// Recomputes the checksum at the start of a spooled message file.
+/// Recomputes the checksum at the start of a spool file, which stores a customer message while a
+/// site is isolated.
 pub fn message(file: &mut [u8]) {
     if let Some(body) = file.get(4..) {
         let crc = crc32c::crc32c(body);
@@ -91,7 +92,8 @@ pub fn message(file: &mut [u8]) {
     }
 }
 
-/// Recomputes the last line of an identity file, which is the checksum of the preceding lines.
+/// Recomputes the last line of a data directory's identity file, which is the checksum of the
+/// preceding lines.
 pub fn identity(text: &mut Vec<u8>) {
     const KEY: &[u8] = b"crc32c=";
     if let Some(at) = text.windows(KEY.len()).rposition(|window| window == KEY) {

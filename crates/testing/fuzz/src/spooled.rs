@@ -17,7 +17,8 @@ fn dir() -> &'static Path {
     Path::new("/node")
 }
 
-/// Returns the path of the first spooled message.
+/// Returns the path of the first file in the spool, where an isolated site stores customer
+/// messages.
 fn first_message_path() -> PathBuf {
     dir().join("spool/00000000000000000001.message")
 }

@@ -293,7 +293,8 @@ pub fn token_seeds() -> Vec<Vec<u8>> {
     texts.map(|text| text.as_bytes().to_vec()).to_vec()
 }
 
-/// Returns both valid preambles, and HTTP requests that may reach the peer port by mistake.
+/// Returns both valid preambles (the first bytes of a connection between nodes), and HTTP requests
+/// that may reach the peer port by mistake.
 pub fn preamble_seeds() -> Vec<Vec<u8>> {
     vec![
         b"antiphon\0\0\0\x01\0\0\0\x01rest".to_vec(),

@@ -15,7 +15,7 @@ use crate::{checksums, fixtures};
 
 /// The segment size for these targets, enough for the few frames of a seed.
 const SEGMENT_BYTES: u64 = 4_096;
-/// Maximum number of bytes read from a group's log in one call.
+/// Maximum number of bytes read from a Raft group's log in one call.
 const READ_BYTES_MAX: usize = 1 << 20;
 
 fn dir() -> &'static Path {
@@ -72,7 +72,7 @@ pub fn wal_scan(data: &[u8]) {
     });
 }
 
-/// The complete log state of one group.
+/// The complete log state of one Raft group.
 #[derive(Debug, PartialEq)]
 struct GroupLogState {
     group: GroupId,
@@ -130,7 +130,7 @@ async fn read_log_state(disk: &MemoryDisk) -> Option<Vec<GroupLogState>> {
     Some(all)
 }
 
-/// Fuzzes a journal segment.
+/// Fuzzes a segment of the journal, which keeps compacted log segments for auditing.
 pub fn wal_journal(data: &[u8]) {
     let file = file(data);
     block_on(async {

@@ -153,7 +153,8 @@ impl Checker {
         }
     }
 
-    /// Creates an observer for a newly started process of `node`.
+    /// Creates the poller that reports the replica state of a newly started process of `node` to
+    /// this checker.
     pub fn observer(&self, node: usize) -> NodeObserver {
         let incarnation = self.shared.incarnations.fetch_add(1, Ordering::Relaxed);
         NodeObserver::new(self.clone(), node, incarnation)
@@ -208,7 +209,7 @@ impl Checker {
         self.trace(|| what);
     }
 
-    /// Returns recent log entries and client observations for the conversation, agent or group
+    /// Returns recent log entries and client observations for the conversation, agent or Raft group
     /// named in `subject`.
     pub fn recent_events(&self, subject: &str) -> Vec<String> {
         let words: Vec<&str> = subject.split(' ').collect();

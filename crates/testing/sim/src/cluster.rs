@@ -304,8 +304,8 @@ impl Cluster {
         })
     }
 
-    /// Returns true if every group has its intended voters and each voter's log holds every applied
-    /// entry. In that state, losing all disks of one site loses no data.
+    /// Returns true if every Raft group has its intended voters and each voter's log holds every
+    /// applied entry. In that state, losing all disks of one site loses no data.
     pub fn is_fully_replicated(&self) -> bool {
         let all = (0..self.nodes.len()).filter_map(|index| self.inspector(index));
         let all: Vec<NodeInspector> = all.collect();

@@ -30,8 +30,9 @@ pub use schedule::{Fault, FaultKind, KINDS, schedule};
 const OPERATIONS_MAX: u64 = 256;
 /// How long a node stays isolated after it restarts with a corrupted disk, in milliseconds.
 const ISOLATE_CORRUPTED_MS: u64 = 3_000;
-/// Minimum time for which a `half-heard` fault isolates the leader, in milliseconds. This is long
-/// enough to elect a new leader.
+/// Minimum time for which a `FaultKind::PartialAppend` fault isolates the leader after it commits
+/// an entry that its likely successor lacks, in milliseconds. This is long enough to elect a new
+/// leader.
 const ISOLATE_LEADER_MS: u64 = 5_000;
 /// Range of the delay between the end of a disk-damaging fault and the replacement of the node, in
 /// milliseconds.
@@ -43,8 +44,8 @@ struct DamagedSite {
     nodes: BTreeSet<usize>,
     /// Simulated time at which the nodes are replaced, in milliseconds.
     due_ms: u64,
-    /// Set once the nodes are replaced. The flag becomes true when the old nodes have been removed
-    /// from the cluster.
+    /// Set once the damaged nodes are replaced. The flag becomes true when the old nodes have been
+    /// removed from the cluster.
     replaced: Option<Arc<AtomicBool>>,
 }
 
@@ -170,8 +171,8 @@ impl FaultInjector {
         }
     }
 
-    /// Isolates a leader under a `half-heard` fault as soon as it commits an entry that its
-    /// successor lacks.
+    /// Isolates a leader under a `FaultKind::PartialAppend` fault as soon as it commits an entry
+    /// that its likely successor lacks.
     ///
     /// The other nodes never learn of the commit, but clients still reach the leader and receive
     /// the acknowledgment.
@@ -367,8 +368,8 @@ impl FaultInjector {
     }
 }
 
-/// Resolves the fault's targets to the current leader and its successor, if the fault is aimed at
-/// them.
+/// Resolves the fault's targets to the first cell's current leader and the voter most likely to
+/// succeed it, if the fault is aimed at them.
 fn resolve_targets(cluster: &Cluster, fault: &Fault) -> Fault {
     let mut fault = fault.clone();
     let is_partial_append = fault.kind == FaultKind::PartialAppend;
@@ -387,7 +388,7 @@ fn resolve_targets(cluster: &Cluster, fault: &Fault) -> Fault {
     fault
 }
 
-/// Maps `draw` to an offset in `-max..=max`.
+/// Maps the random value `draw` to an offset in `-max..=max`.
 fn signed_offset(draw: u64, max: u64) -> i64 {
     (draw % (2 * max + 1)) as i64 - max as i64
 }

@@ -41,7 +41,8 @@ pub use routing_config::{RoutingParams, agent_name, render_routing_config};
 
 /// Site names, by site index.
 pub const SITES: [&str; 5] = ["sha", "fra", "iad", "gru", "syd"];
-/// Upper bound on the mean pause between client actions during wind-down, in milliseconds.
+/// Upper bound on the mean pause between client actions at the end of a run, while open
+/// conversations are finished, in milliseconds.
 const WIND_DOWN_PACE_MS_MAX: u64 = 20_000;
 
 /// Returns the routing configuration that the run starts with, as TOML.
@@ -122,11 +123,11 @@ pub struct ClientCtx {
     no_retry: Client,
     /// State shared with all other clients.
     pub shared: WorkloadState,
-    /// The client's name in the history.
+    /// The client's name in the recorded history of calls.
     pub name: String,
     /// Maximum number of application-level attempts per call. Each includes the SDK's own retries.
     attempts_max: usize,
-    /// Factor by which this client's pauses are shorter than the shared pace.
+    /// Factor by which this client's pauses between actions are shorter than the run's mean pause.
     speedup: u64,
 }
 
@@ -324,7 +325,7 @@ impl ClientCtx {
         self.shared.pace_ms.load(Ordering::Relaxed)
     }
 
-    /// Sleeps for a random time that averages the client's pace.
+    /// Sleeps for a random time that averages the client's mean pause between actions.
     pub async fn pause(&self) {
         let most = (2 * self.pace_ms() / self.speedup).max(1);
         sleep(Duration::from_millis(self.random.below(most) + 1)).await;
@@ -375,8 +376,8 @@ impl ClientCtx {
         }
     }
 
-    /// If `error` reports that the message was spooled, records that it must eventually be
-    /// delivered.
+    /// If `error` reports that an isolated site stored the message for later delivery, records that
+    /// it must eventually be delivered.
     fn record_if_spooled(&self, request_id: &str, error: &CallError) {
         if error.reason == ErrorReason::Spooled {
             let id = request_id.to_owned();

@@ -58,8 +58,8 @@ struct Args {
     /// Enables a mutant (a deliberate bug). Requires a build with the `mutants` feature.
     #[arg(long)]
     mutant: Option<Mutant>,
-    /// Lists the mutants. The columns are name, minutes of faults needed, violated invariant and
-    /// faults needed.
+    /// Lists the mutants (deliberate bugs that the simulation must detect). The columns are name,
+    /// minutes of faults needed, violated invariant and faults needed.
     #[arg(long)]
     mutants: bool,
     /// Checks a file in the `--history` format for linearizability instead of running a simulation.
@@ -205,8 +205,8 @@ fn print_summary((args, seed): (&Args, u64), report: &RunReport, hash: &str) -> 
 }
 
 /// Returns the command that reproduces this run. It uses the same build profile, because another
-/// profile may produce a different run. Features enabled only by other crates' tests
-/// (`domain/defects`) are inactive here and have no effect.
+/// profile may produce a different run. Features enabled only by other crates' tests, such as the
+/// bug injection points of `acd/defects`, are inactive here and have no effect.
 fn replay_command(args: &Args, seed: u64) -> String {
     let profile = match cfg!(debug_assertions) {
         true => "",

@@ -22,10 +22,11 @@ pub const DRIFT_PPM_MAX: u64 = 500;
 
 /// One in this many seeds is crowded, with far more customers than agents.
 const CROWDED_ONE_IN: u64 = 16;
-/// Customers per site in a crowded run. When all are queued, one agent's login yields more matches
-/// than fit in one log entry.
+/// Customers per site in a crowded run, which has far more customers than agents. When all are
+/// queued, one agent's login yields more offers than fit in one log entry.
 const CROWD_CUSTOMERS: usize = 150;
-/// Minimum mean pause between a customer's actions in a crowded run, in milliseconds.
+/// Minimum mean pause between a customer's actions in a crowded run (far more customers than
+/// agents), in milliseconds.
 const CROWD_PACE_MS: u64 = 20_000;
 
 /// The user's inputs, from which all other parameters are derived.
@@ -55,7 +56,7 @@ pub struct RunParams {
     pub joins_late: bool,
     /// Length of one simulation tick, in milliseconds.
     pub tick_ms: u64,
-    /// The cluster's timing profile.
+    /// The cluster's set of Raft timeouts: `lan`, `regional` or `global`.
     pub profile: TimingProfile,
     /// Range of the one-way latency between sites, in microseconds. Each pair of sites gets a value
     /// in this range.
@@ -218,7 +219,7 @@ impl fmt::Display for RunParams {
 mod tests {
     use super::*;
 
-    /// Maximum number of matches in one log entry.
+    /// Maximum number of conversations that one log entry matches to agents.
     const MATCHES_MAX: usize = 64;
 
     fn params_for(seed: u64) -> RunParams {

@@ -31,11 +31,12 @@ const READY_TIMEOUT_MS: u64 = 120_000;
 const REPLACE_TIMEOUT_MS: u64 = 300_000;
 /// Time limit for serving all open conversations.
 const DRAIN_TIMEOUT_MS: u64 = 3_600_000;
-/// Time limit for all remote agent requests and reservations to be released. Also used for log
-/// compaction.
+/// Time limit for all requests for other cells' agents, and the capacity reserved for them, to be
+/// released. It also limits the wait for log compaction.
 const RELEASE_TIMEOUT_MS: u64 = 120_000;
-/// Time limit for delivering spooled messages. A customer at the limit of remembered open requests
-/// must first wait for the oldest one to expire.
+/// Time limit for delivering the messages that isolated sites stored. A cell remembers only a
+/// limited number of a customer's requests to open a conversation, so a delivery may first have to
+/// wait for the oldest one to expire.
 const SPOOL_TIMEOUT_MS: u64 = IDEMPOTENCY_TTL_MS + RELEASE_TIMEOUT_MS;
 /// Time limit for in-flight sends to complete: three attempts of 60 s or six of 15 s, plus the
 /// pauses between them.
@@ -53,10 +54,11 @@ const IDLE_STEP_MS: u64 = 5;
 const SWEEP_MS: u64 = 1_000;
 /// Delay before restarting a process that exited by itself.
 const RESTART_DELAY_MS: u64 = 2_000;
-/// During the fault phase, at least one message must be acknowledged across all clients per this
-/// many mean pauses.
+/// Minimum traffic for a run to count as a test: during the fault phase, at least one message must
+/// be acknowledged per this many of a client's mean pauses between actions.
 const PAUSES_PER_MESSAGE_MAX: u64 = 4;
-/// If at least this many faults are scheduled, at least one must be injected.
+/// If at least this many faults are scheduled, at least one must be injected, or the run fails
+/// because it tested nothing.
 const FAULTS_FOR_ONE_INJECTION: usize = 5;
 
 /// The statistics and violations of a completed run.
@@ -64,7 +66,7 @@ const FAULTS_FOR_ONE_INJECTION: usize = 5;
 pub struct RunReport {
     /// Total simulated time, in milliseconds.
     pub ran_ms: u64,
-    /// Number of log entries applied across all groups.
+    /// Number of log entries applied across all Raft groups.
     pub entries: u64,
     /// Number of terms that had a leader.
     pub elections: u64,
@@ -175,8 +177,8 @@ impl Simulation {
         Ok(())
     }
 
-    /// Checks that all spooled messages were delivered. Skipped if any disk was damaged or lost,
-    /// because it may have held the only copy.
+    /// Checks that all messages that isolated sites stored for later delivery were delivered.
+    /// Skipped if any disk was damaged or lost, because it may have held the only copy.
     fn check_spool_delivered(&self) {
         if self.faults.has_damaged() || !self.cluster.lost_nodes().is_empty() {
             return;
@@ -387,7 +389,8 @@ impl Simulation {
         })
     }
 
-    /// Returns any conversation with an outstanding remote agent request or reservation.
+    /// Returns any conversation for which a request for another cell's agent, or capacity reserved
+    /// for it, is still outstanding.
     fn any_remote_request(&self) -> Option<ConversationId> {
         self.checker.groups(|groups| {
             let mut cells = groups.cells();

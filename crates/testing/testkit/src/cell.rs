@@ -1,4 +1,5 @@
-//! A test fixture with one cell whose leader runs on a single-node group that commits immediately.
+//! A test fixture with one cell whose leader runs on a fake single-node Raft group that commits
+//! immediately.
 //!
 //! The fixture uses Tokio's paused clock, and tests control which edges are unreachable.
 

@@ -18,7 +18,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 /// Timeout for cluster startup. Three nodes bootstrap in a second or two, but a busy machine can
 /// take ten times as long.
 pub const START_TIMEOUT: Duration = Duration::from_secs(30);
-/// Timeout for removing a node, which hands over its voter roles one group at a time.
+/// Timeout for removing a node, which hands over its voter roles one Raft group at a time.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval between status polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -88,7 +88,7 @@ pub struct LocalCluster {
 pub struct ClusterSetup {
     /// The node locations. If empty, three sites run on loopback.
     pub locations: Vec<NodeLocation>,
-    /// The timing profile. Defaults to `lan`.
+    /// The name of the cluster's set of Raft timeouts: `lan` (the default), `regional` or `global`.
     pub profile: Option<String>,
     /// Whether all sites share one cell instead of having one each.
     pub one_cell: bool,

@@ -14,7 +14,7 @@ use ports::{
 };
 use tokio::sync::watch;
 
-/// A group that applies each committed entry to one cell replica.
+/// A fake Raft group that applies each committed entry to one cell replica.
 pub struct LocalGroup {
     replica: Mutex<Box<dyn StateMachine<Reply = Reply>>>,
     index: AtomicU64,
@@ -27,7 +27,7 @@ pub struct LocalGroup {
 }
 
 impl LocalGroup {
-    /// Creates a group that has a quorum but no leader.
+    /// Creates a fake Raft group that has a quorum but no leader.
     pub fn new(replica: impl StateMachine<Reply = Reply>) -> Self {
         Self {
             replica: Mutex::new(Box::new(replica)),
@@ -100,7 +100,7 @@ impl LocalGroup {
     }
 }
 
-/// Returns the fake log hash at `index`.
+/// Returns the fake running hash of the log at `index`.
 pub fn chain_at(index: u64) -> [u8; 16] {
     [index as u8; 16]
 }

@@ -146,6 +146,7 @@ pub const CONFINED_PACKAGES: &[ConfinedPackage] = &[
     ConfinedPackage {
         package: "tonic*",
         allowed_in: &[
+            "outbound",
             "telemetry",
             "grpc",
             "client",

@@ -1,4 +1,4 @@
-//! Tests of the audit journal.
+//! Tests of the audit journal, which keeps old log segments after no Raft group needs them.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -317,8 +317,8 @@ fn locate(disk: &MemoryDisk, text: &str) -> (PathBuf, usize) {
     found.expect("the text should be in the journal")
 }
 
-/// Writes interleaved entries of two groups across several segments and purges them, which moves
-/// the segments to the journal.
+/// Writes interleaved entries of two Raft groups across several segments and purges them, which
+/// moves the segments to the audit journal.
 async fn write_two_groups(disk: &MemoryDisk, clock: &ManualClock) {
     let wal = open_with_journal(disk, clock, RETAIN_ALL).await;
     for index in 1..41 {

@@ -77,7 +77,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     proptest::collection::vec(step, 1..60)
 }
 
-/// The expected state of one group.
+/// The expected state of one Raft group's log.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Model {
     entries: BTreeMap<u64, LogRecord>,
@@ -95,8 +95,8 @@ impl Model {
     }
 }
 
-/// Every state that a group has had since the log was opened, and the position of the newest one
-/// known to be durable.
+/// Every state that a Raft group's log has had since it was opened, and the position of the newest
+/// one known to be durable.
 #[derive(Default)]
 struct History {
     states: Vec<Model>,
@@ -328,8 +328,8 @@ impl Harness {
         }
     }
 
-    /// Asserts that the journal is intact and within its limits, and that the log continues where
-    /// the journal ends.
+    /// Asserts that the audit journal (the retained old segments) is intact and within its limits,
+    /// and that the log continues where the journal ends.
     async fn check_journal(&self) {
         let Some(limits) = self.options.journal else {
             return;
@@ -390,7 +390,7 @@ async fn run_pending_tasks() {
     }
 }
 
-/// Reads a group's actual state from the log.
+/// Reads a Raft group's actual state from the log, for comparison with the model.
 async fn found(log: &GroupLog) -> Model {
     let records = log.read(0..u64::MAX, usize::MAX).await.unwrap();
     assert!(

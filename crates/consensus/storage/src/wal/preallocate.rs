@@ -78,8 +78,8 @@ impl Preallocator {
         }
     }
 
-    /// Handles a failed allocation of `bytes` bytes by freeing journal space or sleeping, after
-    /// which the caller retries.
+    /// Handles a failed allocation of `bytes` bytes by deleting old segments from the audit journal
+    /// or sleeping, after which the caller retries.
     ///
     /// # Errors
     /// Returns `error` itself unless it is a disk-full error.
@@ -96,8 +96,9 @@ impl Preallocator {
         Ok(())
     }
 
-    /// Deletes journal segments to free `bytes` bytes and returns true if any were deleted. The
-    /// journal shrinks each time, so retries without a delay terminate.
+    /// Deletes old segments from the audit journal to free `bytes` bytes, and returns true if any
+    /// were deleted. The journal shrinks each time, so a caller that retries without a delay cannot
+    /// loop forever.
     async fn free_journal_space(&self, bytes: u64) -> bool {
         match &self.core.journal {
             Some(journal) => journal.free_space_for_log(bytes).await.segments > 0,

@@ -1,10 +1,10 @@
-//! Log recovery: replays every segment, rebuilds the state of each group, and distinguishes a torn
-//! tail from data loss.
+//! Log recovery: replays every segment, rebuilds the state of each Raft group, and distinguishes a
+//! torn tail (a last write that a crash interrupted) from data loss.
 //!
 //! A damaged batch is truncated only if there is no evidence that its sync completed: no sync
-//! marker for it or a later batch, and no valid frame of a later batch. Otherwise recovery fails
-//! and reports the location. There is no repair: a node that has lost acknowledged data must be
-//! replaced.
+//! marker (a record written after a successful sync) for it or a later batch, and no valid frame of
+//! a later batch. Otherwise recovery fails and reports the location. There is no repair: a node
+//! that has lost acknowledged data must be replaced.
 
 use std::io;
 use std::path::Path;
@@ -321,8 +321,8 @@ impl Replay {
         Ok(())
     }
 
-    /// Records a notice if the damaged batch is a torn tail, or returns an error if the batch had
-    /// been synced.
+    /// Records a notice for the operator if the damaged batch is a torn tail (a last write that a
+    /// crash interrupted), or returns an error if the batch had been synced.
     async fn handle_damaged_batch(
         &mut self,
         loaded: &LoadedSegment,
@@ -371,8 +371,8 @@ impl Replay {
         Ok(())
     }
 
-    /// Builds the damage error, including the group and index if plausible values can be read from
-    /// the damaged bytes.
+    /// Builds the error for damaged log data, including the Raft group and entry index if plausible
+    /// values can be read from the damaged bytes.
     fn damaged(&self, loaded: &LoadedSegment, at: usize, what: String) -> WalOpenError {
         let guess = guess_entry(&loaded.content, at).filter(|(group, index)| {
             let groups = self.core.groups.lock();

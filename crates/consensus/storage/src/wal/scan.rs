@@ -32,36 +32,39 @@ pub struct RecordPosition {
 /// A record found by a log scan.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ScannedRecord {
-    /// A log entry and the chain hash that was stored with it.
+    /// A log entry and the running hash of the log that was stored with it.
     Entry {
         /// The log entry.
         record: LogRecord,
-        /// The stored chain hash at this entry. The scan does not verify it.
+        /// The stored running hash of the log up to this entry. The scan does not verify it.
         chain: ChainHash,
     },
     /// A truncation, which removed all entries after `keep`.
     Truncated {
-        /// The index and chain hash of the last remaining entry, or `None` if all entries were
-        /// removed.
+        /// The index of the last remaining entry and the log's running hash at it, or `None` if all
+        /// entries were removed.
         keep: Option<(u64, ChainHash)>,
     },
     /// A purge, which removed all entries up to `upto` because a snapshot covers them.
     Purged {
         /// The last entry that was removed.
         upto: EntryId,
-        /// The chain hash at `upto`.
+        /// The log's running hash at `upto`.
         chain: ChainHash,
     },
-    /// An opaque commit position. Entries up to it were known to be committed.
+    /// A saved Raft commit position, in an encoding that the storage layer does not interpret.
+    /// Entries up to it were known to be committed.
     Committed(Bytes),
-    /// The state of a group's log at the start of a segment. It matters only if no earlier record
-    /// of the group was scanned.
+    /// The state of a Raft group's log at the start of a segment. It matters only if no earlier
+    /// record of the group was scanned.
     Summary {
-        /// The ID and chain hash of the last entry, or of the last purged entry if none follows it.
+        /// The ID of the last entry, or of the last purged entry if none follows it, and the log's
+        /// running hash at that entry.
         last: Option<(EntryId, ChainHash)>,
         /// The index of the last purged entry.
         purged: Option<u64>,
-        /// The opaque commit position.
+        /// The saved Raft commit position, in an encoding that the storage layer does not
+        /// interpret.
         committed: Option<Bytes>,
     },
 }
@@ -75,7 +78,7 @@ pub struct LogScan {
     batch_reader: BatchReader,
 }
 
-/// A callback that receives each scanned record in order, with its group and a function that
+/// A callback that receives each scanned record in order, with its Raft group and a function that
 /// returns its location.
 pub type RecordVisitor<'v> =
     &'v mut (dyn FnMut(GroupId, ScannedRecord, &dyn Fn() -> RecordPosition) + Send);
@@ -187,7 +190,8 @@ impl LogScan {
         }
     }
 
-    /// Returns `Ok` if the damaged batch is a torn tail, or an error if the batch had been synced.
+    /// Returns `Ok` if the damaged batch is a torn tail (a last write that a crash interrupted), or
+    /// an error if the batch had been synced.
     async fn check_torn_tail(
         &self,
         loaded: &LoadedSegment,

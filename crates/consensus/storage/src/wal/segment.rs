@@ -32,9 +32,10 @@ pub struct LogSegment {
     pub bytes: u64,
     /// The preallocated size recorded in the file header, in bytes.
     pub preallocated_bytes: u64,
-    /// The file handle used for commits.
+    /// The file handle used to write and sync batches of log records.
     pub file: Arc<dyn DiskFile>,
-    /// The file handle used for reads, which stays off the commit path.
+    /// A separate file handle for reads, which keeps them off the path that writes and syncs
+    /// batches.
     pub reader: Arc<dyn DiskFile>,
 }
 

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use super::frame::{ChainedEntryId, GroupSummary};
 use super::types::{ChainHash, EntryId, LogRecord};
 
-/// The in-memory log state of one group.
+/// The in-memory log state of one Raft group.
 #[derive(Default)]
 pub struct GroupLogState {
     pub view: LogView,
@@ -105,7 +105,7 @@ impl LogView {
     }
 }
 
-/// The location of an entry in a segment, and its chain hash.
+/// The location of an entry in a segment, and the log's running hash at that entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EntryLocation {
     pub segment: u32,
@@ -125,8 +125,8 @@ pub struct WrittenLog {
     last: Option<ChainedEntryId>,
     vote: Option<Bytes>,
     committed: Option<Bytes>,
-    /// During replay, the entries that were in removed segments. A later purge or truncation must
-    /// account for them.
+    /// During replay, the indexes of entries whose segments have already been removed. A later
+    /// purge or truncation record must cover them, or else they were lost.
     unaccounted: Range<u64>,
 }
 
@@ -176,8 +176,8 @@ impl WrittenLog {
             .sum()
     }
 
-    /// If `records` are exactly the retained entries, returns the purged entry that precedes them
-    /// and the chain hash of each.
+    /// If `records` are exactly the entries that the log retains, returns the purged entry that
+    /// precedes them and the log's running hash at each.
     pub fn chains_if_complete(
         &self,
         records: &[LogRecord],
@@ -249,7 +249,7 @@ impl WrittenLog {
         }
     }
 
-    /// Returns true if anything was ever written for the group.
+    /// Returns true if anything was ever written for this Raft group.
     pub fn is_known(&self) -> bool {
         self.last.is_some() || self.vote.is_some() || self.committed.is_some()
     }
@@ -262,7 +262,8 @@ impl WrittenLog {
 }
 
 impl GroupLogState {
-    /// Initializes the state from the group summary at the start of the oldest segment.
+    /// Initializes the state from the summary of this Raft group's log at the start of the oldest
+    /// segment.
     pub fn restore_from_summary(&mut self, state: GroupSummary) {
         if let Some(last) = state.last {
             self.view.truncate(Some(last.id));

@@ -56,8 +56,8 @@ impl LogRecord {
     }
 }
 
-/// A hash chain over all entries of a group up to one index: `c = H(previous c, term, index,
-/// payload)`, where `H` is BLAKE3 truncated to 16 bytes. Replicas with identical logs have
+/// A running hash over all entries of a Raft group's log up to one index: `c = H(previous c, term,
+/// index, payload)`, where `H` is BLAKE3 truncated to 16 bytes. Replicas with identical logs have
 /// identical chain hashes.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ChainHash(pub [u8; 16]);
@@ -99,14 +99,14 @@ pub struct WalOptions {
     /// Preallocated size of a segment file, in bytes. Defaults to 64 MiB; tests and in-memory disks
     /// use less.
     pub segment_bytes: u64,
-    /// Maximum size of each group's cache of recent payloads, in bytes. Entries that are not yet
-    /// durable stay cached even beyond this limit. Defaults to 8 MiB.
+    /// Maximum size of each Raft group's cache of recent payloads, in bytes. Entries that are not
+    /// yet durable stay cached even beyond this limit. Defaults to 8 MiB.
     pub cache_bytes: usize,
     /// Maximum total size of the payloads waiting to be written, across all groups, in bytes.
     /// `append` applies backpressure at this limit. Defaults to 32 MiB.
     pub queue_bytes: usize,
-    /// Retention limits for segments that no group needs anymore. Defaults to `None`, which deletes
-    /// them.
+    /// Retention limits of the audit journal, which keeps segments that no Raft group needs
+    /// anymore. Defaults to `None`, which deletes such segments.
     pub journal: Option<JournalOptions>,
 }
 
@@ -122,8 +122,8 @@ impl Default for WalOptions {
 }
 
 impl WalOptions {
-    /// Returns small limits for an in-memory disk, as used by tests and by `dev` without a data
-    /// directory.
+    /// Returns small limits for an in-memory disk, as used by tests and by `antiphon dev` without a
+    /// data directory.
     pub fn small() -> Self {
         Self {
             segment_bytes: 1 << 20,
@@ -198,7 +198,7 @@ pub enum WalOpenError {
         file: PathBuf,
         /// The byte offset of the damage.
         offset: u64,
-        /// The affected group, if it can be determined.
+        /// The affected Raft group, if it can be determined.
         group: Option<GroupId>,
         /// The index of the affected entry, if it can be determined.
         index: Option<u64>,
@@ -306,16 +306,17 @@ pub enum WalHealth {
     },
 }
 
-/// A group whose unpurged entries prevent old segments from being removed.
+/// A Raft group whose unpurged entries prevent old segments, which all groups share, from being
+/// removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LaggingGroup {
     /// The ID of the Raft group.
     pub group: GroupId,
-    /// The number of segments from the oldest one that the group needs to the active one,
-    /// inclusive.
+    /// The number of segments from the oldest one that the Raft group still needs to the one being
+    /// written, inclusive.
     pub segments: u64,
-    /// The index of the group's last entry in its oldest segment. Purging up to this index releases
-    /// that segment.
+    /// The index of the Raft group's last entry in the oldest segment that it needs. Purging up to
+    /// this index releases that segment.
     pub purge_to: u64,
 }
 
@@ -334,7 +335,7 @@ pub enum EntryStorage {
         offset: u64,
         /// The size of the record, in bytes.
         bytes: u64,
-        /// The chain hash at this entry, which is stored in the record.
+        /// The log's running hash up to this entry, which is stored in the record.
         chain: ChainHash,
     },
 }

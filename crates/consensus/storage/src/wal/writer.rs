@@ -33,8 +33,8 @@ use crate::GroupId;
 /// blocks the executor for about 5 ms, a tenth of the shortest heartbeat interval. A single append
 /// may exceed it.
 const BATCH_BYTES_MAX: usize = 4 << 20;
-/// How long a commit position waits to piggyback on a batch before it is written in a batch of its
-/// own.
+/// How long an updated Raft commit position waits to be written along with other log writes before
+/// it gets a batch of its own.
 const COMMITTED_IDLE: Duration = Duration::from_millis(200);
 
 /// A callback that is invoked once with the result of an operation.
@@ -64,7 +64,7 @@ impl Drop for Completion {
     }
 }
 
-/// A change to one group's log.
+/// A change to one Raft group's log.
 pub enum LogChange {
     Append(Vec<LogRecord>),
     Truncate(Option<EntryId>),
@@ -73,7 +73,8 @@ pub enum LogChange {
         chain: Option<ChainHash>,
     },
     Vote(Bytes),
-    /// Rewrites all of the group's entries so that older segments can be removed.
+    /// Rewrites all of the Raft group's entries at the end of the log, so that older segments can
+    /// be removed.
     Relocate(Vec<LogRecord>),
 }
 
@@ -90,7 +91,7 @@ pub struct PendingOperation {
 /// A request to the writer task.
 pub enum WalRequest {
     Operation(PendingOperation),
-    /// Saves a commit position as part of the next batch.
+    /// Saves a group's Raft commit position as part of the next batch.
     Committed(Arc<SharedGroup>, Bytes),
     /// Writes all pending operations and stops the task.
     Close(oneshot::Sender<()>),
@@ -135,7 +136,8 @@ pub struct WalWriter {
     /// The task that preallocates the segment after the active one.
     pub next: Option<Task<io::Result<Arc<LogSegment>>>>,
     pub committed: BTreeMap<GroupId, (Arc<SharedGroup>, Bytes)>,
-    /// The entries rewritten in the current batch: their group, first index and new locations.
+    /// The entries that the current batch copies out of older segments: their Raft group, first
+    /// index and new locations.
     pub relocated: Vec<(Arc<SharedGroup>, u64, Vec<EntryLocation>)>,
     pub collector: Option<Task<()>>,
     pub closing: Option<oneshot::Sender<()>>,
@@ -350,8 +352,8 @@ impl WalWriter {
         }
     }
 
-    /// Writes a summary of every group at the start of a segment, so that older segments can be
-    /// removed.
+    /// Writes a summary of every Raft group's log at the start of a segment, so that recovery does
+    /// not need older segments and they can be removed.
     fn put_summaries(&self, encoder: BatchEncoder, batch: &mut Vec<u8>) {
         for group in self.core.all_groups() {
             let state = group.state.lock();
@@ -361,7 +363,8 @@ impl WalWriter {
         }
     }
 
-    /// Returns the encoded size of the group summaries in a segment's first batch.
+    /// Returns the encoded size of the summaries of all Raft groups' logs, which go in a segment's
+    /// first batch.
     fn summaries_bytes(&self) -> u64 {
         let mut summaries = Vec::new();
         self.put_summaries(self.encoder(), &mut summaries);
@@ -452,8 +455,8 @@ impl WalWriter {
         }
     }
 
-    /// Relocates a group's entries by writing a truncation to before its first entry, followed by
-    /// the same entries.
+    /// Moves a Raft group's entries out of older segments by writing a truncation to before its
+    /// first entry, followed by the same entries.
     ///
     /// Both are in one batch, so replay produces an unchanged log. Nothing is written if the log
     /// has changed since the entries were read.
@@ -498,8 +501,8 @@ impl WalWriter {
         Ok(())
     }
 
-    /// Starts a background task that removes the segments no group needs, oldest first. They are
-    /// moved to the journal if there is one.
+    /// Starts a background task that removes the segments no Raft group needs, oldest first. They
+    /// are moved to the audit journal if it is enabled.
     fn collect_garbage(&mut self) {
         if self
             .collector
@@ -574,7 +577,8 @@ struct WriteFailure {
 
 enum WaitOutcome {
     Request(WalRequest),
-    /// No request arrived before the timeout, and commit positions are waiting to be written.
+    /// No request arrived before the timeout, and updated Raft commit positions are waiting to be
+    /// written.
     Idle,
     Closed,
 }

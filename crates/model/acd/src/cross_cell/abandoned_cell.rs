@@ -1,5 +1,5 @@
-//! Cleanup after another cell has been abandoned: generates the commands that it can no longer
-//! send.
+//! Cleanup after another cell has been abandoned (given up permanently after losing its quorum):
+//! generates the commands that it can no longer send.
 //!
 //! The commands are the same ones that the abandoned cell would have caused, so all of its
 //! reservations are released and no conversation keeps waiting for its agents. The control group
@@ -15,7 +15,8 @@ use crate::state::State;
 use types::ids::{AgentId, CellId, OfferId, Session};
 
 impl State {
-    /// Returns the commands to propose on behalf of an abandoned cell.
+    /// Returns the cleanup commands to propose on behalf of a cell that was given up permanently
+    /// after losing its quorum.
     ///
     /// Each command is returned until it has been applied, and applying it may make further
     /// commands necessary.
@@ -53,8 +54,8 @@ impl State {
             .collect()
     }
 
-    /// Returns commands that mark the abandoned cell's agents as gone if they have conversations on
-    /// hold here. No other cell can report this.
+    /// Returns commands that mark the agents of a permanently lost cell as gone if they have
+    /// conversations on hold here. No other cell can report this.
     fn commands_for_held_conversations(&self, abandoned: CellId) -> impl Iterator<Item = Command> {
         let guests = self.cross_cell.remote_agents.values();
         let on_hold =

@@ -17,12 +17,13 @@ use crate::state::State;
 use crate::transcript::{Author, HoldReason};
 use types::ids::{AgentId, CellId, CellTime, OfferId};
 
-/// The work that a cell shares with one other cell, as request numbers.
+/// The open requests for agents between this cell and one other, in both directions, as request
+/// numbers. The cells compare these lists to detect lost state.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct SharedWork {
-    /// This cell's requests that have a reservation, grouped by the reserved remote agent.
+    /// This cell's requests for which the other cell has reserved an agent, grouped by that agent.
     pub remote_requests: BTreeMap<RemoteAgentSession, Vec<u64>>,
-    /// The other cell's requests that have a reservation here or wait in a queue here.
+    /// The other cell's requests for which an agent is reserved here, or that wait in a queue here.
     pub reservations: Vec<u64>,
 }
 

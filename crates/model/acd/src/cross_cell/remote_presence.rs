@@ -103,7 +103,8 @@ impl State {
             .copied()
     }
 
-    /// Returns true if the agent of any of these reservations is absent.
+    /// Returns true if any local agent who is reserved for another cell by one of these
+    /// reservations is absent.
     pub(crate) fn is_absent_for_any(&self, slots: &BTreeSet<OfferId>) -> bool {
         let mut slots = slots
             .iter()
@@ -146,8 +147,9 @@ impl State {
         all.map(|(cell, polled)| (cell, polled.into_iter().take(PRESENCE_QUERY_MAX).collect()))
     }
 
-    /// Returns true if any queue in a retained routing configuration only notifies when an agent is
-    /// lost. Few queues do, so this check usually avoids scanning the agents.
+    /// Returns true if any queue in a retained routing configuration only sends a notification,
+    /// instead of moving the conversation, when its agent stops responding. Few queues do, so this
+    /// check usually avoids scanning the agents.
     fn has_notify_only_queue(&self) -> bool {
         let mut queues = self
             .routing_configs
@@ -156,7 +158,8 @@ impl State {
         queues.any(|queue| queue.on_agent_lost == OnAgentLost::Notify)
     }
 
-    /// Returns true if a conversation's owner has already been reported as lost.
+    /// Returns true if a conversation's agent in another cell has already been reported as lost
+    /// (unresponsive for too long).
     fn has_lost_remote_agent(&self, index: LogIndex) -> bool {
         let found = self.conversations.get(&index);
         found.is_some_and(

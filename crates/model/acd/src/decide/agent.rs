@@ -268,8 +268,8 @@ fn supervisor_override(
     })))
 }
 
-/// Returns the idempotency fingerprint of a status change. It includes the reason if a supervisor
-/// made the change.
+/// Returns the payload hash of a status change, used to tell a retry from a reused request ID. It
+/// includes the reason if a supervisor made the change.
 fn status_fingerprint(kind: &str, set: &SetStatus) -> u64 {
     let print = Fingerprint::new(kind).status(&set.status);
     match &set.supervisor {
@@ -346,8 +346,9 @@ pub(super) fn set_next_status(
     Ok(done)
 }
 
-/// Returns the agent's assignment after a reassignment. Omitted fields keep their values from the
-/// previous override, and an empty assignment clears the override.
+/// Returns the agent's overridden team, pool and skills after a supervisor's reassignment. Omitted
+/// fields keep their values from the previous override, and an empty assignment clears the
+/// override.
 fn merged_assignment(batch: &EventBatch<'_>, action: &ReassignAgent) -> AgentAssignment {
     let agent = batch.pending_agent(&action.agent);
     let moved = agent.and_then(|agent| agent.assignment_override.as_deref());

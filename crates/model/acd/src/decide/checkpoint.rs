@@ -1,4 +1,5 @@
-//! Records checkpoints in the cell state.
+//! Records checkpoints (hashes that a majority of voters reported for one log index) in the cell
+//! state.
 //!
 //! This never fails. A checkpoint is ignored if it is not newer than the last one or refers to an
 //! entry that has not been applied yet. The `actors` crate compares checkpoints with the replica's
@@ -9,7 +10,8 @@ use crate::event::Event;
 use crate::event_batch::EventBatch;
 use crate::reply::CommandResult;
 
-/// Records a checkpoint, unless it is stale or refers to an entry that has not been applied yet.
+/// Records a checkpoint (hashes that a majority of voters reported for one log index), unless it is
+/// stale or refers to an entry that has not been applied yet.
 pub(super) fn checkpoint(batch: &mut EventBatch<'_>, mark: ChainHashes) -> CommandResult {
     let last = batch.state.meta.checkpoint;
     let is_later = last.is_none_or(|last| mark.index > last.hashes.index);

@@ -176,7 +176,7 @@ fn system_order(why: &str, to: Option<&QueueId>) -> Box<RoutingDirective> {
 
 impl State {
     /// Returns true if classifying the conversation with `open` would change its queue or priority,
-    /// or increase its boost.
+    /// or increase its head start in the queue (boost).
     pub fn would_reroute(&self, found: &Conversation, open: &Open) -> bool {
         let plan = self.routing_config();
         let account = plan.and_then(|plan| plan.channel_accounts.get(&found.account));

@@ -380,8 +380,9 @@ fn check_targets_this_cell(state: &State, offer: OfferId) -> Result<(), Refusal>
     }
 }
 
-/// Returns the last of the requesting cell's queued requests for the same queue and target agent,
-/// if that cell already has `QUEUED_REQUESTS_MAX` of them.
+/// Returns the request that a new one would have to displace: the last of the requesting cell's
+/// queued requests for the same queue and target agent, if that cell already has
+/// `QUEUED_REQUESTS_MAX` of them.
 fn eviction_candidate<'s>(
     state: &'s State,
     asked: &Reserve,
@@ -509,8 +510,9 @@ fn is_target_present(state: &State, who: &AgentSelector) -> bool {
     }
 }
 
-/// Selects an available agent: the preferred (previous) agent if possible, otherwise the one with
-/// the lowest routing cost. The queue's strategy breaks ties.
+/// Selects an available agent for another cell: the conversation's previous agent if possible,
+/// otherwise the one with the lowest configured penalty (routing cost). The queue's strategy breaks
+/// ties.
 fn select_available_agent<'s>(
     state: &'s State,
     needs: &RemoteAgentCriteria,
@@ -548,7 +550,8 @@ pub(super) fn release_reservation(
     Ok(CommandResult::Nothing)
 }
 
-/// Updates an agent's record when one of their reservations ends.
+/// Updates an agent's record when capacity that was reserved for another cell's conversation is
+/// released.
 fn record_reservation_end(batch: &mut EventBatch<'_>, slot: &Reservation, end: ReservationOutcome) {
     let now = batch.now();
     // Always emit an agent change, so that the agent's stream shows the freed capacity.

@@ -207,9 +207,9 @@ fn create_conversation(
     })
 }
 
-/// Refuses a customer whose bucket belongs to another cell, provided that this cell knows its
-/// buckets. Also refuses a customer who may still have an open conversation in the bucket's
-/// previous cell.
+/// Refuses a customer whose hash bucket (the partition that decides which cell serves them) belongs
+/// to another cell, provided that this cell knows its buckets. Also refuses a customer who may
+/// still have an open conversation in the bucket's previous cell.
 fn check_home_cell(
     state: &State,
     record: Option<&CustomerRecord>,
@@ -262,18 +262,19 @@ pub fn queue_for(
     Some(choose_route((version, config), account, open).queue.clone())
 }
 
-/// The queue, requested boost and priority of a new conversation.
+/// The queue, priority and requested head start in the queue (boost) of a new conversation.
 pub(super) struct IntakeRoute<'p> {
     pub(super) queue: &'p QueueId,
     pub(super) requested_boost_ms: u64,
     pub(super) priority: Option<Priority>,
 }
 
-/// Chooses the queue, boost and priority of a new conversation.
+/// Chooses the queue, priority and boost (head start in the queue) of a new conversation.
 ///
-/// The queue comes from the first of these that provides one: the routing hook, the client, the
-/// first matching intake rule, the channel account. A rule's boost and priority apply only if the
-/// rule points to the chosen queue. Those of the channel account and the routing hook always apply.
+/// The queue comes from the first of these that provides one: the external routing hook, the
+/// client, the first matching intake rule, the channel account. A rule's boost and priority apply
+/// only if the rule points to the chosen queue. Those of the channel account and the routing hook
+/// always apply.
 pub(super) fn choose_route<'p>(
     plan: (RoutingConfigVersion, &'p RoutingConfig),
     account: &'p ChannelAccountConfig,
@@ -337,7 +338,8 @@ pub(super) fn matches_language(tag: &str, language: &str) -> bool {
     start.eq_ignore_ascii_case(language) && (rest.is_empty() || rest.starts_with('-'))
 }
 
-/// Returns the current rules of a queue. For a retired queue, these are its last rules.
+/// Returns the current rules of a queue. For a queue that was removed from the routing
+/// configuration, these are its last rules.
 pub(super) fn active_queue_rules<'s>(
     state: &'s State,
     queue: &QueueId,

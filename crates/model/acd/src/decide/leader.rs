@@ -1,9 +1,9 @@
-//! Commands that a leader proposes for the cell itself: its first entry, machine version upgrades
-//! and bucket assignments.
+//! Commands that a leader proposes for the cell itself: its first entry, upgrades of the state
+//! machine version, and assignments of customer hash buckets.
 //!
 //! These commands never fail, and they never lower the version or remove buckets. A leader's first
-//! entry restarts the timeouts of leases and offers, while customers' waiting time keeps counting.
-//! Extended deadlines are computed by `meta::LeaderRecord::renewed`.
+//! entry restarts the timeouts of agent presence leases and offers, while customers' waiting time
+//! keeps counting. Extended deadlines are computed by `meta::LeaderRecord::renewed`.
 
 use std::sync::Arc;
 
@@ -53,7 +53,8 @@ pub(super) fn started(batch: &mut EventBatch<'_>, started: &LeaderStarted) -> Co
     CommandResult::Nothing
 }
 
-/// Activates a machine version, unless the same or a newer version is already active.
+/// Activates a version of the state machine's rules, unless the same or a newer version is already
+/// active.
 pub(super) fn raise_version(batch: &mut EventBatch<'_>, version: MachineVersion) -> CommandResult {
     if version > batch.state.meta.version {
         batch.push(Event::VersionRaised { version });
@@ -61,8 +62,9 @@ pub(super) fn raise_version(batch: &mut EventBatch<'_>, version: MachineVersion)
     CommandResult::Nothing
 }
 
-/// Adds the buckets of regions that the cell has no record of. Known regions are left unchanged,
-/// because they may have migrated between cells since.
+/// Adds the customer hash buckets (the partitions that decide which cell serves a customer) of
+/// regions that the cell has no record of. Known regions are left unchanged, because they may have
+/// migrated between cells since.
 pub(super) fn hold_buckets(
     batch: &mut EventBatch<'_>,
     buckets: &Arc<OwnedBuckets>,

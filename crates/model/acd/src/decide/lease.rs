@@ -1,8 +1,8 @@
-//! Agent leases: moves an agent between alive, suspect, lost and gone, and requeues or holds their
-//! work.
+//! Agent presence leases: as a client's heartbeats stop or resume, moves the agent between alive,
+//! suspect, lost and gone, and requeues their work or puts it on hold.
 //!
-//! Invariant: leases only affect liveness. Safety comes from the owner epoch, which fences every
-//! action. Heartbeats are received by the `actors` crate.
+//! Invariant: leases only affect liveness. Safety comes from the conversation's owner epoch, which
+//! fences every action. Heartbeats are received by the `actors` crate.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +26,8 @@ use crate::transcript::{Author, HoldReason, RequeueReason};
 use types::ids::{AgentId, Body, CellTime, ConversationId, LogIndex};
 use types::routing_config::OnAgentLost;
 
-/// Minimum number of heartbeat intervals that a new leader waits before it expires any lease.
+/// Minimum number of agent heartbeat intervals that a new leader waits before it expires any
+/// agent's presence lease.
 const HEARTBEATS_MIN: u64 = 3;
 /// Time in milliseconds after which an agent becomes suspect if the leader cannot reach their edge.
 /// It is short so that open offers move to other agents quickly, but long enough for one heartbeat
@@ -72,8 +73,9 @@ impl State {
             })
     }
 
-    /// Returns the lost timeout `usual_ms`, or the site-down timeout if `our_fault` is set and that
-    /// is shorter.
+    /// Returns how long an agent may be silent before they count as lost: `usual_ms`, or the
+    /// timeout for a site that is down if a server-side outage (`our_fault`) caused the silence and
+    /// that is shorter.
     fn effective_lost_timeout_ms(&self, usual_ms: u64, our_fault: bool) -> u64 {
         let policy = self.routing_config().map(|plan| &plan.policy);
         match policy {
@@ -82,7 +84,8 @@ impl State {
         }
     }
 
-    /// Returns the agent's conversations whose lost timeout has expired.
+    /// Returns the conversations of an unresponsive agent whose `on_agent_lost` timeout has
+    /// expired.
     ///
     /// These are active conversations and, if the agent's site is down, conversations on hold whose
     /// customer awaits a reply. In other cases, the deadline index handles the timeout of
@@ -288,8 +291,8 @@ fn set_lease(batch: &mut EventBatch<'_>, name: &AgentId, state: LeaseState, our_
     }
 }
 
-/// Marks an agent as suspect. They get no new offers, and their open offers are rescinded
-/// immediately.
+/// Marks an agent as suspect, because their client has been silent briefly. They get no new offers,
+/// and their open offers are rescinded immediately.
 fn mark_suspect(batch: &mut EventBatch<'_>, name: &AgentId, our_fault: bool) {
     set_lease(batch, name, LeaseState::Suspect, our_fault);
     rescind_offers(batch, &[name]);
@@ -305,8 +308,9 @@ fn mark_suspect(batch: &mut EventBatch<'_>, name: &AgentId, our_fault: bool) {
     }
 }
 
-/// Marks an agent as lost. Each conversation's `on_agent_lost` policy applies once its queue's
-/// timeout, or the site-down timeout, has expired.
+/// Marks an agent as lost, because their client has been silent for a long time. Each
+/// conversation's `on_agent_lost` policy applies once its queue's timeout, or the timeout for a
+/// site that is down, has expired.
 fn mark_lost(batch: &mut EventBatch<'_>, name: &AgentId, our_fault: bool) {
     set_lease(batch, name, LeaseState::Lost, our_fault);
     rescind_offers(batch, &[name]);
@@ -422,8 +426,9 @@ fn is_offered_due_to_absence(state: &State, conversation: &Conversation, name: &
         && !state.is_paused(&conversation.queue)
 }
 
-/// Returns an agent's former conversations to them if those are only offered to other agents and
-/// not yet accepted. Rescinds the offers, as far as the agent's capacity allows.
+/// Gives an agent who has reconnected the conversations that were requeued during their absence, if
+/// other agents have been offered them but have not accepted. Does so as far as the agent's
+/// capacity allows, and rescinds those offers.
 fn reclaim_offered(batch: &mut EventBatch<'_>, name: &AgentId, mut load: Load) {
     let Some(agent) = batch.pending_agent(name).cloned() else {
         return;
@@ -494,7 +499,7 @@ pub(super) fn set_shift(batch: &mut EventBatch<'_>, set: &SetShift) -> CommandRe
     CommandResult::Nothing
 }
 
-/// Adds a remark that tells the next agent that the previous agent's shift ended.
+/// Adds an internal note that tells the next agent that the previous agent's shift ended.
 pub(super) fn add_shift_end_remark(
     batch: &mut EventBatch<'_>,
     conversation: &Conversation,

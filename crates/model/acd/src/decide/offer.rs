@@ -309,7 +309,8 @@ pub(super) fn expire(
     }
 }
 
-/// Expires all open offers immediately. Only used by a mutant.
+/// Expires all open offers immediately. Only used by a mutant, a deliberate bug that tests whether
+/// the simulation detects failures.
 pub(super) fn expire_all(batch: &mut EventBatch<'_>) {
     let state = batch.state;
     for conversation in state.conversations() {
@@ -414,7 +415,8 @@ fn detect_expiry_spike(
     spike
 }
 
-/// Clears the spike flag of every queue whose expired offers have aged out of the window.
+/// Clears the flag that marks an unusually high rate of expired offers (a spike) on every queue
+/// whose expired offers have aged out of the one-minute window.
 pub(crate) fn clear_ended_spikes(batch: &mut EventBatch<'_>) {
     let state = batch.state;
     for record in state.queues.values() {

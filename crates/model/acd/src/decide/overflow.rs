@@ -97,8 +97,8 @@ impl State {
         found
     }
 
-    /// Returns true if a conversation waiting in `queue` has not yet reached the queue's current
-    /// overflow step.
+    /// Returns true if a conversation waiting in `queue` has not yet had its eligible agents
+    /// widened to the overflow step that applies to the whole queue.
     pub fn has_pending_overflow(&self, queue: &QueueId) -> bool {
         let steps = self
             .queues

@@ -1,14 +1,16 @@
-//! Quarantines a conversation after a state machine defect, and notifies the agents involved.
+//! Quarantines a conversation that caused a state machine panic, which freezes it until a
+//! supervisor releases it, and notifies the agents involved.
 //!
 //! The `Quarantined` event alone makes the state consistent. The other events only notify clients
-//! and update counters. Defects are caught in `apply`.
+//! and update counters. Panics are caught in `apply`.
 
 use crate::conversation::{Conversation, Ending, Phase};
 use crate::event::{CounterDelta, Event};
 use crate::event_batch::{EventBatch, next_epoch};
 use crate::queue_stats::OfferOutcome;
 
-/// Takes a conversation away from its agents and quarantines it.
+/// Takes a conversation that caused a panic away from its agents and freezes it until a supervisor
+/// releases it.
 pub(crate) fn quarantine(batch: &mut EventBatch<'_>, conversation: &Conversation) {
     let (id, index) = (conversation.id, batch.index());
     batch.end_work(conversation);

@@ -33,8 +33,8 @@ pub(super) fn away(batch: &mut EventBatch<'_>, away: &RemoteAgentPresence) -> Co
     CommandResult::Nothing
 }
 
-/// Applies a remote agent's lease change to the conversations that were kept for them, following
-/// the same rules as for a local agent.
+/// Applies a change in the presence of another cell's agent to the conversations that were kept for
+/// them, following the same rules as for a local agent.
 fn update_kept_conversations(batch: &mut EventBatch<'_>, away: &RemoteAgentPresence) {
     let state = batch.state;
     let index = state.indexes.agents.get(&away.agent);
@@ -72,8 +72,8 @@ fn update_kept_conversations(batch: &mut EventBatch<'_>, away: &RemoteAgentPrese
     }
 }
 
-/// Applies a remote agent's lease change to a conversation that holds a reservation of that agent,
-/// following the same rules as for a local agent.
+/// Applies a change in the presence of another cell's agent to a conversation for which their
+/// capacity is reserved, following the same rules as for a local agent.
 fn update_reserved_conversation(
     batch: &mut EventBatch<'_>,
     conversation: &Conversation,

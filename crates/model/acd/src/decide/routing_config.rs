@@ -130,8 +130,8 @@ fn requeue_residency_violations(batch: &mut EventBatch<'_>, plan: &RoutingConfig
     }
 }
 
-/// Releases conversations that wait for a specific agent who can never handle them under the new
-/// configuration.
+/// Opens conversations to all eligible agents if they wait for a specific agent who can never
+/// handle them under the new configuration.
 fn release_unservable(batch: &mut EventBatch<'_>, plan: &RoutingConfig) {
     let state = batch.state;
     for (name, profile) in &plan.agents {

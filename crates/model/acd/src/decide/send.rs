@@ -65,8 +65,8 @@ pub(super) fn send(batch: &mut EventBatch<'_>, send: &Send) -> Result<CommandRes
     Ok(CommandResult::Sent(sent))
 }
 
-/// Returns the original result of a message with this ID, searching the conversation, its
-/// continuations and its predecessors.
+/// Returns the original result of a message with this ID. Also searches the earlier and later
+/// conversations that are linked to this one because a transcript became full.
 fn find_original_result(
     state: &State,
     named: &Conversation,
@@ -285,8 +285,8 @@ fn start_continuation(batch: &mut EventBatch<'_>, conversation: &Conversation) -
     next
 }
 
-/// Returns the initial phase of a continuation. An offered conversation is requeued, because its
-/// offers carry the old owner epoch.
+/// Returns the initial phase of the conversation that continues a full one. An offered conversation
+/// is requeued, because its offers carry the old fencing token (owner epoch).
 fn continuation_phase(phase: &Phase) -> Phase {
     match phase {
         Phase::Offered(offered) => Phase::Queued(Waiting {

@@ -44,8 +44,8 @@ pub(super) fn supervisor_order(
     })
 }
 
-/// Adds a supervisor's reason as a remark for the next agent. If the conversation is full, the
-/// remark is skipped and only the routing decision records the reason.
+/// Adds a supervisor's reason as an internal note for the next agent. If the conversation has
+/// reached its size limit, the note is skipped and only the routing decision records the reason.
 pub(super) fn add_reason_remark(
     batch: &mut EventBatch<'_>,
     conversation: &Conversation,

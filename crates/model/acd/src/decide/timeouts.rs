@@ -14,7 +14,7 @@ use crate::event_batch::EventBatch;
 use crate::transcript::{HoldReason, RequeueReason};
 use types::ids::{AgentId, CellTime};
 
-/// Fires one entry of the deadline index.
+/// Handles the due timer of one conversation or agent.
 pub(crate) fn fire_deadline(batch: &mut EventBatch<'_>, subject: &DeadlineSubject, tick: &Tick) {
     match subject {
         DeadlineSubject::Agent(name) => expire_agent_timers(batch, name),
@@ -37,7 +37,8 @@ pub(crate) fn fire_deadline(batch: &mut EventBatch<'_>, subject: &DeadlineSubjec
     }
 }
 
-/// Ends an agent's expired backoffs and ramp-up delay, and drops usage records older than one hour.
+/// Ends an agent's expired pauses in offers (after a missed offer or after sign-in), and drops
+/// counts of handled conversations that are older than one hour.
 fn expire_agent_timers(batch: &mut EventBatch<'_>, name: &AgentId) {
     let now = batch.now();
     if let Some(agent) = batch.agent_mut(name) {

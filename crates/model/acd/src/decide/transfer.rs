@@ -269,7 +269,8 @@ pub(super) fn route_to_named_agent(
     Ok(DirectRouting::Wait(held))
 }
 
-/// Queues a conversation exclusively for one agent and raises the owner epoch.
+/// Queues a conversation exclusively for one agent and raises its owner epoch, which fences out the
+/// previous owner.
 pub(super) fn wait_for_agent(
     batch: &mut EventBatch<'_>,
     conversation: &Conversation,

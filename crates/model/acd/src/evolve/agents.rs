@@ -91,8 +91,8 @@ impl State {
         ))
     }
 
-    /// Records that the current entry offers work to a local agent, and updates their login
-    /// ramp-up.
+    /// Records that the current entry offers work to a local agent, and updates their login ramp-up
+    /// (the spacing of offers after sign-in).
     ///
     /// Call this before reserving the capacity units. The agent's rank is updated when they are
     /// reserved.

@@ -50,8 +50,8 @@ impl State {
         self.refresh_deadline(index);
     }
 
-    /// Copies the customer details, priority and boost into the stored conversation, and updates
-    /// its queue position.
+    /// Copies the customer details, priority and head start in the queue (boost) into the stored
+    /// conversation, and updates its queue position.
     pub(super) fn update_customer_details(&mut self, known: &Conversation) {
         self.update_conversation(known.id.index, |record| {
             record.display_name = known.display_name.clone();
@@ -331,9 +331,9 @@ impl State {
         }
     }
 
-    /// Quarantines a conversation: rescinds its offers, raises the owner epoch, frees its capacity
-    /// units, and removes it from queues and deadlines. It keeps its transcript, age and queue
-    /// position.
+    /// Freezes a conversation that caused a panic: rescinds its offers, raises the owner epoch,
+    /// frees its capacity units, and removes it from queues and deadlines. It keeps its transcript,
+    /// age and queue position.
     pub(super) fn quarantine(&mut self, id: ConversationId, index: LogIndex) {
         let now = self.meta.now;
         let Some(found) = self.conversations.get(&id.index) else {

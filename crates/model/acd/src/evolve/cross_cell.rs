@@ -301,7 +301,8 @@ impl State {
         }
     }
 
-    /// Moves the remote agent of a conversation to its continuation.
+    /// Moves the record of a full conversation's agent in another cell to the new conversation that
+    /// continues it.
     pub(super) fn move_remote_agent(&mut self, from: ConversationId, to: ConversationId) {
         let Some(guest) = self.cross_cell_mut().remote_agents.remove(&from.index) else {
             return;

@@ -1,4 +1,5 @@
-//! Applies migration events to the cell's buckets and to customers who arrive from another cell.
+//! Applies migration events to the cell's customer hash buckets (the partitions that decide which
+//! cell serves a customer) and to customers who arrive from another cell.
 //!
 //! Invariant: the record of a migrated customer is kept until they start a conversation in this
 //! cell. Departing agents are updated in `agents`, and `bucket_ownership` determines what migrates.

@@ -73,8 +73,8 @@ impl State {
         lost
     }
 
-    /// Returns the retired queues that the new configuration restores. Their conversations switch
-    /// to the new rules if they are pinned to a version without the queue.
+    /// Returns the previously removed queues that the new configuration defines again. Their
+    /// conversations switch to the new rules if they use a configuration version without the queue.
     fn restored_queues(&self, plan: &RoutingConfig) -> BTreeSet<QueueId> {
         let retired = self.queues.values().filter(|record| record.retired);
         let back = retired.filter(|record| plan.queues.contains_key(&record.name));

@@ -63,8 +63,8 @@ impl InvariantChecker {
         self.for_each_invariant(|rule, known| rule.on_entry_end(known, &at, &touched))
     }
 
-    /// Describes the most recent entries that affected a subject, oldest first, with one string per
-    /// entry.
+    /// Describes the most recent log entries that affected the conversation, agent or other object
+    /// that a violation concerns, oldest first, with one string per entry.
     pub fn recent(&self, about: &ViolationSubject) -> Vec<String> {
         self.recent.describe(about)
     }

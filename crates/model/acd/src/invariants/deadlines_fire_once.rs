@@ -318,7 +318,7 @@ impl DeadlinesFireOnce {
         Ok(())
     }
 
-    /// Checks that no timer or backoff is overdue.
+    /// Checks that no conversation timer, and no agent's pause after a missed offer, is overdue.
     fn check_none_due(&self, state: &State) -> CheckResult {
         let now = state.now();
         if let Some((due, index)) = self.by_due.first().filter(|(due, _)| *due <= now) {
@@ -350,7 +350,7 @@ impl DeadlinesFireOnce {
         Ok(())
     }
 
-    /// Checks that a tick does not end an agent's backoff early.
+    /// Checks that a `Tick` command does not end an agent's pause after a missed offer early.
     fn check_backoff_not_early(
         &self,
         known: &ShadowState,

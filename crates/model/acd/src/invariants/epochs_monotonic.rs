@@ -1,4 +1,5 @@
-//! Invariant: a conversation's owner epoch never decreases.
+//! Invariant: a conversation's owner epoch (the fencing token that increases when it changes hands)
+//! never decreases.
 
 use super::InvariantKind;
 use super::framework::{AppliedEntry, CheckResult, FullState, Invariant, violated};

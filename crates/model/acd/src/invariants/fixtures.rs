@@ -100,7 +100,8 @@ impl EntryFixture {
         rule.on_entry_end(&known, &at, &touched)
     }
 
-    /// Adds a neutral event that marks the conversation as affected by the entry.
+    /// Adds an event with no effect of its own, so that the checker treats the conversation as
+    /// affected by the entry and examines it.
     pub(super) fn touch(&mut self, conversation: ConversationId) {
         self.events.push(Event::CustomerPresence {
             conversation,

@@ -184,19 +184,21 @@ pub(super) trait Invariant: Send {
         Ok(())
     }
 
-    /// Called first for each applied entry. The shadow state does not include the entry yet.
+    /// Called first for each applied entry. The checker's own model of the cell (`ShadowState`)
+    /// does not include the entry yet.
     fn on_entry_start(&mut self, _: &ShadowState, _: &AppliedEntry<'_>) -> CheckResult {
         Ok(())
     }
 
-    /// Called for each event of the entry. The shadow state includes the preceding events.
+    /// Called for each event of the entry. The checker's own model of the cell (`ShadowState`)
+    /// includes the preceding events.
     fn on_event(&mut self, _: &ShadowState, _: &AppliedEntry<'_>, _: &Event) -> CheckResult {
         Ok(())
     }
 
-    /// Called with the new record of each affected conversation. The shadow state still has the old
-    /// values, except for the queue position, capacity units and offers, which reflect all of the
-    /// entry's events.
+    /// Called with the new record of each affected conversation. The checker's own model
+    /// (`ShadowState`) still has the old values, except for the queue position, capacity units and
+    /// offers, which reflect all of the entry's events.
     fn on_conversation_touched(
         &mut self,
         _: &ShadowState,
@@ -206,7 +208,8 @@ pub(super) trait Invariant: Send {
         Ok(())
     }
 
-    /// Called last for each entry, after the shadow state has been fully updated.
+    /// Called last for each entry, after the checker's own model of the cell (`ShadowState`) has
+    /// been fully updated.
     fn on_entry_end(
         &mut self,
         _: &ShadowState,

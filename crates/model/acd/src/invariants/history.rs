@@ -13,7 +13,7 @@ use types::ids::{AgentId, CellTime, ConversationId, LogIndex};
 
 /// Maximum number of entries in the history. At 200 bytes each, they use 3 MiB.
 const ENTRIES_MAX: usize = 16_384;
-/// Maximum number of entries reported for one subject.
+/// Maximum number of past log entries listed in the report of one violation.
 const REPORTED_MAX: usize = 12;
 
 /// A summary of one entry that had an effect.
@@ -55,8 +55,8 @@ impl EntryHistory {
         });
     }
 
-    /// Describes the most recent entries that affected a subject, oldest first. For a cell or a
-    /// queue, all entries are considered.
+    /// Describes the most recent entries that affected the object of a violation, oldest first. For
+    /// a cell or a queue, all entries are considered.
     pub(super) fn describe(&self, about: &ViolationSubject) -> Vec<String> {
         let lines = self
             .entries

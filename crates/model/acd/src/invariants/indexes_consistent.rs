@@ -143,8 +143,9 @@ fn check_staffing(state: &State) -> CheckResult {
     Ok(())
 }
 
-/// Checks the available and busy agents of each routing class that has waiting conversations,
-/// including the order in which they get offers.
+/// Checks the available and busy agents of each routing class (group of conversations with
+/// identical routing requirements) that has waiting conversations, including the order in which
+/// they get offers.
 fn check_available_agents(whole: &FullState<'_>) -> CheckResult {
     for (_, class) in whole.state.indexes.classes.iter() {
         if !class.waiting.is_empty() && !availability_matches_index(whole, class) {
@@ -309,7 +310,8 @@ fn queue_contents(state: &State) -> BTreeMap<QueueId, QueueContents> {
         .collect()
 }
 
-/// Returns the waiting conversations and available agents of each non-empty routing class.
+/// Returns the waiting conversations and available agents of each non-empty routing class (group of
+/// conversations with identical routing requirements).
 fn classes(state: &State) -> (WaitingByClass, AvailabilityByClass) {
     let busy = state
         .indexes

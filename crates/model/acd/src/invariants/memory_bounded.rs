@@ -25,8 +25,8 @@ use types::routing_config::ATTRIBUTES_MAX;
 const ROWS_MAX: usize = 3 * REQUESTS_MAX;
 /// Maximum number of topics per conversation.
 const TOPICS_MAX: usize = 16;
-/// Number of transcript items allowed beyond the reserve, because the items that end a conversation
-/// are always written.
+/// Number of transcript items allowed even beyond `ITEMS_MAX` plus `ITEMS_RESERVE`, because the
+/// items that end a conversation are always written.
 const LAST_ITEMS: usize = 2;
 
 #[derive(Default)]

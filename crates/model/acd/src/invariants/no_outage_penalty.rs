@@ -23,7 +23,8 @@ use crate::state::State;
 use crate::transcript::{HoldReason, ItemKind, RequeueReason};
 use types::ids::{AgentId, CellTime, ChannelId, ConversationId, OfferId, QueueId};
 
-/// Minimum number of heartbeat intervals that a new leader must wait before it expires any lease.
+/// Minimum number of agent heartbeat intervals that a new leader must wait before it expires any
+/// agent's presence lease.
 const HEARTBEATS: u64 = 3;
 /// An expired offer does not count as missed if it was shown after more than a quarter of the offer
 /// period.
@@ -31,12 +32,12 @@ const LATE_DIVISOR: u64 = 4;
 
 #[derive(Default)]
 pub(super) struct NoOutagePenalty {
-    /// When each open offer was shown.
+    /// When the agent's client displayed each open offer.
     shown: BTreeMap<OfferId, CellTime>,
     /// Consecutive missed offers per agent and channel, and whether the agent is marked as not
     /// responding.
     misses: BTreeMap<AgentId, Vec<(ChannelId, u32, bool)>>,
-    /// Queues with a spike of expired offers.
+    /// Queues in which so many offers are expiring that misses are not counted against agents.
     spiking: BTreeSet<QueueId>,
     /// Agents who are responsible for missing an offer in the current entry, with the offer's
     /// queue.

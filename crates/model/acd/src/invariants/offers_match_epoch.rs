@@ -1,5 +1,5 @@
-//! Invariant: an open offer carries the current owner epoch and targets an agent with a live
-//! session.
+//! Invariant: an open offer carries the conversation's current fencing token (owner epoch) and
+//! targets an agent with a live session.
 
 use super::InvariantKind;
 use super::framework::{

@@ -1,4 +1,5 @@
-//! Invariant: at most one agent owns a conversation in each owner epoch.
+//! Invariant: at most one agent owns a conversation for each value of its owner epoch, the fencing
+//! token that increases when it changes hands.
 
 use super::InvariantKind;
 use super::framework::{AppliedEntry, CheckResult, FullState, Invariant, violated};

@@ -204,8 +204,8 @@ fn check_queues(state: &State) -> CheckResult {
     }
 }
 
-/// Returns the routing class in which another cell's request waits, under the active routing
-/// configuration.
+/// Returns the routing class (the group of work with identical routing requirements) in which
+/// another cell's request for an agent waits, under the active routing configuration.
 fn class_of_remote_request(state: &State, position: &QueuedRemoteRequest) -> ClassKey {
     let rules = state
         .routing_config()

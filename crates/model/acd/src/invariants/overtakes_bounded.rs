@@ -1,5 +1,5 @@
 //! Invariant: a newer conversation can overtake an older one only by the difference between their
-//! boosts.
+//! boosts (head starts in the queue, in waiting time).
 
 use super::InvariantKind;
 use super::eligibility_cache::EligibilityCache;

@@ -113,8 +113,8 @@ pub(crate) fn is_ready(agent: &Agent) -> bool {
     is_connected && ready && agent.shift == Shift::On && !ramps
 }
 
-/// Returns true if an agent is available on a channel: ready, with a live lease and free capacity,
-/// and not in backoff. Per-conversation exclusions are ignored.
+/// Returns true if an agent is available on a channel: ready, with a responsive client and free
+/// capacity, and not paused after a missed offer. Per-conversation exclusions are ignored.
 pub fn is_available(
     state: &State,
     agent: &Agent,
@@ -209,7 +209,8 @@ pub fn is_paused_by_supervisor(state: &State, conversation: &Conversation) -> bo
     queue_override.is_some_and(|queue_override| queue_override.paused)
 }
 
-/// Returns true if the conversation is suspended from matching, according to its queue's record.
+/// Returns true if the conversation is excluded from matching because of a supervisor's pause,
+/// according to its queue's record.
 pub fn is_suspended(state: &State, conversation: &Conversation) -> bool {
     let queue = state.queues.get(&conversation.queue);
     queue
@@ -220,8 +221,8 @@ pub fn is_suspended(state: &State, conversation: &Conversation) -> bool {
         })
 }
 
-/// Returns the sort key of a conversation's queue position: priority, boosted arrival time and log
-/// index.
+/// Returns the sort key of a conversation's queue position: priority, arrival time minus any head
+/// start (boost), and log index.
 pub fn queue_position(conversation: &Conversation) -> (u8, i128, LogIndex) {
     let aged_from = i128::from(conversation.first_queued_at.0);
     let boost_ms = i128::from(conversation.boost_ms);
@@ -245,8 +246,9 @@ pub(crate) fn exclusive_agent(conversation: &Conversation) -> Option<&AgentId> {
     }
 }
 
-/// Returns a conversation's residency restriction in a routing configuration version. If that
-/// version omits the channel account, the restriction saved at its adoption applies.
+/// Returns the sites that may serve a conversation (its data residency) in a routing configuration
+/// version. If that version omits the channel account, the restriction saved when the cell
+/// activated the version applies.
 pub(crate) fn residency<'s>(
     state: &'s State,
     version: RoutingConfigVersion,
@@ -272,12 +274,13 @@ pub fn satisfies_residency(
     })
 }
 
-/// Returns true if the conversation is queued and not quarantined.
+/// Returns true if the conversation is queued and not quarantined (frozen after it caused a panic).
 pub(crate) fn is_queued(conversation: &Conversation) -> bool {
     matches!(conversation.phase, Phase::Queued(_)) && conversation.quarantined.is_none()
 }
 
-/// Orders two available agents by which one gets the first offer in a routing class.
+/// Orders two available agents by which one gets the first offer under a routing class's selection
+/// strategy.
 pub(crate) fn compare_agents(
     class: &ClassKey,
     (one, of_one): (&Agent, &AgentWorkload),

@@ -7,11 +7,14 @@ use std::fmt;
 /// An invariant that is true in every cell at every log index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum InvariantKind {
-    /// At most one agent owns a conversation in each owner epoch.
+    /// At most one agent owns a conversation for each value of its owner epoch, the fencing token
+    /// that increases when it changes hands.
     OneOwnerPerEpoch,
-    /// A conversation's owner epoch never decreases.
+    /// A conversation's owner epoch (the fencing token that increases when it changes hands) never
+    /// decreases.
     EpochsMonotonic,
-    /// An open offer carries the current owner epoch and targets an agent with a live session.
+    /// An open offer carries the conversation's current fencing token (owner epoch) and targets an
+    /// agent with a live session.
     OffersMatchEpoch,
     /// No entry that reserves capacity units takes an agent over their capacity.
     WithinCapacity,
@@ -22,11 +25,13 @@ pub enum InvariantKind {
     /// No eligible agent is available while a conversation could be offered to them, unless
     /// matching is still in progress.
     WorkConserving,
-    /// Matching that spans several entries terminates within a bounded number of them.
+    /// Matching of conversations to agents that spans several log entries terminates within a
+    /// bounded number of them.
     MatchingTerminates,
     /// A conversation's queue position never moves back.
     QueuePositionKept,
-    /// A newer conversation can overtake an older one only by the difference between their boosts.
+    /// A newer conversation can overtake an older one only by the difference between their boosts
+    /// (head starts in the queue, in waiting time).
     OvertakesBounded,
     /// A transcript has no gaps, is append-only, and matches its counters.
     TranscriptsGapless,
@@ -34,7 +39,7 @@ pub enum InvariantKind {
     RequestsIdempotent,
     /// Every deadline either fires exactly once, when it is due, or is canceled by an event.
     DeadlinesFireOnce,
-    /// Cell time never decreases.
+    /// The cell's own clock, which all timers use, never goes backward.
     TimeMonotonic,
     /// Derived indexes match the stored records.
     IndexesConsistent,
@@ -44,15 +49,15 @@ pub enum InvariantKind {
     DeclinesRespected,
     /// A conversation is only offered to agents at sites that its residency restriction allows.
     ResidencyRespected,
-    /// A sealed conversation never changes, and is removed from the state only after it has been
-    /// archived.
+    /// An ended conversation never changes once it is sealed for archiving, and is removed from the
+    /// state only after it has been archived.
     SealedImmutable,
     /// A server-side outage never counts against a customer or an agent.
     NoOutagePenalty,
     /// Every list in a record or in the cell stays within its size limit.
     MemoryBounded,
-    /// A remote agent's capacity is used exactly while the request for it is held, and a released
-    /// reservation uses none.
+    /// A conversation uses the capacity of another cell's agent exactly while that cell has it
+    /// reserved for the conversation, and a released reservation uses none.
     RemoteRequestsConsistent,
 }
 

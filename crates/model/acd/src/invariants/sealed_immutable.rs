@@ -1,5 +1,5 @@
-//! Invariant: a sealed conversation never changes, and is removed from the state only after it has
-//! been archived.
+//! Invariant: an ended conversation never changes once it is sealed for archiving, and is removed
+//! from the state only after it has been archived.
 
 use super::InvariantKind;
 use super::framework::{CheckResult, FullState, Invariant, ViolationSubject, violated};
@@ -50,7 +50,8 @@ impl Invariant for SealedImmutable {
     }
 }
 
-/// Returns true if a removed conversation was sealed at an index within the archived range.
+/// Returns true if a removed conversation was sealed (made immutable) at a log index within the
+/// range that has been archived.
 fn is_archived(old: &Conversation, after: &State) -> bool {
     let Phase::Closed(closed) = &old.phase else {
         return false;
@@ -68,7 +69,8 @@ mod tests {
     use crate::testing::*;
     use types::ids::ConversationId;
 
-    /// Builds a test cell in which Ann's conversation has ended and been sealed.
+    /// Builds a test cell in which customer Ann's conversation has ended and been sealed (made
+    /// immutable for archiving).
     fn sealed() -> (TestAcd, ConversationId) {
         let mut acd = TestAcd::new();
         let ann = acd.open("ann");

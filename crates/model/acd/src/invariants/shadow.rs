@@ -17,7 +17,8 @@ use types::ids::{
     AgentId, CellTime, ChannelId, ConversationId, LogIndex, OfferId, OwnerEpoch, QueueId,
 };
 
-/// The sort key of a queue position: priority, boosted arrival time and log index.
+/// The sort key of a queue position: priority, arrival time minus any head start (boost), and log
+/// index.
 pub(super) type ShadowPosition = (u8, i128, LogIndex);
 
 /// Capacity that a conversation uses: the agent, the channel and the number of units.
@@ -104,7 +105,7 @@ pub(super) struct ShadowState {
 }
 
 impl ShadowState {
-    /// Builds the shadow state from a cell state.
+    /// Builds the invariant checker's own model of a cell from the cell's state.
     pub(super) fn from_state(state: &State) -> Self {
         let mut known = Self {
             tracked: BTreeMap::new(),
@@ -126,7 +127,7 @@ impl ShadowState {
         known
     }
 
-    /// Returns the shadow copy of a conversation.
+    /// Returns the invariant checker's own copy of a conversation.
     pub(super) fn tracked(&self, index: LogIndex) -> Option<&ShadowConversation> {
         self.tracked.get(&index)
     }
@@ -167,7 +168,7 @@ impl ShadowState {
         }
     }
 
-    /// Stores a shadow copy of the conversation's current record.
+    /// Stores the invariant checker's own copy of the conversation's current record.
     pub(super) fn track(&mut self, found: &Conversation) {
         let (index, seen) = (found.id.index, ShadowConversation::from_record(found));
         self.update_position(index, seen.position, seen.taken.clone());

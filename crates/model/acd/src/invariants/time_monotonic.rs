@@ -1,4 +1,4 @@
-//! Invariant: cell time never decreases.
+//! Invariant: the cell's own clock, which all timers use, never goes backward.
 
 use super::InvariantKind;
 use super::framework::{

@@ -36,7 +36,7 @@ struct TimerCollector<'l> {
 }
 
 impl TimerCollector<'_> {
-    /// Adds a timer that leader changes extend.
+    /// Adds a timer whose due time is postponed when the Raft leader changes.
     fn add_extendable(&mut self, timer: Timer, since: CellTime, period_ms: u64) {
         let due = self.leaders.due_at(since, period_ms);
         self.all.push(ArmedTimer { timer, since, due });
@@ -158,7 +158,8 @@ fn add_active_timers(
     add_lost_timer(owner.filter(|_| !active.lost_handled), periods, timers);
 }
 
-/// Adds the queue's lost-agent timer if the agent is lost.
+/// Adds the timer for the queue's `on_agent_lost` policy if the agent's client has stopped
+/// responding.
 fn add_lost_timer(agent: Option<&Agent>, periods: &QueueTimers, timers: &mut TimerCollector<'_>) {
     if let Some(lost) = agent.filter(|agent| agent.lease == LeaseState::Lost) {
         timers.add_extendable(Timer::OwnerLost, lost.silent_since, periods.agent_lost_ms);

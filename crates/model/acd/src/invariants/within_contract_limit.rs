@@ -83,7 +83,8 @@ impl Invariant for WithinContractLimit {
 }
 
 impl WithinContractLimit {
-    /// Records how many conversations counted against this agent's contract before the event.
+    /// Records how many conversations counted against this agent's outsourcing contract before the
+    /// event.
     fn record_count(&mut self, known: &ShadowState, state: &State, name: &AgentId) {
         let Some(agent) = state.agents.get(name) else {
             return;

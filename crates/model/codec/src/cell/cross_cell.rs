@@ -228,7 +228,8 @@ pub fn reserve(stored: &pb::ReserveAgent) -> DecodeResult<Reserve> {
     })
 }
 
-/// Encodes the release of a reservation, for log entries and RPCs between cell leaders.
+/// Encodes the command that frees an agent's capacity reserved for another cell, for log entries
+/// and RPCs between cell leaders.
 pub fn release_reservation_to_wire(command: ReleaseReservation) -> pb::ReleaseReservation {
     pb::ReleaseReservation {
         offer: Some(offer_to_wire(command.offer)),
@@ -236,7 +237,7 @@ pub fn release_reservation_to_wire(command: ReleaseReservation) -> pb::ReleaseRe
     }
 }
 
-/// Decodes the release of a reservation.
+/// Decodes the command that frees an agent's capacity reserved for another cell.
 ///
 /// # Errors
 /// Fails if a field is missing or invalid.

@@ -32,7 +32,8 @@ use crate::routing_config::routing_config_to_wire;
 /// and one that moves 1,000 conversations needs about 16 KiB.
 const RETAINED_BUFFER_BYTES: usize = 64 * 1_024;
 
-/// Applies entries to a cell and advances its hash chain. Holds only a reusable buffer.
+/// Applies entries to a cell and advances the running hash of its replies and events, which
+/// replicas compare to detect divergence. Holds only a reusable buffer.
 #[derive(Debug, Default)]
 pub struct HashChainApplier {
     bytes: Vec<u8>,
@@ -48,7 +49,8 @@ impl HashChainApplier {
         applied
     }
 
-    /// Returns the chain hash after the entry at `index`.
+    /// Returns the running hash of the state machine's replies and events after the entry at
+    /// `index`.
     fn next(&mut self, before: Digest, index: LogIndex, applied: &Applied) -> Digest {
         self.bytes.clear();
         let reply = applied.reply.as_ref().map_err(refusal_code);

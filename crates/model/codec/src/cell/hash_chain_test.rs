@@ -1,4 +1,5 @@
-//! Tests for the state machine's hash chain.
+//! Tests for the running hash of the state machine's replies and events, which replicas compare to
+//! detect divergence.
 
 use std::sync::Arc;
 

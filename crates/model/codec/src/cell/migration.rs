@@ -10,7 +10,8 @@ use types::ids::{AgentId, CellId, LogIndex};
 use crate::error::CodecError;
 use crate::ids::name;
 
-/// Encodes the command by which a cell takes over a region's customers.
+/// Encodes the command by which a cell takes over a region: the customers of one site's channel
+/// accounts.
 pub fn take_region_to_wire(command: &TakeRegion) -> pb::TakeOverRegion {
     let customers = command.customers.iter();
     pb::TakeOverRegion {
@@ -26,7 +27,8 @@ pub fn take_region_to_wire(command: &TakeRegion) -> pb::TakeOverRegion {
     }
 }
 
-/// Decodes the command by which a cell takes over a region's customers.
+/// Decodes the command by which a cell takes over a region: the customers of one site's channel
+/// accounts.
 ///
 /// # Errors
 /// Fails if an ID is malformed.

@@ -111,7 +111,7 @@ fn site_and_node_commands() -> impl Strategy<Value = ControlCommand> {
     ]
 }
 
-/// Generates commands that change the voter layout of cells.
+/// Generates commands that change the sites at which cells have voters.
 fn layouts() -> impl Strategy<Value = ControlCommand> {
     let sites = proptest::collection::btree_set(names(), 0..4);
     let changes = prop_oneof![

@@ -181,8 +181,8 @@ fn changed((section, name): &SectionHeader, old: &Pairs, new: &Pairs) -> Option<
     })
 }
 
-/// Diffs two lists of intake rules. Rules have no names, so the lists are aligned on their longest
-/// common subsequence, and the rules between two matches are compared by position.
+/// Diffs two lists of intake (queue selection) rules. Rules have no names, so the lists are aligned
+/// on their longest common subsequence, and the rules between two matches are compared by position.
 fn rows(old: &[Pairs], new: &[Pairs]) -> Vec<SectionDifference> {
     let mut found = Vec::new();
     let (mut at_old, mut at_new) = (0, 0);

@@ -106,8 +106,8 @@ pub(super) fn overflow_steps<'d>(
     steps
 }
 
-/// Parses a step's early triggers. A queue depth or expected wait trigger clears at half of its
-/// threshold, unless the step sets another value.
+/// Parses the conditions that activate an overflow step before its delay has passed. A queue depth
+/// or expected wait trigger clears at half of its threshold, unless the step sets another value.
 fn trigger<'d>(reader: &mut TomlReader<'d>, row: &TomlSection<'d>) -> OverflowTrigger {
     let waiting: Option<u32> = reader.number(row, "queue_depth");
     let until = reader.number(row, "queue_depth_until");
@@ -127,7 +127,7 @@ fn trigger<'d>(reader: &mut TomlReader<'d>, row: &TomlSection<'d>) -> OverflowTr
     }
 }
 
-/// Applies one step's relaxations to `requires`. A level of 0 removes the skill or language
+/// Relaxes `requires` as one overflow step specifies. A level of 0 removes the skill or language
 /// requirement.
 fn relax<'d>(reader: &mut TomlReader<'d>, row: &TomlSection<'d>, requires: &mut Vec<Requirement>) {
     for (skill, level) in levels::<SkillId>(reader, row, "skills") {
@@ -278,7 +278,8 @@ fn render_step(before: &[Requirement], step: &OverflowStep) -> String {
     format!("{{ {} }}", keys.join(", "))
 }
 
-/// Renders the triggers that activate a step for all waiting conversations.
+/// Renders the conditions, such as queue depth, that activate an overflow step for all waiting
+/// conversations.
 fn render_trigger(trigger: OverflowTrigger) -> impl Iterator<Item = String> {
     let queue_depth = trigger
         .queue_depth
@@ -320,7 +321,8 @@ fn languages(requires: &[Requirement]) -> Levels {
     requires.iter().filter_map(language).collect()
 }
 
-/// Returns the levels that changed, with 0 for those that were removed.
+/// Returns the required skill or language levels that differ between `old` and `new`, with 0 for
+/// those that were removed.
 fn changed(old: Levels, new: Levels) -> Levels {
     let same: BTreeSet<_> = old
         .iter()

@@ -88,8 +88,8 @@ pub(super) fn queue<'d>(
     })
 }
 
-/// Parses the extra costs of remote agents who match a condition, such as `{ agents = 'language.de
-/// < 5', wait = "20s" }`.
+/// Parses the routing penalties, expressed as waiting time, for using agents of other cells who
+/// match a condition, such as `{ agents = 'language.de < 5', wait = "20s" }`.
 fn costs<'d>(reader: &mut TomlReader<'d>, queue: &TomlSection<'d>) -> Vec<AgentCost> {
     let mut costs = Vec::new();
     for row in reader.rows(queue, "costs") {

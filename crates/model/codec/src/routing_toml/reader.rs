@@ -42,7 +42,7 @@ pub(super) struct TomlReader<'d> {
     text: &'d str,
     errors: Vec<(usize, String, Option<String>)>,
     offsets: BTreeMap<RoutingKeyPath, usize>,
-    /// The keys that each table accepted, which a test compares with the reference page.
+    /// The keys that each table accepted, which a test compares with `docs/reference/routing.md`.
     #[cfg(test)]
     pub(super) accepted_keys: Vec<(RoutingKeyPath, Vec<String>)>,
 }

@@ -9,7 +9,8 @@ use super::{parse_unchecked, sections};
 
 const PAGE: &str = include_str!("../../../../../docs/reference/routing.md");
 
-/// A configuration with every table, spelled as in the page's headings, and only the required keys.
+/// A configuration with every table, spelled as in the headings of `docs/reference/routing.md`, and
+/// only the required keys.
 const EVERY_TABLE: &str = r#"# Top level
 [policy]
 [site.NAME]

@@ -275,7 +275,8 @@ fn queue(builder: &mut TomlBuilder, queue: &QueueConfig) {
     }
 }
 
-/// Renders the queue's costs for using agents at other sites.
+/// Renders the queue's routing penalties, expressed as waiting time, for using agents at other
+/// sites.
 fn remote_costs(builder: &mut TomlBuilder, queue: &QueueConfig) {
     builder.duration("local_wait", queue.local_wait_ms);
     if !queue.local_wait_by_site_ms.is_empty() {

@@ -25,7 +25,7 @@ fn levels() -> impl Strategy<Value = Level> {
     any::<u8>().prop_map(Level)
 }
 
-/// Generates nonzero levels, because level 0 means no requirement in TOML.
+/// Generates nonzero skill or language levels, because level 0 means no requirement in TOML.
 fn required_levels() -> impl Strategy<Value = Level> {
     (1..=u8::MAX).prop_map(Level)
 }

@@ -190,8 +190,8 @@ fn abandoned_cell(id: CellId, abandoned: &AbandonedCell) -> pb::ControlAbandoned
     }
 }
 
-/// Run-length encodes the assignment of buckets to cells. A region is a single run until some of
-/// its buckets move.
+/// Run-length encodes which cell owns each of a region's customer hash buckets. A region is a
+/// single run until some of its buckets move.
 fn runs(cells: &[CellId]) -> Vec<pb::BucketRun> {
     let mut runs: Vec<pb::BucketRun> = Vec::new();
     for cell in cells {

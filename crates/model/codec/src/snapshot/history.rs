@@ -566,7 +566,8 @@ fn choice(pick: u64) -> CellSelection {
     }])
 }
 
-/// Returns a command that assigns the cell one bucket of one region, plus all unlisted regions.
+/// Returns a command that assigns the cell one customer hash bucket of one region (a site's
+/// customers), plus all regions that it does not list.
 fn hold_buckets(pick: u64) -> Command {
     let number = u16::try_from(pick % 1_024).expect("the bucket number is in range");
     let mut set = BucketSet::default();

@@ -344,7 +344,8 @@ fn apply_command(control: &mut ControlStateMachine, command: ControlCommand) {
         .expect("the command succeeds");
 }
 
-/// Applies one layout and stages another.
+/// Applies one layout (an operator's choice of voter sites for each cell) and stages another
+/// without applying it.
 fn add_layouts(control: &mut ControlStateMachine) {
     for (id, names) in [("r5", &["fra", "iad", "sha"][..]), ("r7", &[])] {
         let sites = names.iter().map(|name| name.parse().expect("well formed"));
@@ -458,7 +459,8 @@ fn control() -> ControlStateMachine {
     with_second_voter(with_lineage(parts))
 }
 
-/// Adds a region that has both previous cells and a designated next cell.
+/// Adds a region (one site's customers) with both cells that owned it before and a cell that is
+/// designated to take it over.
 fn with_lineage(mut parts: ControlState) -> ControlState {
     let descent = RegionLineage {
         successor: Some(CellId(1)),

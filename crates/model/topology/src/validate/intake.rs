@@ -15,8 +15,8 @@ use types::routing_config::{
 /// Maximum number of values that an attribute can list. Declare the attribute as free text if it
 /// needs more.
 const VALUES_MAX: u64 = 256;
-/// Maximum look-back window of a rule, in milliseconds: ten years, the longest common archive
-/// retention.
+/// Maximum period over which an intake rule can count a customer's past conversations, in
+/// milliseconds: ten years, the longest common archive retention.
 const RECENT_MS_MAX: u64 = 3_650 * 86_400_000;
 
 pub(super) fn check(
@@ -258,7 +258,8 @@ fn check_declared(
     errors.add(path, ValidationProblem::InvalidValue { message });
 }
 
-/// Checks that a rule's boost has an effect in its queue. An unknown queue is reported separately.
+/// Checks that an intake rule's boost (head start in the queue) has an effect in its queue. An
+/// unknown queue is reported separately.
 fn check_rule_boost(
     plan: &RoutingConfig,
     path: &RoutingKeyPath,
@@ -276,8 +277,8 @@ fn check_rule_boost(
     }
 }
 
-/// Checks that a channel account's boost has an effect in at least one queue that the account
-/// routes to.
+/// Checks that a channel account's boost (head start in the queue) has an effect in at least one
+/// queue that the account routes to.
 fn check_account_boost(
     (plan, reach): (&RoutingConfig, &ReachableQueues<'_>),
     path: &RoutingKeyPath,

@@ -1,4 +1,5 @@
-//! Validates queues: their settings, their eligible agents and the number of work classes.
+//! Validates queues: their settings, their eligible agents and the number of work classes
+//! (combinations of requirements, strategy and channel).
 //!
 //! A valid queue has at least one eligible agent for every channel that routes to it. Only profiles
 //! are considered; the `acd` crate tracks which agents are signed in.

@@ -14,9 +14,11 @@ use types::routing_config::{
     RoutingConfig, TIER_MAX, are_implied,
 };
 
-/// Maximum number of overflow steps per queue. Each step adds one work class per channel.
+/// Maximum number of overflow steps per queue. Each step adds a separate waiting list (work class)
+/// per channel.
 const STEPS_MAX: u64 = 8;
-/// Minimum delay to suggest for a missing catch-all overflow step: ten minutes.
+/// Minimum delay to suggest for a missing last overflow step that admits every frontline agent: ten
+/// minutes.
 const SUGGESTED_CATCH_ALL_MS: u64 = 600_000;
 
 pub(super) fn check(
@@ -156,7 +158,8 @@ fn check_one(
     }
 }
 
-/// Validates the conditions and durations of a queue's agent costs.
+/// Validates the conditions and durations of a queue's agent costs: the penalties, expressed as
+/// waiting time, for using certain agents of other cells.
 pub(super) fn check_costs(
     plan: &RoutingConfig,
     path: &RoutingKeyPath,

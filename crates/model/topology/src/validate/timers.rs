@@ -5,10 +5,12 @@
 use super::{ErrorCollector, RoutingKeyPath, TIMER_MS_MAX, UNITS_MAX, ValidationProblem};
 use types::routing_config::{QueueTimers, RoutingConfig, StickyRouting};
 
-/// Minimum and maximum of a queue's `agent_lost` timer, in milliseconds.
+/// Minimum and maximum of a queue's `agent_lost` timer (how long an agent's client may be silent),
+/// in milliseconds.
 const AGENT_LOST_MS: (u64, u64) = (15_000, 120_000);
 
-/// Maximum interval between offers during login ramp-up, in milliseconds.
+/// Maximum configurable interval between offers to an agent who has just signed in, in
+/// milliseconds.
 const LOGIN_RAMP_UP_MS_MAX: u64 = 10 * 60 * 1_000;
 /// Maximum look-back window for last-agent (sticky) routing: one year.
 const STICKY_WITHIN_MS_MAX: u64 = 366 * 24 * 3_600 * 1_000;

@@ -31,7 +31,8 @@ use crate::workload::{DutyStatus, PreviousAgent};
 /// milliseconds (one week).
 pub(crate) const HISTORY_WINDOW_MS: u64 = 7 * 86_400_000;
 
-/// A customer's routing inputs. Customers with equal inputs share a contact profile.
+/// The inputs that determine how a customer is routed. Customers with equal inputs share one
+/// `ContactProfile` in the workload.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct RoutingInputs {
     pub(super) cell: CellId,
@@ -42,13 +43,15 @@ pub(super) struct RoutingInputs {
     pub(super) attributes: Vec<CustomerAttribute>,
     /// The queue that the client requested.
     pub(super) requested_queue: Option<QueueId>,
-    /// The decision of the company's routing hook.
+    /// The decision of the routing hook, an external routing service that the deploying company
+    /// provides.
     pub(super) hook_decision: Option<RoutingHookResult>,
     /// The queue that the conversation entered.
     pub(super) queue: QueueId,
     /// The priority class requested for the conversation.
     pub(super) priority: Option<Priority>,
-    /// The priority boost requested in addition to the channel account's own, in milliseconds.
+    /// The head start in the queue that was requested in addition to the channel account's own, in
+    /// milliseconds of waiting time.
     pub(super) boost_ms: u64,
 }
 
@@ -139,8 +142,9 @@ pub(super) struct CellHistory {
     pub(super) start_ms: u64,
     /// The latest wall-clock time in any entry, in Unix milliseconds.
     pub(super) wall_ms: u64,
-    /// The time until which the source node was following the cluster, in Unix milliseconds. This
-    /// can be later than the last entry, because an idle cell writes nothing.
+    /// The time until which the node that supplied this log was keeping up with the cluster, in
+    /// Unix milliseconds. This can be later than the last entry, because an idle cell writes
+    /// nothing.
     pub(super) end_ms: u64,
     /// The index of the last entry.
     pub(super) applied: LogIndex,
@@ -159,7 +163,7 @@ pub(super) struct CellHistory {
     pub(super) duty_changes: Vec<(u64, AgentId, DutyStatus)>,
     /// Queue pauses and resumptions by supervisors, in log order.
     pub(super) pauses: Vec<(u64, QueueId, bool)>,
-    /// Agent reassignments by supervisors, and their reversals, in log order.
+    /// Supervisors' changes to agents' teams, pools and skills, and their reversals, in log order.
     pub(super) reassignments: Vec<(u64, AgentId, AgentAssignment)>,
     /// Every agent who has logged in to this cell.
     pub(super) agents: BTreeMap<AgentId, RecordedAgent>,
@@ -278,7 +282,8 @@ impl CellHistory {
             .extend(paused.map(|queue| (wall_ms, queue.name.clone(), true)));
     }
 
-    /// Records a new routing configuration, which also resets all agent reassignments.
+    /// Records a new routing configuration, which also resets supervisors' overrides of agents'
+    /// teams, pools and skills.
     fn on_config_change(&mut self, state: &State) {
         if self.wall_ms < self.configs_until_ms {
             let version = state.meta().config_version;
@@ -330,7 +335,8 @@ impl CellHistory {
         }
     }
 
-    /// Records a change to an agent's assignment override, if there is one.
+    /// Records a change to a supervisor's override of an agent's team, pool or skills, if there is
+    /// one.
     fn record_reassignment(&mut self, state: &State, name: &AgentId) {
         let moved = state
             .agent(name)
@@ -564,7 +570,8 @@ impl CellHistory {
         }
     }
 
-    /// Handles a phase change, which may end the customer's first wait.
+    /// Handles a change of a conversation's phase, such as from waiting to assigned, which may end
+    /// the customer's first wait.
     fn on_phase_change(
         &mut self,
         state: &State,
@@ -603,8 +610,8 @@ impl CellHistory {
     }
 }
 
-/// Returns the priority boost requested for a conversation in addition to its channel account's
-/// own, in milliseconds.
+/// Returns the head start in the queue that was requested for a conversation in addition to its
+/// channel account's own, in milliseconds of waiting time.
 fn boost_ms(state: &State, found: &Conversation) -> u64 {
     let plan = state.routing_config();
     let account = plan.and_then(|plan| plan.channel_accounts.get(&found.account));

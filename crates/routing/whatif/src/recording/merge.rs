@@ -21,7 +21,8 @@ use super::cell_history::CellHistory;
 /// The granularity at which other cells' progress is tracked, in milliseconds (one minute).
 const MINUTE_MS: u64 = 60_000;
 
-/// The highest log index of each other cell per minute, as revealed to one cell by cross-cell work.
+/// For each other cell and minute, the highest log index that the cell is known to have reached,
+/// judging by IDs in this cell's log. It reveals logs that were read from a lagging replica.
 #[derive(Debug, Default)]
 pub(super) struct PeerLogProgress(BTreeMap<(CellId, u64), LogIndex>);
 
@@ -53,7 +54,7 @@ impl PeerLogProgress {
     }
 }
 
-/// The reason that the journals do not cover one complete cluster.
+/// The reason that the journals (retained Raft logs) do not cover one complete cluster.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CoverageError {
     /// The journals come from different clusters.

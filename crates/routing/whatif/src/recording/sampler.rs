@@ -1,5 +1,5 @@
-//! Samples the values that a journal cannot show, such as a served customer's patience, from other
-//! customers' data.
+//! Samples the values that the recorded logs cannot show, such as a served customer's patience,
+//! from other customers' data.
 //!
 //! The same seed gives each customer the same values. The observed data comes from `cell_history`.
 
@@ -12,9 +12,11 @@ use crate::workload::{ConversationScript, SimulatedCustomer};
 
 /// Upper bound on a customer's patience, in milliseconds (one day).
 const PATIENCE_MS_MAX: u64 = 86_400_000;
-/// Default conversation and wrap-up durations if the journal has no samples, in milliseconds.
+/// Default conversation and wrap-up durations if the recorded logs have no samples, in
+/// milliseconds.
 const DEFAULT_WORK_MS: (u64, u64) = (300_000, 0);
-/// Default time for an agent to accept an offer if the journal has no samples, in milliseconds.
+/// Default time for an agent to accept an offer if the recorded logs have no samples, in
+/// milliseconds.
 const DEFAULT_ACCEPT_MS: u64 = 3_000;
 
 /// Samples a customer's unobserved values from distributions fitted to all customers.

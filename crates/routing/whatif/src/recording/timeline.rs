@@ -132,7 +132,8 @@ impl ConversationTimeline {
         }
     }
 
-    /// Adds `ms` of agent work to the current segment.
+    /// Adds `ms` of agent work to the current segment of the timeline (one wait, or the time with
+    /// one agent).
     pub(super) fn add_work(&mut self, ms: u64) {
         if let Some(segment) = self.segments.last_mut() {
             segment.busy_ms += ms;
@@ -285,8 +286,8 @@ impl ConversationTimeline {
     }
 }
 
-/// Returns the actions of a segment. Adds a final action in case the segment does not end the same
-/// way in the replay.
+/// Returns the scripted actions of a segment (one wait, or the time with one agent). Adds a final
+/// action in case the segment does not end the same way in the replay.
 fn segment_actions(
     (nth, segment): (usize, &TimelineSegment),
     defaults: &DefaultDurations,
@@ -351,8 +352,8 @@ fn routing_action(command: &Command, id: ConversationId) -> Option<ScriptedActio
     }
 }
 
-/// Returns the action that took a conversation away from its agent, or `None` if the state machine
-/// will repeat it on its own.
+/// Returns the human action that took a conversation away from its agent, or `None` if the state
+/// machine caused it and will do so again in the replay.
 fn unassign_action(
     command: &Command,
     id: ConversationId,
@@ -367,8 +368,8 @@ fn unassign_action(
     routing_action(command, id).or_else(by_machine)
 }
 
-/// Returns the action that ended an assigned conversation, or `None` if the state machine will
-/// repeat it on its own.
+/// Returns the human action that ended an assigned conversation, or `None` if the state machine
+/// caused it and will do so again in the replay.
 fn ending(command: &Command, phase: &Phase) -> Option<ScriptedActionKind> {
     match (command, phase) {
         (_, Phase::Closed(closed)) if closed.how == Ending::HoldTimedOut => None,

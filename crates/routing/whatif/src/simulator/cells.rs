@@ -1,5 +1,5 @@
-//! A simulated cell and its leader's bookkeeping: the log index, the next tick and the next router
-//! poll.
+//! A simulated cell and its leader's bookkeeping: the log index, the next tick (the log entry that
+//! fires timers) and the next router poll.
 //!
 //! At most one tick and one poll are pending at a time, as on a real leader. The parent module
 //! drives the cell.
@@ -20,7 +20,8 @@ use types::routing_config::{RoutingConfig, VersionedRoutingConfig};
 
 /// The version of the run's only routing configuration.
 pub(super) const CONFIG_VERSION: RoutingConfigVersion = RoutingConfigVersion(1);
-/// Number of ticks between archiving ended conversations.
+/// Number of timer ticks between removals of ended conversations from the state, as if they had
+/// been archived.
 const ARCHIVE_EVERY_TICKS: u32 = 256;
 
 /// A cell's state machine together with its leader's state.
@@ -33,7 +34,7 @@ pub(super) struct SimulatedCell {
     pub(super) others: Vec<CellId>,
     /// When the router was last polled.
     pub(super) last_poll_ms: u64,
-    /// Number of entries after which a state machine invariant was violated.
+    /// Number of log entries that left the state machine with a violated invariant.
     pub(super) violations: u64,
     /// Checks invariants after each entry, if enabled.
     watch: Option<InvariantChecker>,
@@ -99,7 +100,8 @@ impl SimulatedCell {
         (entry, applied)
     }
 
-    /// Returns the time of the next tick, unless one is already scheduled by then.
+    /// Returns the time of the next tick (the log entry that fires timers), unless one is already
+    /// scheduled by then.
     pub(super) fn next_tick(&mut self, now_ms: u64) -> Option<u64> {
         let at_ms = self.cell.next_deadline()?.0.max(now_ms);
         let is_earlier = self.tick_ms.is_none_or(|scheduled| at_ms < scheduled);
@@ -109,8 +111,8 @@ impl SimulatedCell {
         })
     }
 
-    /// Consumes the scheduled tick and returns true if it is due at `now_ms`. Returns false for a
-    /// superseded tick.
+    /// Consumes the scheduled timer tick and returns true if it is due at `now_ms`. Returns false
+    /// for a tick that was rescheduled.
     pub(super) fn ticks(&mut self, now_ms: u64) -> bool {
         let due = self.tick_ms == Some(now_ms);
         if due {
@@ -120,8 +122,8 @@ impl SimulatedCell {
         due
     }
 
-    /// Returns a command that archives sealed conversations, once every `ARCHIVE_EVERY_TICKS`
-    /// ticks.
+    /// Returns a command that archives sealed conversations (ended ones that can no longer change),
+    /// once every `ARCHIVE_EVERY_TICKS` timer ticks.
     pub(super) fn archive_command(&mut self) -> Option<Command> {
         if self.ticks < ARCHIVE_EVERY_TICKS {
             return None;
@@ -161,7 +163,7 @@ impl SimulatedCell {
         due
     }
 
-    /// Returns true if any waiting conversation is eligible for a remote agent request.
+    /// Returns true if any waiting conversation may be served by an agent of another cell.
     pub(super) fn has_remote_eligible_work(&self) -> bool {
         let mut lines = self.cell.state().remote_candidates();
         lines.any(|(_, mut line)| line.next().is_some())
@@ -176,7 +178,8 @@ pub(super) fn response_command(offer: OfferId, answer: &ReservationReply) -> Com
     })
 }
 
-/// Converts the reply to a single-entry router action into its outcome.
+/// Converts the state machine's reply into the outcome of a router action that consists of one log
+/// entry.
 pub(super) fn action_outcome(reply: &Reply) -> ActionOutcome {
     match reply {
         Ok(_) => ActionOutcome::Done,

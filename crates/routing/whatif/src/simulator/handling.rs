@@ -50,16 +50,19 @@ pub(super) struct ActiveAssignment {
     busy_from_ms: Option<u64>,
 }
 
-/// A conversation's position in its script.
+/// How far a conversation has progressed through its script, the planned actions of its customer
+/// and agents.
 #[derive(Clone, Copy, Default)]
 pub(super) struct ScriptPosition {
     /// The number of offers made so far.
     offers_made: usize,
-    /// The number of completed segments. An even number means that the conversation is waiting.
+    /// The number of completed segments, which alternate between waiting and being handled by an
+    /// agent. An even number means that the conversation is waiting.
     segment: usize,
 }
 
-/// A scheduled action on a customer's conversation. It is skipped if its segment has already ended.
+/// A scheduled action on a customer's conversation. It is skipped if the wait or agent assignment
+/// that it belongs to has already ended.
 pub(super) struct ScheduledAction {
     customer: usize,
     segment: usize,
@@ -72,7 +75,8 @@ impl<'p> Simulator<'p> {
         workload.scripts.get(at)
     }
 
-    /// Starts the next segment of a conversation and schedules its actions.
+    /// Starts the next segment of a conversation's script (a wait, or the time with one agent) and
+    /// schedules its actions.
     pub(super) fn begin_segment(&mut self, at: usize) {
         let segment = self.progress[at].segment;
         let script = self.script(at);
@@ -427,8 +431,8 @@ impl<'p> Simulator<'p> {
         }
     }
 
-    /// Updates the customer's state after a phase change, which the state machine may have caused
-    /// on its own.
+    /// Updates the simulated customer after their conversation changed phase, such as from assigned
+    /// to waiting, which the state machine may have caused on its own.
     pub(super) fn on_phase_change(&mut self, conversation: ConversationId, phase: &Phase) {
         if self.workload.scripts.is_empty() {
             return;

@@ -13,10 +13,10 @@ use super::cells::SimulatedCell;
 /// Routing quality statistics collected during a run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
 pub struct RoutingStats {
-    /// The number of entries after which a state machine invariant was violated, such as those on
+    /// The number of log entries that left a state machine invariant violated, such as those on
     /// idle agents, ordering, capacity and ownership.
     pub broken_rules: u64,
-    /// The number of entries after which an agent was idle while eligible work waited in the same
+    /// The number of log entries that left an agent idle while eligible work waited in the same
     /// cell.
     pub idle_beside_own: u64,
     /// The longest time that an agent was idle while one eligible conversation waited in another
@@ -27,7 +27,8 @@ pub struct RoutingStats {
     /// The number of offers made while an older conversation waited in the same queue of another
     /// cell.
     pub overtakes: u64,
-    /// The largest age difference among those out-of-order offers, in milliseconds.
+    /// Among offers that overtook an older conversation in another cell, the largest difference in
+    /// waiting time, in milliseconds.
     pub overtaken_ms_max: u64,
     /// The fraction of customers who were answered within their 80th-percentile wait estimate.
     pub p80_hit_rate: f64,
@@ -40,7 +41,7 @@ struct QueueObservation {
     idle: bool,
     /// The conversation at the head of the queue.
     head: Option<ConversationId>,
-    /// When that conversation started waiting while an agent in another cell was idle.
+    /// Since when the head of the queue has been waiting while an agent in another cell was idle.
     since_ms: Option<u64>,
 }
 

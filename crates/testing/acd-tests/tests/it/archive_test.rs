@@ -1,4 +1,5 @@
-//! Tests for how ended conversations linger, are sealed, and leave the state once archived.
+//! Tests for how ended conversations stay in the state for a while, are sealed (made immutable),
+//! and leave the state once archived.
 
 use acd::archive::*;
 use acd::command::*;
@@ -139,7 +140,8 @@ fn fill_backlog_to(acd: &mut TestAcd, count: u64) {
     }
 }
 
-/// The limit on lingering conversations. One more causes the oldest to be sealed early.
+/// The limit on ended conversations that are not yet sealed (made immutable for archiving). One
+/// more causes the oldest to be sealed early.
 const LINGERING_LIMIT: u64 = LINGERING_MAX as u64;
 
 #[test]

@@ -273,7 +273,8 @@ fn rating_delays_sealing_by_ten_minutes() {
     assert!(acd.conversation(id).requests.is_empty());
 }
 
-/// Returns the addresses of the greeting text in the transcript and in the customer's cached reply.
+/// Returns the memory addresses of the greeting text in the transcript and in the customer's cached
+/// reply, to check whether they share one allocation.
 fn greetings(cell: &Cell, id: ConversationId) -> Vec<*const u8> {
     let found = cell.conversation(id).unwrap();
     let notices = found.items.iter().filter_map(|item| match &item.kind {

@@ -1,5 +1,6 @@
-//! Tests for bucket ownership and for migrating regions and agents between cells. A cell with
-//! assigned buckets refuses to open conversations for customers of other buckets.
+//! Tests for the ownership of customer hash buckets (the partitions that decide which cell serves a
+//! customer) and for migrating customers and agents between cells. A cell with assigned buckets
+//! refuses to open conversations for customers of other buckets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,8 +13,8 @@ use types::buckets::{BucketSet, OwnedBuckets};
 use types::ids::*;
 use types::routing_config::Pool;
 
-/// Builds a command that assigns the buckets of these customers, on channel account `web` in region
-/// `fra`.
+/// Builds a command that gives the cell the hash buckets of these customers, so that it serves
+/// them. They use channel account `web` of site `fra`.
 fn assign_buckets(customers: &[&str]) -> Command {
     let mut set = BucketSet::default();
     for name in customers {

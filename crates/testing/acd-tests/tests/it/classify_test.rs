@@ -178,8 +178,8 @@ fn classification_applies_last_agent_routing() {
     assert_eq!(acd.offered_to(id).as_deref(), Some("ben"));
 }
 
-/// Returns a conversation that opened without a message and waits for ana, its last agent. Both
-/// queues use last-agent routing.
+/// Returns a conversation that opened without a message and waits for ana, the agent who last
+/// served the customer. Both queues prefer a customer's last agent.
 fn waits_for_ana() -> (TestAcd, ConversationId) {
     let mut acd = with_last_agent_routing(&["sales", "billing"]);
     let mut open = acd.open_command("zoe");

@@ -19,8 +19,8 @@ fn contract(plan: &mut RoutingConfig) {
     fra.outsourced_max = Some(2);
 }
 
-/// Returns a cell whose contract is at its limit, the two active conversations, and one that is
-/// waiting.
+/// Returns a cell whose outsourcing contract is at its limit, the two active conversations, and one
+/// that is waiting.
 fn at_contract_limit() -> (TestAcd, [ConversationId; 2], ConversationId) {
     let mut acd = TestAcd::with(contract);
     acd.log_in("ana");
@@ -261,7 +261,8 @@ fn full_contract_keeps_other_outsourced_agents_indexed() {
     assert!(acd.offered_to(waiting).is_some());
 }
 
-/// Returns a cell pair in which conversations of the east cell fill the west cell's contract.
+/// Returns two test cells in which conversations of the east cell use up the outsourcing contract
+/// of the west cell's agents.
 fn at_remote_contract_limit() -> (CellPair, [ConversationId; 2]) {
     let mut pair = CellPair::with(contract);
     pair.west.log_in("ana");

@@ -1,4 +1,5 @@
-//! Tests for agent costs when a cell selects an agent for another cell's conversation.
+//! Tests for routing costs: the penalties, expressed as waiting time, by which a cell selects an
+//! agent for another cell's conversation.
 
 use std::sync::Arc;
 
@@ -13,8 +14,8 @@ use types::expression::Expression;
 use types::ids::{CellTime, LogIndex};
 use types::routing_config::{AgentCost, Pool, Priority, Residency};
 
-/// Returns a cell pair in which using the west cell costs 1 s and ana costs another 20 s. Signs ana
-/// in first, then `others`.
+/// Returns two test cells in which using an agent of the west cell has a penalty of 1 s of waiting,
+/// and agent ana another 20 s. Signs ana in first, then `others`.
 fn with_ana(others: &[&str]) -> CellPair {
     let mut pair = CellPair::with(|plan| {
         plan.agents.get_mut(&agent("ana")).unwrap().tier = 2;
@@ -32,8 +33,8 @@ fn with_ana(others: &[&str]) -> CellPair {
     pair
 }
 
-/// Returns the reserve request that the west cell receives for a new conversation with the given
-/// cost budget.
+/// Returns the request for an agent that the west cell receives for a new conversation that accepts
+/// a routing penalty of at most `max_cost_ms`.
 fn reserve_request(pair: &mut CellPair, max_cost_ms: u64) -> Reserve {
     let conversation = pair.east.open("ann");
     let query = AgentQuery {

@@ -312,8 +312,8 @@ fn unreliable_delivery_never_leaks_capacity_or_creates_two_owners() {
     );
 }
 
-/// Abandons the west cell and checks the east cell. The east has no agents of its own, so no
-/// conversation can still be offered, active or in wrap-up.
+/// Gives up the west cell as permanently lost and checks the east cell. The east has no agents of
+/// its own, so no conversation can still be offered, active or in wrap-up.
 fn check_east_abandons_west(pair: &mut CellPair) {
     abandon_cell(&mut pair.east, WEST);
     let east = pair.east.state();

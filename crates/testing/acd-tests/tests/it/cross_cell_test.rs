@@ -322,7 +322,8 @@ fn new_login_does_not_release_earlier_reservation() {
     );
 }
 
-/// Sends a message from the owner to the conversation, or to its continuation if it has one.
+/// Sends a message from the owning agent to the conversation or, if it became full, to the one that
+/// continues it.
 fn agent_sends_to_latest(pair: &mut CellPair, id: ConversationId, text: &str) -> acd::reply::Sent {
     let latest = pair.east.conversation(id).continued_to.unwrap_or(id);
     pair.east.agent_sends(latest, text)
@@ -583,7 +584,8 @@ fn remote_shift_end_adds_remark_in_conversations_cell() {
     assert_eq!(pair.west.used_units("ana"), 0);
 }
 
-/// Abandons the given peer cell by applying cleanup commands on its behalf until none remain.
+/// Treats the given peer cell as permanently lost by applying cleanup commands on its behalf until
+/// none remain.
 pub(super) fn abandon_cell(acd: &mut TestAcd, abandoned: CellId) {
     loop {
         let due = acd.state().commands_for_abandoned_cell(abandoned);

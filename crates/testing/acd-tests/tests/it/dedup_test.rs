@@ -162,7 +162,8 @@ fn retried_close_gets_original_reply_despite_stale_epoch() {
     assert_eq!(acd.submit(Command::Close(close)), first);
 }
 
-/// Sends messages until the conversation is continued, and returns the ID of the continuation.
+/// Sends messages until the conversation is full and continues in a new one, and returns the new
+/// one's ID.
 fn fill(acd: &mut TestAcd, id: ConversationId) -> ConversationId {
     let long = "x".repeat(65_536);
     loop {

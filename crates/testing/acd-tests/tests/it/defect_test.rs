@@ -1,4 +1,4 @@
-//! Tests that an injected panic quarantines one conversation and affects nothing else.
+//! Tests that an injected panic quarantines (freezes) one conversation and affects nothing else.
 
 use acd::command::*;
 use acd::conversation::Phase;
@@ -118,8 +118,8 @@ fn supervisor_can_unquarantine_to_old_position_or_close() {
     assert_ne!(next, faulty);
 }
 
-/// Quarantines a conversation by injecting a panic. The resulting events are in the test cell's
-/// `last_events`.
+/// Injects a panic so that the conversation is quarantined (frozen). The resulting events are in
+/// the test cell's `last_events`.
 fn quarantine(acd: &mut TestAcd, id: ConversationId) {
     acd.try_send(id, Actor::Customer, IN_DECIDE).unwrap_err();
     assert!(acd.conversation(id).quarantined.is_some());

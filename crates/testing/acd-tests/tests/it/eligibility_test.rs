@@ -137,8 +137,8 @@ fn sites_tiers_pools_and_conditions_restrict_eligibility() {
     }
 }
 
-/// Returns a cell whose sales queue requires law at level 3, then level 2 after 30 s, then nothing
-/// after 60 s. Only ana has the skill, at level 2.
+/// Returns a cell whose sales queue requires the skill `law` at level 3, then level 2 after 30 s,
+/// then nothing after 60 s. Only agent ana has the skill, at level 2.
 fn with_overflow() -> TestAcd {
     let law = |level| Requirement::Skill(skill("law"), Level(level));
     TestAcd::with(|plan| {

@@ -1,4 +1,5 @@
-//! Tests for agent leases: agents who become suspect, are lost, return or leave.
+//! Tests for agent presence leases: agents whose clients go silent briefly (suspect) or for long
+//! (lost), and who return or leave.
 
 use acd::command::*;
 use acd::conversation::Phase;
@@ -220,7 +221,8 @@ fn lost_timeout_is_per_queue() {
     assert!(matches!(acd.phase(billing), Phase::Queued(_)));
 }
 
-/// Applies a lease change that the leader proposes because the agent's edge is unreachable.
+/// Applies a change to an agent's presence lease that the leader proposes because the agent's edge
+/// is unreachable.
 fn lease_during_outage(acd: &mut TestAcd, name: &str, state: LeaseState) {
     let lease = Lease {
         agent: agent(name),
@@ -231,8 +233,8 @@ fn lease_during_outage(acd: &mut TestAcd, name: &str, state: LeaseState) {
     acd.submit(Command::Lease(lease)).unwrap();
 }
 
-/// Returns a cell in which ana has one conversation in `sales`, whose lost timeout is `sales_ms`,
-/// and one in `billing`, whose lost timeout is 100 s.
+/// Returns a cell in which agent ana has one conversation in `sales` and one in `billing`. The
+/// queues tolerate an unresponsive agent for `sales_ms` and 100 s, respectively.
 fn two_queues(sales_ms: u64) -> (TestAcd, [ConversationId; 2]) {
     let mut acd = TestAcd::with(|plan| {
         for (name, ms) in [("sales", sales_ms), ("billing", 100_000)] {

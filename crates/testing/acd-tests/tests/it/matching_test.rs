@@ -67,8 +67,8 @@ fn a_boost_is_capped_by_its_queue() {
     assert_eq!(acd.conversation(id).boost_ms, 60_000);
 }
 
-/// Returns a cell that boosts the topic `flights` by `rule_ms` and the channel account `app` by
-/// `account_ms`. Ana has capacity for one conversation.
+/// Returns a cell that gives a head start in the queue of `rule_ms` to the topic `flights` and of
+/// `account_ms` to the channel account `app`. Agent ana has capacity for one conversation.
 fn with_boosts(rule_ms: u64, account_ms: u64) -> TestAcd {
     TestAcd::with(|plan| {
         plan.intake = vec![IntakeRule {

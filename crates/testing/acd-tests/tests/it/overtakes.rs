@@ -146,7 +146,8 @@ fn check_offer(
 }
 
 /// Returns true if the conversation's queue is paused by a supervisor, by the active configuration
-/// or by the one that its routing class is based on, or if the conversation is still parked.
+/// or by the one that determines its agent requirements, or if the conversation has not yet been
+/// restored to matching after a pause.
 fn paused(state: &State, conversation: &Conversation) -> bool {
     [
         state.meta().config_version,

@@ -41,7 +41,7 @@ pub(super) struct CellPair {
     pub(super) west: TestAcd,
     /// True while the cells may be inconsistent because one has lost part of its log.
     pub(super) diverged: bool,
-    /// The number of log entries that reconciliation has written.
+    /// The number of log entries written to repair inconsistencies between the two cells.
     pub(super) repairs: usize,
 }
 
@@ -164,7 +164,8 @@ impl CellPair {
         }
     }
 
-    /// Applies the commands that repair a cell after its peer reported unknown work.
+    /// Applies the commands that repair a cell after the other cell reported that it has no record
+    /// of some of their shared requests or reservations.
     fn repair(&mut self, reported: CellId, unknown: &UnknownWork) {
         let (acd, other) = self.side(reported);
         let due = acd.state().commands_for_unknown_work(other, unknown);
@@ -184,7 +185,8 @@ impl CellPair {
         ]
     }
 
-    /// Runs one round of reconciliation in both directions.
+    /// Runs one round in which each cell checks its requests and reservations against the other's
+    /// and repairs any differences.
     pub(super) fn reconcile(&mut self) {
         for question in self.reconcile_requests() {
             let answer = self.deliver(question).unwrap();

@@ -33,8 +33,8 @@ struct Step {
 /// Number of cases for the invariant test. The other tests run fewer because each case costs more.
 /// Together they take about ten seconds.
 const CASES: u32 = 280;
-/// The runs must exceed this number of comparisons between an offer and work waiting in another
-/// queue or channel.
+/// The test runs must compare an offer with work waiting in another queue or channel more than this
+/// many times, so that the check of offer order is known to be exercised.
 const COMPARISONS_MIN: usize = 100;
 const AGENTS: [&str; 4] = ["ana", "ben", "cem", "dea"];
 
@@ -52,8 +52,9 @@ const SUPERVISOR_ACTION: u8 = 44;
 /// The step kind that pauses, resumes or overflows a queue, or changes a shift.
 const QUEUE_ACTION: u8 = 45;
 
-/// At least one run must exceed this configuration version. Some runs, selected by their first
-/// step, change the configuration unrealistically often.
+/// At least one run must exceed this routing configuration version, so that many configuration
+/// changes are covered. Some runs, selected by their first step, change the configuration
+/// unrealistically often for this purpose.
 const CONFIG_VERSIONS_MIN: u64 = 20;
 
 /// The conversation, actor, agent and customer that a step applies to.

@@ -78,8 +78,8 @@ pub(super) fn random_config(n: u16) -> RoutingConfig {
     plan
 }
 
-/// Returns the extra cost for other cells of using an agent with the law skill at level 2 or
-/// higher.
+/// Returns the routing penalty that other cells incur for using an agent with the skill `law` at
+/// level 2 or higher.
 fn lawyers_cost() -> AgentCost {
     AgentCost {
         agents: Expression::compile("skill.law >= 2").unwrap(),

@@ -11,7 +11,7 @@ use types::ids::*;
 use types::routing_config::OnAgentLost;
 
 const CASES: u32 = 60;
-/// Number of log losses simulated in each test case.
+/// Number of times that each test case makes the cells lose the end of their logs.
 const LOSSES: usize = 32;
 
 /// Returns an active conversation of the east cell that ana in the west cell owns.

@@ -166,8 +166,8 @@ fn per_queue_lost_timeout_applies_to_remote_agent_in_quiet_cell() {
     }
 }
 
-/// Delivers the pending absence reports once and returns the number of owner-lost warnings that the
-/// east cell emits.
+/// Delivers the west cell's pending reports of absent agents once, and returns how many warnings
+/// about an unreachable owner the east cell emits.
 fn count_owner_lost_warnings(pair: &mut CellPair) -> usize {
     let mut due = pair.pending_messages();
     due.retain(|message| {

@@ -12,8 +12,8 @@ use acd::testing::*;
 use types::ids::*;
 use types::routing_config::*;
 
-/// Restricts customers of `web` to the sites `fra` and `muc`. Ana works at `fra`, and ben and cem
-/// work at `iad`.
+/// Restricts customers of channel account `web` to the sites `fra` and `muc`. Agent ana works at
+/// site `fra`, and ben and cem work at site `iad`.
 fn restrict_residency(plan: &mut RoutingConfig) {
     for name in ["ben", "cem"] {
         plan.agents.get_mut(&agent(name)).unwrap().site = site("iad");
@@ -336,8 +336,7 @@ fn returning_agent_outside_residency_does_not_reclaim_offer() {
     assert_eq!(acd.offered_to(id).as_deref(), Some("ana"));
 }
 
-/// Opens more conversations than one log entry can move to the routing classes of a new
-/// configuration.
+/// Opens more conversations than one log entry can regroup under a new routing configuration.
 fn open_many(acd: &mut TestAcd, name: &str) {
     for n in 0..1_100 {
         let mut open = acd.open_command(&format!("c{n}"));

@@ -1,4 +1,5 @@
-//! Tests for last-agent routing of returning customers, and for the ramp-up of agents who sign in.
+//! Tests for routing returning customers to their last agent, and for spacing out offers to agents
+//! who have just signed in.
 
 use acd::command::{Command, HandOff};
 use acd::conversation::Phase;

@@ -25,7 +25,7 @@ fn supervisor_directive(reason: &str) -> Option<Box<RoutingDirective>> {
     }))
 }
 
-/// Returns the author and text of each remark on a conversation.
+/// Returns the author and text of each internal note on a conversation.
 fn remarks(acd: &TestAcd, id: ConversationId) -> Vec<(Author, String)> {
     let remarks = acd.conversation(id).remarks.iter();
     remarks

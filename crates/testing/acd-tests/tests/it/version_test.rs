@@ -1,5 +1,5 @@
-//! Tests for machine versions. A log entry raises the version, and commands that need a newer
-//! version are neither proposed nor applied.
+//! Tests for versioning of the state machine's rules, which allows rolling upgrades. A log entry
+//! raises the version, and commands that need a newer version are neither proposed nor applied.
 
 use std::sync::Arc;
 

@@ -287,7 +287,7 @@ fn bench_offers(criterion: &mut Criterion) {
     chart::draw(&costs);
 }
 
-/// Spreads the agents over three tiers, where higher tiers cost more.
+/// Spreads the agents over three tiers, where a higher tier costs more for another cell to use.
 fn assign_cost_tiers(plan: &mut RoutingConfig) {
     for (tier, agent) in [1, 2, 3].into_iter().cycle().zip(plan.agents.values_mut()) {
         agent.tier = tier;
@@ -302,7 +302,7 @@ fn assign_cost_tiers(plan: &mut RoutingConfig) {
 }
 
 impl BenchCell {
-    /// Builds a remote agent request from another cell.
+    /// Builds another cell's request to reserve one of this cell's agents.
     fn remote_request(&self, n: u64) -> Reserve {
         let contact = &self.workload.contacts[0];
         let requesting_cell = CellId(2);
@@ -335,7 +335,7 @@ impl BenchCell {
         }
     }
 
-    /// Returns one batch of remote agent requests, numbered from `from`.
+    /// Returns one batch of another cell's requests to reserve an agent, numbered from `from`.
     fn remote_requests(&self, from: u64) -> Vec<(LogIndex, Entry)> {
         let remote_requests = (0..self.batch_size()).zip(from..);
         let remote_requests = remote_requests

@@ -16,8 +16,8 @@ use std::sync::OnceLock;
 use fuzz::{Target, pack};
 use libfuzzer_sys::fuzz_target;
 
-/// Maximum size of one target's corpus pack. With 24 targets, the repository holds less than 220
-/// KiB.
+/// Maximum size of the file that stores one fuzz target's corpus. With 24 targets, the repository
+/// holds less than 220 KiB.
 const PACK_BYTES_MAX: usize = 9 * 1024;
 
 static TARGET: OnceLock<&Target> = OnceLock::new();
@@ -76,8 +76,8 @@ fn inputs(folder: &Path) -> std::io::Result<Vec<Vec<u8>>> {
     Ok(inputs)
 }
 
-/// Adds failing inputs to a pack. Unlike the corpus, this pack has no size limit, so no input is
-/// dropped.
+/// Adds failing inputs to a pack, a file that stores many inputs. Unlike the corpus, this pack has
+/// no size limit, so no input is dropped.
 fn add(folder: &Path, file: &Path) -> std::io::Result<()> {
     let mut all = match std::fs::read(file) {
         Ok(known) => pack::unpack(&known)

@@ -18,7 +18,7 @@ fn saved_inputs(target: &Target) -> Vec<Vec<u8>> {
     packs.iter().flat_map(|pack| inputs(pack)).collect()
 }
 
-/// Returns the inputs in a pack file, or none if the file does not exist.
+/// Returns the fuzz inputs stored together in one file, or none if the file does not exist.
 fn inputs(name: &str) -> Vec<Vec<u8>> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus");
     match std::fs::read(folder.join(name)) {

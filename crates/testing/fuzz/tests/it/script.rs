@@ -3,8 +3,9 @@
 use std::path::Path;
 use std::process::Command;
 
-/// Runs the script with an engine that prints `engine_output` and, if `crash` is not empty, reports
-/// a failing input. Returns whether the script succeeded and which packs it wrote to.
+/// Runs `run.sh` with a fake fuzzing engine that prints `engine_output` and, if `crash` is not
+/// empty, reports a failing input. Returns whether the script succeeded and which files of saved
+/// inputs it wrote to.
 fn run(name: &str, engine_output: &str, crash: &str) -> (bool, String) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);

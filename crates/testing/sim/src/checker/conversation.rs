@@ -186,8 +186,8 @@ pub(super) fn format_call(call: &Call) -> String {
     )
 }
 
-/// Strips the response from a call. A send may then take effect at any later time, and any other
-/// call is dropped.
+/// Strips the response from a call, to test whether a violation depends on it. A send may then take
+/// effect at any later time, and any other call is dropped.
 fn weaken(call: &TimedOp<ConversationOp>) -> Option<TimedOp<ConversationOp>> {
     matches!(call.op, ConversationOp::Store { .. }).then(|| TimedOp {
         returned: None,
@@ -198,26 +198,29 @@ fn weaken(call: &TimedOp<ConversationOp>) -> Option<TimedOp<ConversationOp>> {
 /// An operation on a conversation, including its response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum ConversationOp {
-    /// A message was stored at `sequence` as message number `rank`, counting from 0. `epoch` is set
-    /// if an agent sent it.
+    /// A message was stored at `sequence` as message number `rank`, counting from 0. If an agent
+    /// sent it, `epoch` is the owner epoch (the conversation's fencing token) that they used.
     Store {
         rank: usize,
         sequence: u64,
         epoch: Option<u64>,
     },
     /// A read returned `stored` messages and items up to `last`, optionally with the ended flag and
-    /// the owner epoch.
+    /// the owner epoch (the conversation's fencing token).
     Read {
         stored: usize,
         last: u64,
         ended: Option<bool>,
         epoch: Option<u64>,
     },
-    /// An agent accepted the conversation, which started this owner epoch.
+    /// An agent accepted the conversation, which started this owner epoch (a fencing token that
+    /// increases whenever the conversation changes hands).
     Accept { epoch: u64 },
-    /// The assigned agent acted in `epoch`. `transfers` is true if the action gave up ownership.
+    /// The assigned agent acted with the fencing token `epoch`. `transfers` is true if the action
+    /// gave up ownership.
     AgentAction { epoch: u64, transfers: bool },
-    /// The conversation was ended. `epoch` is set if its agent ended it.
+    /// The conversation was ended. If its agent ended it, `epoch` is the fencing token that they
+    /// used.
     End { epoch: Option<u64> },
     /// A call was refused because the conversation had ended.
     Ended,
@@ -234,7 +237,8 @@ struct ConversationModelState {
     stored: usize,
     /// Highest sequence number known to be used. The server may add items at any time.
     last: u64,
-    /// Highest owner epoch known to have started. The server may start new epochs at any time.
+    /// Highest owner epoch (a fencing token that increases whenever the conversation changes hands)
+    /// known to have started. The server may start new epochs at any time.
     epoch: u64,
     end: EndState,
 }

@@ -72,7 +72,7 @@ impl HistoryBuilder {
         self.call("accept", "{}", (times.0, Some(times.1)), &end)
     }
 
-    /// Adds a successful agent action in `epoch`.
+    /// Adds a successful agent action that used `epoch` as the conversation's fencing token.
     fn action(self, op: &str, times: (u64, u64), epoch: u64) -> Self {
         let args = format!("{{\"epoch\":{epoch}}}");
         self.call(op, &args, (times.0, Some(times.1)), "\"outcome\":\"ok\"")

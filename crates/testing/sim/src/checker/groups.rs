@@ -36,7 +36,8 @@ use crate::invariants::{self, CheckResult, no_gap, no_panics, single_cell};
 /// Raft group ID of the control group.
 pub(super) const CONTROL: u32 = 0;
 
-/// Maximum number of multi-cell responses waiting for the replay to catch up.
+/// Maximum number of statistics responses that span several cells and wait for the checker's own
+/// replay of the logs to catch up.
 const PENDING_MERGED_MAX: usize = 256;
 /// Time after which every edge is assumed to know about a new cell, in milliseconds. Faults do not
 /// delay that any longer.
@@ -46,7 +47,8 @@ const CELL_DISCOVERY_MS: u64 = 30_000;
 #[derive(Default)]
 pub struct GroupChecker {
     groups: BTreeMap<u32, GroupTracker>,
-    /// Multi-cell responses that wait until the replay has caught up in every cell.
+    /// Statistics responses that span several cells and cannot be checked until the checker's own
+    /// replay of each cell's log has caught up.
     pending_merged: VecDeque<MergedStats>,
     /// The running cells according to the control group's log, and the simulated time at which that
     /// set last changed.
@@ -73,14 +75,14 @@ struct MergedStats {
 /// The last applied index of each cell.
 pub type AppliedIndexes = BTreeMap<u32, u64>;
 
-/// The checker's state for one group, built from the observations of all its replicas.
+/// The checker's state for one Raft group, built from the observations of all its replicas.
 struct GroupTracker {
     applied: AppliedEntries,
     next: u64,
     leaders: LeadersByTerm,
     last_applied: LastAppliedByTerm,
     chains: LogChains,
-    /// The log chain hash of all entries before `next`.
+    /// The running hash of all log entries before index `next`.
     chain: ChainHash,
     committed: CommitTracker,
     verifier: Verifier,
@@ -113,14 +115,16 @@ impl GroupTracker {
         }
     }
 
-    /// Checks that the replayed state still has every unreleased remote agent request.
+    /// Checks that the state from the checker's replay of the log still has every request for
+    /// another cell's agent that was not released.
     fn check_remote_requests(&self) -> CheckResult {
         let across = self.verifier.state().map(|cell| cell.state().cross_cell());
         (self.open_requests)
             .check(|offer| across.is_some_and(|all| all.remote_request(offer).is_some()))
     }
 
-    /// Records the state hash and statistics of the replayed state at its current index.
+    /// Records the state hash and statistics that the checker's replay of the log has at its
+    /// current index.
     fn record_state(&mut self) -> CheckResult {
         let state = self.verifier.state();
         let (Some(cell), Some(applied)) = (state, self.verifier.applied()) else {
@@ -267,17 +271,17 @@ impl GroupChecker {
         self.group_mut(group).committed.observe(report)
     }
 
-    /// Returns the first index in `group` that no node has reported yet.
+    /// Returns the first log index of Raft group `group` that no node has reported as applied yet.
     pub fn next_index(&mut self, group: u32) -> u64 {
         self.group_mut(group).next
     }
 
-    /// Records that `node` applied an entry. If it is the first node to do so, replays the entry
-    /// and returns true.
+    /// Records that `node` applied an entry. If it is the first node to do so, applies the entry to
+    /// the checker's own state machine and returns true.
     ///
     /// # Errors
-    /// Fails if another node has a different entry or chain hash at that index, or if the replay
-    /// violates an invariant.
+    /// Fails if another node has a different entry or running log hash at that index, or if
+    /// applying the entry violates an invariant.
     pub fn record_applied(
         &mut self,
         node: usize,
@@ -338,7 +342,7 @@ impl GroupChecker {
     }
 
     /// Returns true if the message was ever stored in a conversation, including one that has since
-    /// been evicted.
+    /// been moved to the archive.
     pub fn has_message(&self, id: &str) -> bool {
         self.messages.contains(id)
     }
@@ -346,7 +350,7 @@ impl GroupChecker {
     /// Checks a node's state hash for a cell at `index`.
     ///
     /// # Errors
-    /// Fails if it differs from the replayed hash.
+    /// Fails if it differs from the hash that the checker computed by replaying the log.
     pub fn check_state_hash(
         &mut self,
         node: usize,
@@ -358,8 +362,8 @@ impl GroupChecker {
         shown.map_err(violation_of(|| format!("node {node} of group {group}")))
     }
 
-    /// Compares a node's full cell state with the replayed state. Returns false if they are at
-    /// different indexes.
+    /// Compares a node's full cell state with the state that the checker computed by replaying the
+    /// log. Returns false if they are at different indexes.
     ///
     /// # Errors
     /// Fails if the states differ.
@@ -381,8 +385,8 @@ impl GroupChecker {
         Ok(true)
     }
 
-    /// Compares a node's control group state with the replayed state. Returns false if they are at
-    /// different indexes.
+    /// Compares a node's control group state with the state that the checker computed by replaying
+    /// the log. Returns false if they are at different indexes.
     ///
     /// # Errors
     /// Fails if the states differ.
@@ -512,7 +516,8 @@ impl GroupChecker {
         }
     }
 
-    /// Checks the pending multi-cell responses for which the replay has caught up.
+    /// Checks the pending statistics responses that span several cells, once the checker's replay
+    /// of each cell's log has caught up with them.
     fn check_merged_stats(&mut self) -> Result<(), ViolationReport> {
         for shown in std::mem::take(&mut self.pending_merged) {
             // Skip the response if a cell has started since, because it may or may not be included.
@@ -532,7 +537,8 @@ impl GroupChecker {
         Ok(())
     }
 
-    /// Runs the full-state checks on every cell that has applied entries since the last sweep.
+    /// Checks the invariants over the entire state of every cell that has applied entries since the
+    /// last call.
     ///
     /// # Errors
     /// Returns the first violation found.
@@ -575,19 +581,19 @@ impl GroupChecker {
         recent.collect()
     }
 
-    /// Returns every observed cell with its replayed state.
+    /// Returns every observed cell with the state that the checker computed by replaying its log.
     pub fn cells(&self) -> impl Iterator<Item = (u32, &Cell)> {
         self.groups
             .iter()
             .filter_map(|(group, tracker)| Some((*group, tracker.verifier.state()?)))
     }
 
-    /// Returns the total number of entries applied across all groups.
+    /// Returns the total number of entries applied across all Raft groups.
     pub fn entries(&self) -> u64 {
         self.groups.values().map(|tracker| tracker.next).sum()
     }
 
-    /// Returns the total number of terms that had a leader, across all groups.
+    /// Returns the total number of terms that had a leader, across all Raft groups.
     pub fn elections(&self) -> u64 {
         self.groups
             .values()

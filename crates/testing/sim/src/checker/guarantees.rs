@@ -17,8 +17,8 @@ use crate::invariants::{
 
 /// Number of recent events kept per conversation for violation reports.
 const EVENTS_MAX: usize = 12;
-/// Number of recent conversations that readers choose from. This is roughly the number open at
-/// once, so reads overlap with writes.
+/// Number of recent conversations that simulated readers choose from. This is roughly the number
+/// open at once, so reads overlap with writes.
 const RECENT_MAX: usize = 12;
 
 /// Tracks and checks client observations for all conversations.
@@ -31,7 +31,7 @@ pub struct GuaranteeChecker {
     latest: BTreeMap<String, String>,
     /// The customer attributes that clients have sent.
     pub attributes: AttributeTracker,
-    /// IDs of the messages that an isolated site reported as spooled.
+    /// IDs of the messages that an isolated site reported as spooled (stored for later delivery).
     pub spooled: BTreeSet<String>,
 }
 

@@ -29,7 +29,8 @@ pub(super) struct ListIndex<'h> {
 /// What one list reports about one conversation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Listing {
-    /// The conversation is still in the cell's state, with this ended flag and owner epoch.
+    /// The list included the conversation, with this ended flag and owner epoch (the conversation's
+    /// fencing token).
     Listed { ended: bool, epoch: Option<u64> },
     /// The conversation has ended or did not exist yet.
     Absent,

@@ -24,21 +24,25 @@ pub struct NodeObserver {
     node: usize,
     /// Process number, unique across all nodes in the simulation.
     incarnation: u64,
-    /// The next index to report for each group.
+    /// The next log index to report to the checker for each Raft group.
     next: BTreeMap<u32, u64>,
-    /// The latest evicted range of each cell, as (start index, conversation count).
+    /// The range of archived conversations that each cell last removed from memory, as (start
+    /// index, conversation count).
     evicted: BTreeMap<u32, (u64, u64)>,
     /// The progress of each replica at the previous poll.
     last_progress: BTreeMap<u32, ReplicaProgress>,
-    /// For each group, the last term in which this node was checked for leader completeness.
+    /// For each Raft group, the last term in which this node was checked for leader completeness.
     elected: BTreeMap<u32, u64>,
-    /// Per group, the wait for an entry that this node purged before the checker saw it.
+    /// Per Raft group, the wait for another node to report an entry that this node compacted away
+    /// before the checker saw it.
     gap_wait: BTreeMap<u32, GapWait>,
     /// Number of polls so far.
     polls: u64,
-    /// For each group, the poll number and applied index of the last full-state comparison.
+    /// For each Raft group, the poll number and applied index at which the replica's full state was
+    /// last compared with the checker's replay of the log.
     compared: BTreeMap<u32, (u64, u64)>,
-    /// For each cell, the time of the last disconnect check in seconds, and its tracker.
+    /// For each cell, when its leader was last checked for unrecorded customer disconnects, in
+    /// seconds, and the state of that check.
     disconnects: BTreeMap<u32, (u64, DisconnectTracker)>,
 }
 
@@ -70,8 +74,8 @@ impl ReplicaProgress {
     }
 }
 
-/// Approximate number of polls between full-state comparisons. The first comparison happens right
-/// after startup.
+/// Approximate number of polls between comparisons of a replica's full state with the checker's
+/// replay of the log. The first comparison happens right after startup.
 const COMPARE_POLLS: u64 = 500;
 
 /// Number of polls to wait for another node to report an entry that this node applied and purged
@@ -86,7 +90,8 @@ struct GapWait {
 }
 
 impl GapWait {
-    /// Returns true if other nodes still have time to report entry `due`.
+    /// Returns true if other nodes still have time to report the missing log entry `due`. `look` is
+    /// the current poll number.
     fn is_waiting(&mut self, due: u64, look: u64) -> bool {
         let registry = self.missed.filter(|(missed, _)| *missed == due);
         let (_, since) = *self.missed.insert(registry.unwrap_or((due, look)));
@@ -277,8 +282,9 @@ impl NodeObserver {
         }
     }
 
-    /// Compares the group's full state with the replayed state, if a comparison is due and both are
-    /// at the same index. Skips a replica that has applied nothing since the last comparison.
+    /// Compares the replica's full state with the checker's replay of the Raft group's log, if a
+    /// comparison is due and both are at the same index. Skips a replica that has applied nothing
+    /// since the last comparison.
     fn check_full_state(&mut self, inspector: &NodeInspector, group: u32, applied: u64) {
         let last = self.compared.get(&group);
         if last.is_some_and(|(look, upto)| self.polls < look + COMPARE_POLLS || *upto == applied) {
@@ -336,7 +342,8 @@ impl NodeObserver {
         }
     }
 
-    /// Checks that conversations evicted since the last poll are archived on a quorum.
+    /// Checks that conversations removed from the cell's memory since the last poll are archived on
+    /// a quorum.
     fn evicted(&mut self, inspector: &NodeInspector, group: u32, voters: usize) {
         let last = inspector.with_cell(CellId(group), |cell, _| {
             cell.state().meta().archive.ranges.last().cloned()
@@ -359,7 +366,8 @@ impl NodeObserver {
         }
     }
 
-    /// Reports a halted replica, regardless of its progress.
+    /// Reports a violation if the replica has halted (stopped applying entries), whether or not it
+    /// has progressed since the last poll.
     fn check_halt(&self, inspector: &NodeInspector, group: u32) {
         let halt = inspector.halted(CellId(group));
         let halted = halt.as_ref().map(|halt| (halt.index, &*halt.reason));

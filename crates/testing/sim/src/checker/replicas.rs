@@ -29,9 +29,10 @@ struct RunningNode {
 #[derive(Default)]
 pub struct ReplicaRegistry {
     running: BTreeMap<usize, RunningNode>,
-    /// The last synced index of each stopped node, keyed by node ID and group.
+    /// The last synced log index of each stopped node, keyed by node ID and Raft group.
     synced_at_exit: BTreeMap<(u64, u32), u64>,
-    /// The highest index that each node has ever fully archived, keyed by node ID and cell.
+    /// The highest log index up to which each node has ever archived all ended conversations, keyed
+    /// by node ID and cell.
     archived: BTreeMap<(u64, u32), u64>,
     ids: NodeIdTracker,
 }
@@ -82,8 +83,8 @@ impl ReplicaRegistry {
         }
     }
 
-    /// Returns the `voters` that have synced entry `index` with the same chain hash as the leader's
-    /// log.
+    /// Returns the `voters` that have synced entry `index` with the same running log hash as the
+    /// leader.
     pub fn holders(&self, leader: usize, group: u32, index: u64, voters: &[u64]) -> Vec<u64> {
         let leading = self.running.get(&leader);
         let chain =
@@ -108,7 +109,8 @@ impl ReplicaRegistry {
         voters.iter().copied().filter(has).collect()
     }
 
-    /// Counts the nodes that have ever archived everything sealed in `cell` up to entry `upto`.
+    /// Counts the nodes that have ever archived all conversations of `cell` that were sealed (made
+    /// final after ending) up to entry `upto`.
     pub fn archived(&mut self, cell: u32, upto: u64) -> usize {
         for replica in self.running.values() {
             replica.record_archived(&mut self.archived);
@@ -119,8 +121,8 @@ impl ReplicaRegistry {
             .count()
     }
 
-    /// Checks that every group's log on `node` is compacted. Only meaningful while no faults are
-    /// active.
+    /// Checks that every Raft group's log on `node` is compacted. Only meaningful while no faults
+    /// are active.
     ///
     /// # Errors
     /// Fails if a log exceeds its bounds.
@@ -201,8 +203,8 @@ impl RunningNode {
         }
     }
 
-    /// Returns true if the entry would survive a power cut now and, when `expected` is set, has
-    /// that chain hash.
+    /// Returns true if the entry would survive a power cut now and, when `expected` is set, the
+    /// log's running hash at that entry equals it.
     fn is_durable(&self, group: u32, index: u64, expected: Option<[u8; 16]>) -> bool {
         match self.inspector.log_entry_state(group, index) {
             EntryStorage::Missing => false,

@@ -119,8 +119,8 @@ impl SequentialModel for SessionModel {
     }
 }
 
-/// Strips the response from a call. An action may then take effect at any later time, and a list is
-/// dropped.
+/// Strips the response from a call, to test whether a violation depends on it. An action may then
+/// take effect at any later time, and a list is dropped.
 fn weaken(call: &TimedOp<SessionOp>) -> Option<TimedOp<SessionOp>> {
     (!matches!(call.op, SessionOp::Listed { .. })).then(|| TimedOp {
         returned: None,

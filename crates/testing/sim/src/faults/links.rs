@@ -43,8 +43,8 @@ pub(super) fn change_links(world: &World, cluster: &Cluster, fault: &Fault, begi
     }
 }
 
-/// Returns true if this kind of fault stalls a Raft channel. Such faults must not overlap on one
-/// node, because ending one would end both.
+/// Returns true if this kind of fault stalls one kind of Raft connection, such as appends or
+/// heartbeats. Such faults must not overlap on one node, because ending one would end both.
 pub(super) fn stalls(kind: FaultKind) -> bool {
     matches!(kind, FaultKind::Stall | FaultKind::PartialAppend)
 }

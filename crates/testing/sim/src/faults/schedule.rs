@@ -24,8 +24,9 @@ const LONG_ONE_IN: u64 = 16;
 const FREEZE_MS: (u64, u64) = (1_000, 3_500);
 /// Duration range of a full disk, in milliseconds.
 ///
-/// This is long enough for the log to exhaust its reserved space and block. Two blocked nodes of a
-/// cell still delay entries by less than the `cell_time` invariant allows.
+/// This is long enough for the log to exhaust its reserved space and block. It is short enough that
+/// two blocked nodes of a cell delay entries by less than the clock lag that
+/// `invariants::cell_time` tolerates.
 const FULL_MS: (u64, u64) = (15_000, 45_000);
 
 /// A kind of fault that the simulation can inject.
@@ -53,8 +54,8 @@ pub enum FaultKind {
     /// Traffic is blocked in one direction only: from one node to another, or from all other nodes
     /// to one.
     OneWay,
-    /// One Raft channel from a node to one or all of its peers stalls, even on new connections.
-    /// Usually appends stall while heartbeats continue.
+    /// One kind of Raft connection from a node to one or all of its peers stalls, even after
+    /// reconnecting. Usually appends stall while heartbeats continue.
     Stall,
     /// The leader's appends do not reach its likely successor, and the leader is isolated as soon
     /// as it commits one of them. Clients receive the acknowledgment, but no other voter knows that
@@ -82,7 +83,8 @@ pub enum FaultKind {
     ArchiveTail,
     /// The archive volumes of all nodes are full and reject writes.
     ArchivesFull,
-    /// The late-joining node starts, if it has not already.
+    /// The node that was left out of the cluster's bootstrap starts and joins, if it has not
+    /// already.
     Join,
     /// A node shuts down gracefully and never returns.
     Leave,

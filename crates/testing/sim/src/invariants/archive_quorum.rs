@@ -6,8 +6,8 @@
 
 use super::CheckResult;
 
-/// Checks an eviction of conversations sealed up to entry `upto`, which `holders` of the cell's
-/// `voters` have archived.
+/// Checks the removal from memory of conversations that were sealed (made final after ending) up to
+/// entry `upto`, which `holders` of the cell's `voters` have archived.
 ///
 /// # Errors
 /// Fails if the holders are not a majority.

@@ -1,5 +1,5 @@
-//! Invariant: cell time advances at the rate of simulated time, regardless of the leader's wall
-//! clock.
+//! Invariant: cell time (the clock that drives a cell's timers) advances at the rate of simulated
+//! time, regardless of the leader's wall clock.
 //!
 //! Cell time may pause while there is no leader. After all voters restart, the new leader may
 //! advance it using its wall clock. That adjustment is recorded in the log and excluded from the
@@ -30,11 +30,12 @@ const BACKLOG_MS: u64 = 10_000;
 pub struct ClockSample {
     /// Index of the last applied entry.
     pub index: u64,
-    /// Number of leader starts that the cell has recorded.
+    /// Number of times that a new leader has started, as recorded in the cell's state.
     pub starts: u64,
     /// Cell time, in milliseconds.
     pub cell_ms: u64,
-    /// Total time that leaders added after restarts of all voters, in milliseconds.
+    /// Total time by which new leaders advanced the cell's clock after all voters had restarted, in
+    /// milliseconds.
     pub moved_ms: u64,
 }
 
@@ -48,7 +49,7 @@ pub struct CellTimeChecker {
     current: (u64, u64, u64),
     /// Index of the last checked entry and the simulated time at which it was observed.
     last_checked: (u64, u64),
-    /// Simulated time since which every new entry has lagged too far.
+    /// Simulated time since which every new entry's timestamp has lagged by more than `BEHIND_MS`.
     late_since_ms: Option<u64>,
 }
 

@@ -23,12 +23,14 @@ pub struct LeaderReport {
     pub committed: u64,
 }
 
-/// Tracks leader reports for one group to decide which entries to check.
+/// Tracks the leader reports of one Raft group to decide which committed entries to check for
+/// durability.
 #[derive(Debug, Default)]
 pub struct CommitTracker {
     term: u64,
     voters: Vec<u64>,
-    /// Entries up to this index are exempt or already checked.
+    /// Entries up to this index are already checked, or are exempt because different voters may
+    /// have committed them.
     upto: u64,
 }
 
@@ -53,7 +55,8 @@ impl CommitTracker {
     }
 }
 
-/// Checks entry `index`, given the `holders` that have synced it with the leader's chain hash.
+/// Checks committed entry `index`, given the `holders`: the nodes that have synced it with the same
+/// running log hash as the leader.
 ///
 /// # Errors
 /// Fails if the holders are not a majority of `voters`.

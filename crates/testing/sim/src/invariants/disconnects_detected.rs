@@ -37,9 +37,11 @@ pub struct PresenceSample {
 #[derive(Debug, Default)]
 pub struct DisconnectTracker {
     generation: Option<u64>,
-    /// Number of polls at which the log seen by the previous counted poll was fully applied.
+    /// Number of polls counted so far. A poll counts only if the leader has applied the whole log
+    /// that the previous counted poll saw.
     polls: u32,
-    /// Index of the last log entry at the most recent counted poll.
+    /// Index of the last log entry at the most recent counted poll. The next poll counts only once
+    /// that entry is applied.
     last_log: u64,
     /// For each conversation, the number of consecutive counted polls in which its disconnect was
     /// unrecorded.
@@ -98,7 +100,8 @@ mod tests {
         }
     }
 
-    /// Returns a tracker whose leader is past the reconnect grace period.
+    /// Returns a tracker that is past the grace period in which a new leader lets customers
+    /// reconnect.
     fn past_grace_period() -> DisconnectTracker {
         let mut tracker = DisconnectTracker::default();
         for index in 0..u64::from(GRACE_POLLS) {

@@ -17,7 +17,7 @@ pub struct Incarnation {
     pub number: u64,
 }
 
-/// The leader of one group in each term.
+/// The leader of one Raft group in each term.
 #[derive(Debug, Default)]
 pub struct LeadersByTerm {
     by_term: BTreeMap<u64, Incarnation>,

@@ -9,23 +9,24 @@ use super::CheckResult;
 pub const RULE: &str = "disk usage is bounded";
 /// Directory of the audit journal. It is excluded here because it has its own age and size limits.
 const JOURNAL: &str = "journal";
-/// Maximum log segments that one group may retain. The log forces a snapshot at 16, and a
-/// leaderless group may reach twice that before its tail is rewritten.
+/// Maximum log segments that one Raft group may retain. The log forces a snapshot at 16. A
+/// leaderless group may reach twice that before its remaining entries are copied to a newer
+/// segment.
 const SEGMENTS_MAX: u64 = 2 * 16;
 /// Extra segments for entries written while a snapshot is due but blocked. A disk or node stalls
 /// for at most 20 s.
 const SEGMENTS_WHILE_DUE: u64 = 16;
-/// The active segment and the preallocated next one.
+/// The two log segments that always exist: the active one and the preallocated next one.
 const SEGMENTS_OPEN: u64 = 2;
-/// Allowance for segments enlarged by an oversized batch, such as a rewritten tail or a follower
-/// catching up.
+/// Allowance for log segments enlarged by an oversized batch, such as old entries copied to a newer
+/// segment or a follower catching up.
 const OVERSIZE_BYTES: u64 = 4 << 20;
-/// Maximum snapshots per group: the current one, the previous one while it is being read, one being
-/// received and one being built.
+/// Maximum snapshots per Raft group: the current one, the previous one while it is being read, one
+/// being received and one being built.
 const SNAPSHOTS_PER_GROUP: usize = 4;
 
-/// Bytes that may be appended between two maintenance passes. This much is allowed even before the
-/// first snapshot, however small that is.
+/// Bytes that may be appended to a log between two runs of the task that snapshots and compacts it.
+/// This much is allowed even before the first snapshot, however small that is.
 const SINCE_BYTES_MIN: u64 = 64 * 1024;
 
 /// The node settings from which the file bounds are derived.
@@ -33,7 +34,7 @@ const SINCE_BYTES_MIN: u64 = 64 * 1024;
 pub struct FileLimits {
     /// Configured size of one log segment, in bytes.
     pub segment_bytes: u64,
-    /// Number of groups with a replica on the node, including groups that the node has left.
+    /// Number of Raft groups with a replica on the node, including groups that the node has left.
     pub groups: usize,
 }
 
@@ -71,7 +72,7 @@ pub fn check<'f>(
     Ok(())
 }
 
-/// The size of one group's log in steady state.
+/// The size of one Raft group's log in steady state.
 #[derive(Debug, Clone, Copy)]
 pub struct LogUsage {
     /// Number of retained entries that the latest snapshot already covers.
@@ -80,7 +81,7 @@ pub struct LogUsage {
     pub since_bytes: u64,
 }
 
-/// The limits on one group's log.
+/// The limits on one Raft group's log.
 #[derive(Debug, Clone, Copy)]
 pub struct LogBounds {
     /// The configured number of entries to retain behind a snapshot.
@@ -91,7 +92,7 @@ pub struct LogBounds {
     pub snapshot_bytes: u64,
 }
 
-/// Checks one group's log after maintenance has had time to compact it.
+/// Checks one Raft group's log after the node has had time to compact it.
 ///
 /// # Errors
 /// Fails if the log retains more entries behind its snapshot than configured, or if a snapshot is

@@ -1,5 +1,5 @@
-//! Invariant: two logs with an applied record at the same index have the same chain hash there, and
-//! therefore identical records up to it.
+//! Invariant: two Raft logs with an applied record at the same index have the same running hash
+//! there, and therefore identical records up to it.
 
 use std::collections::BTreeMap;
 
@@ -7,17 +7,18 @@ use super::CheckResult;
 
 /// The name of this invariant in violation reports.
 pub const RULE: &str = "log matching";
-/// Maximum number of chain hashes retained for comparison. Older records are not checked.
+/// Maximum number of running log hashes, one per record, retained for comparison. Older records are
+/// not checked.
 const RETAINED_MAX: usize = 100_000;
 
-/// The chain hash of each applied record, with the first node that reported it.
+/// The log's running hash at each applied record, with the first node that reported it.
 #[derive(Debug, Default)]
 pub struct LogChains {
     by_index: BTreeMap<u64, ([u8; 16], usize)>,
 }
 
 impl LogChains {
-    /// Checks the chain hash that `node` has for the applied entry at `index`.
+    /// Checks the running log hash that `node` has at the applied entry `index`.
     ///
     /// # Errors
     /// Fails if another node reported a different hash.

@@ -1,4 +1,5 @@
-//! Invariant: entries are applied in order, so an observer of all nodes sees every index.
+//! Invariant: entries are applied in order, so the checker, which polls all nodes, sees every log
+//! index.
 
 use super::CheckResult;
 

@@ -1,7 +1,8 @@
 //! Invariant: no code panics, and no command fails inside the state machine.
 //!
-//! The server survives both: it restarts a task that panics and quarantines a conversation whose
-//! command fails. Clients may not notice, but either event is a bug.
+//! The server survives both: it restarts a task that panics, and stops offering a conversation
+//! whose command fails until a supervisor releases it. Clients may not notice, but either event is
+//! a bug.
 
 use acd::event::{Alarm, Event};
 

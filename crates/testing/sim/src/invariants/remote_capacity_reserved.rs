@@ -17,7 +17,8 @@ use super::CheckFailure;
 /// The name of this invariant in violation reports.
 pub const RULE: &str = "remote agent capacity is reserved in the agent's cell";
 
-/// Granted remote agent requests that had no matching reservation at the last check.
+/// Granted requests for another cell's agent for which that cell had no capacity reserved at the
+/// last check.
 ///
 /// Either cell's state may lag the other, so a mismatch is a violation only after both cells have
 /// applied further entries.

@@ -15,7 +15,7 @@ use super::CheckResult;
 /// The name of this invariant in violation reports.
 pub const RULE: &str = "remote agent requests are kept until released";
 
-/// The remote agent requests that one cell has started and not yet logged as released.
+/// The requests for other cells' agents that one cell has started and not yet logged as released.
 #[derive(Debug, Default)]
 pub struct OpenRemoteRequests {
     requests: BTreeSet<OfferId>,

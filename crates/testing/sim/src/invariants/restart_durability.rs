@@ -8,7 +8,7 @@ use super::CheckResult;
 /// The name of this invariant in violation reports.
 pub const RULE: &str = "applied entries survive a restart";
 
-/// The highest index that each node has both written and applied, per group.
+/// The highest log index that each node has both written and applied, per Raft group.
 #[derive(Debug, Default)]
 pub struct AppliedWatermarks {
     highest: BTreeMap<(usize, u32), u64>,

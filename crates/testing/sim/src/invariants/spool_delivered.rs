@@ -1,12 +1,13 @@
-//! Invariant: a message spooled at an isolated site eventually reaches a conversation, whether or
-//! not the customer retries.
+//! Invariant: a message that an isolated site spooled (stored for later delivery) eventually
+//! reaches a conversation, whether or not the customer retries.
 
 use super::CheckResult;
 
 /// The name of this invariant in violation reports.
 pub const RULE: &str = "spooled messages are delivered";
 
-/// Checks that `is_delivered` is true for every message ID that customers saw reported as spooled.
+/// Checks that `is_delivered` is true for every message ID that an isolated site told a customer it
+/// had stored for later delivery.
 ///
 /// # Errors
 /// Fails with the first message that was not delivered.

@@ -1,4 +1,5 @@
-//! Invariant: the owner epoch fences actions from a conversation's previous owner.
+//! Invariant: actions from a conversation's previous agent are rejected. They carry a stale owner
+//! epoch, the fencing token that increases whenever the conversation changes hands.
 
 use super::CheckResult;
 
@@ -14,10 +15,11 @@ pub enum ActionOutcome {
     NotDone,
 }
 
-/// Checks an action that `agent` sent with `epoch` when the owner epoch was known to be `current`.
+/// Checks an action that `agent` sent with the fencing token `epoch` when the conversation's token
+/// was known to be `current`.
 ///
 /// # Errors
-/// Fails if the action succeeded with a stale epoch.
+/// Fails if the action succeeded with a stale token.
 pub fn check(agent: &str, (epoch, current): (u64, u64), outcome: ActionOutcome) -> CheckResult {
     match outcome == ActionOutcome::Done && epoch < current {
         false => Ok(()),

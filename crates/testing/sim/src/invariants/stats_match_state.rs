@@ -13,12 +13,13 @@ const RETAINED_MAX: usize = 4_096;
 /// Maximum number of responses waiting for the checker to reach their log index.
 const WAITING_MAX: usize = 256;
 
-/// Maximum entries applied during a multi-cell query for it to be checked. More would give too many
-/// combinations to search.
+/// A statistics response that spans several cells is checked only if at most this many entries were
+/// applied during the call. More would give too many combinations of per-cell log indexes to
+/// search.
 const EXTRA_ENTRIES_MAX: u64 = 24;
-/// Minimum number of entries in each cell before multi-cell responses are checked. This far exceeds
-/// the entries applied during one call, so an index sum that omits a cell is recognizably too
-/// small.
+/// Minimum number of entries in each cell before responses that span several cells are checked.
+/// Such a response gives only the sum of the cells' applied indexes. This value far exceeds the
+/// entries applied during one call, so a sum that omits a cell is recognizably too small.
 const START_INDEX_MIN: u64 = 8 * EXTRA_ENTRIES_MAX;
 
 /// A queue's conversation counts: waiting, offered, active, on hold and in wrap-up.
@@ -96,8 +97,8 @@ impl StatsHistory {
     }
 }
 
-/// One cell's share of a merged response: its history, and the index that it had applied when the
-/// call started.
+/// One cell's part in checking statistics merged from several cells: its expected statistics by log
+/// index, and the index that it had applied when the call started.
 pub type CellHistory<'f> = (&'f StatsHistory, u64);
 
 /// Returns true if every cell's history is long enough to check a response whose indexes add up to

@@ -23,12 +23,14 @@ use crate::checker::history::Outcome;
 use crate::invariants::idempotent_requests;
 use crate::invariants::stale_actions_fenced::{self, ActionOutcome};
 
-/// Maximum time that an agent stays offline, in milliseconds. This is three times the timeout after
-/// which an agent becomes suspect.
+/// Maximum time that an agent stays offline, in milliseconds. This is three times the heartbeat
+/// timeout after which an agent stops receiving offers.
 const AWAY_MS_MAX: u64 = 45_000;
-/// In a crowded run, all agents log in at multiples of this interval.
+/// In a crowded run (far more customers than agents), all agents log in at multiples of this
+/// interval.
 const SHIFT: Duration = Duration::from_secs(60);
-/// In a crowded run, agents act this many times faster than customers.
+/// In a crowded run (far more customers than agents), agents act this many times faster than
+/// customers.
 const CROWDED_SPEEDUP: u64 = 20;
 /// One in this many successful accepts and replies is sent again with the same request ID.
 const DUPLICATE_ONE_IN: u64 = 8;
@@ -41,8 +43,8 @@ pub(super) async fn run(ctx: ClientCtx) {
     }
 }
 
-/// Runs an agent in a crowded run. After one interval for the queues to fill, the agent logs in
-/// together with all others and works at a faster pace.
+/// Runs an agent in a crowded run, which has far more customers than agents. After one interval for
+/// the queues to fill, the agent logs in together with all others and works at a faster pace.
 pub(super) async fn run_in_shifts(ctx: ClientCtx) {
     let ctx = ctx.with_speedup(CROWDED_SPEEDUP);
     sleep(SHIFT).await;
@@ -113,7 +115,8 @@ struct SimAgent<'c> {
     ctx: &'c ClientCtx,
     login: LoginCall,
     handle: AgentSessionHandle,
-    /// The agent's assigned conversations, each with its owner epoch.
+    /// The agent's assigned conversations, each with its owner epoch (the fencing token that the
+    /// agent's actions must carry).
     assigned: BTreeMap<String, u64>,
     /// The last reply and its response, kept for sending a delayed duplicate.
     delayed_duplicate: Option<(Request, ActionDone)>,
@@ -368,7 +371,8 @@ impl<'c> SimAgent<'c> {
     }
 }
 
-/// Accepts an offer. The response contains the owner epoch for the agent's later actions.
+/// Accepts an offer. The response contains the owner epoch, the fencing token that the agent's
+/// later actions must carry.
 pub async fn accept(
     ctx: &ClientCtx,
     handle: &AgentSessionHandle,
@@ -380,8 +384,8 @@ pub async fn accept(
     record(ctx, "accept", (&id, None), called_us, done)
 }
 
-/// Sends a reply in the given owner epoch and reports the result to the checker. `text` must be
-/// unique within the run.
+/// Sends a reply with the given owner epoch (the conversation's fencing token) and reports the
+/// result to the checker. `text` must be unique within the run.
 pub async fn reply(
     ctx: &ClientCtx,
     handle: &AgentSessionHandle,
@@ -399,7 +403,8 @@ pub async fn reply(
     record(ctx, "send", (id, Some(epoch)), called_us, done)
 }
 
-/// Sends a reply with a stale owner epoch and checks that it is not stored.
+/// Sends a reply with a stale owner epoch (the conversation's fencing token) and checks that it is
+/// not stored.
 pub async fn stale_reply(ctx: &ClientCtx, handle: &AgentSessionHandle, id: &str, epoch: u64) {
     let called_us = ctx.now_us();
     let text = format!("late {} at {called_us}", ctx.name);
@@ -414,8 +419,8 @@ pub async fn stale_reply(ctx: &ClientCtx, handle: &AgentSessionHandle, id: &str,
     record(ctx, "late", (id, None), called_us, done);
 }
 
-/// Adds a completed action and its owner epoch, if any, to the history. Returns the response on
-/// success.
+/// Adds a completed action and its owner epoch (the conversation's fencing token), if any, to the
+/// history of calls. Returns the response on success.
 fn record(
     ctx: &ClientCtx,
     op: &'static str,

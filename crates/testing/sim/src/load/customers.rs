@@ -20,7 +20,7 @@ use crate::invariants::customer_attributes::Attributes;
 use crate::invariants::idempotent_requests;
 use crate::invariants::waiting_served::CustomerWait;
 
-/// Maximum number of send actions per visit.
+/// Maximum number of send actions in one conversation of a simulated customer.
 const MESSAGES_MAX: u64 = 8;
 /// Customer attributes that a web page may send. The routing configuration declares only the first
 /// two.
@@ -30,10 +30,10 @@ const ATTRIBUTES: [(&str, &str); 4] = [
     ("level", "wood"),
     ("mood", "fine"),
 ];
-/// Number of leading entries in `ATTRIBUTES` that are declared.
+/// Number of leading entries in `ATTRIBUTES` that the routing configuration declares.
 const DECLARED: usize = 2;
 
-/// Runs one visit after another for a returning customer. Never returns.
+/// Simulates a returning customer who has one conversation after another. Never returns.
 pub(super) async fn run(ctx: ClientCtx, site: String) {
     loop {
         ctx.pause().await;
@@ -387,8 +387,8 @@ pub(super) fn record_acknowledged(ctx: &ClientCtx, id: &str, called_us: u64, sen
     ctx.record_call("send", &sent.conversation_id, args, called_us, end);
 }
 
-/// Records a failed send. If the message was spooled earlier, the outcome is unknown even after a
-/// refusal, because it may still open a new conversation.
+/// Records a failed send. If an isolated site stored the message earlier for later delivery, the
+/// outcome is unknown even after a refusal, because that copy may still open a new conversation.
 fn record_failure(
     ctx: &ClientCtx,
     id: &str,

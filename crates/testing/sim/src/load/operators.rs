@@ -75,7 +75,8 @@ impl SimOperator {
     }
 }
 
-/// Removes each lost node, given as (name, successor name), and returns when all are removed.
+/// Removes each lost node, given as (name, name of the node that takes over its voter roles), and
+/// returns when all are removed.
 ///
 /// Removals are interleaved, because a named successor may itself be lost. If a successor is
 /// rejected because it already replaced another voter, the cluster chooses one instead.

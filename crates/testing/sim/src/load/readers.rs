@@ -23,12 +23,13 @@ use crate::invariants::{acknowledged_present, no_duplicates, stream_contiguous};
 /// Call timeout of a reader that is pinned to one node. It is shorter than the timeout that closes
 /// a connection.
 const STICKY_TIMEOUT: Duration = Duration::from_millis(700);
-/// Maximum pause between a pinned reader's calls in a busy run, in milliseconds.
+/// Maximum pause between the calls of a reader that is pinned to one node, in a run with heavy
+/// traffic, in milliseconds.
 const STICKY_PAUSE_MS_MAX: u64 = 600;
-/// In a quiet run, a pinned reader's maximum pause is the workload's mean pause divided by this
-/// value.
+/// In a run with little traffic, the maximum pause of a reader that is pinned to one node is the
+/// workload's mean pause divided by this value.
 const STICKY_PACE_DIVISOR: u64 = 20;
-/// One in this many calls by a pinned reader lists the open conversations.
+/// One in this many calls by a reader that is pinned to one node lists the open conversations.
 const LIST_ONE_IN: u64 = 8;
 /// Page size for conversation lists.
 const PAGE_SIZE: u32 = 50;

@@ -15,8 +15,8 @@ pub(super) const AGENTS: usize = 2;
 pub(super) const QUEUES: [&str; 2] = ["desk", "fast"];
 /// Capacity units that one conversation uses.
 const COST: usize = 25;
-/// Concurrent conversations per agent in a crowded run. Two agents can then take every waiting
-/// customer of a site.
+/// Concurrent conversations per agent in a crowded run, which has far more customers than agents.
+/// Two agents can then take every waiting customer of a site.
 const CROWDED_CONVERSATIONS_PER_AGENT: usize = 100;
 /// Offer timeout in the initial configuration, in seconds.
 const OFFER_S: u64 = 30;

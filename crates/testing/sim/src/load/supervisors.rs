@@ -17,13 +17,14 @@ use crate::checker::groups::AppliedIndexes;
 use crate::checker::history::Outcome;
 use crate::invariants::stats_match_state::CellStats;
 
-/// Number of client pauses between two interventions.
+/// Number of random pauses, each averaging a client's time between actions, that a supervisor waits
+/// between two interventions.
 const PAUSES: usize = 20;
-/// Pools that supervisors assign agents to. The server refuses moves into or out of the outsourcer
-/// pool.
+/// Workforce pools that supervisors assign agents to, where an empty name keeps the configured
+/// pool. The server refuses moves into or out of the outsourcer pool.
 const POOLS: [&str; 3] = ["", "reserve", "outsourcer"];
 
-/// Intervenes periodically. During wind-down, undoes its changes so that every customer can be
+/// Intervenes periodically. At the end of the run, undoes its changes so that every customer can be
 /// served.
 pub(super) async fn run(ctx: ClientCtx, site: String, params: RoutingParams<'static>) {
     let supervisor = ctx.client.supervisor();
@@ -194,7 +195,8 @@ async fn reassign_random_agent(
     reassign(ctx, supervisor, to, random_agent(ctx, params)).await;
 }
 
-/// Overrides an agent's assignment. An empty request restores the one in the routing configuration.
+/// Overrides an agent's team, pool or skills. An empty request restores those in the routing
+/// configuration.
 async fn reassign(
     ctx: &ClientCtx,
     supervisor: &Supervisor,

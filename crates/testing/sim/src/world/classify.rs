@@ -1,4 +1,5 @@
-//! Classifies a connection from its first bytes so that faults can target one Raft channel.
+//! Classifies a connection from its first bytes so that faults can target one Raft channel (the
+//! connection for one kind of Raft traffic, such as appends or heartbeats).
 //!
 //! Only the connection preamble and the `Hello` message are parsed.
 
@@ -24,9 +25,10 @@ const MESSAGE_HEAD_BYTES: usize = 5;
 pub(super) enum TrafficKind {
     /// No data has been seen yet.
     Unknown,
-    /// A Raft connection whose `Hello` has not identified the channel yet.
+    /// A Raft connection whose opening `Hello` message, which names the kind of Raft traffic that
+    /// it carries, has not been seen yet.
     Consensus,
-    /// A Raft connection for the given channel.
+    /// A Raft connection for the given kind of traffic, such as appends or heartbeats.
     Channel(ChannelKind),
     /// Any other traffic, such as client calls, forwarded calls or responses.
     Other,

@@ -34,7 +34,7 @@ pub struct HostNet {
 }
 
 impl HostNet {
-    /// Creates the interface for the current incarnation of `host`.
+    /// Creates the network interface of `host`, which is valid until the host's next power cut.
     pub fn new(net: &Net, host: HostId) -> Self {
         let incarnation = net.state.lock().hosts[host].incarnation;
         Self {
@@ -162,8 +162,8 @@ pub(super) struct SimConn {
 }
 
 impl SimConn {
-    /// Creates an endpoint on the given host incarnation that reads from pipe `read` and writes to
-    /// pipe `write`.
+    /// Creates one end of a connection that reads from pipe `read` and writes to pipe `write`. It
+    /// belongs to the given host incarnation, which a power cut ends.
     pub(super) fn new(
         net: &Net,
         (host, incarnation): (HostId, u64),

@@ -71,7 +71,7 @@ pub(super) struct NetState {
     pub(super) window: usize,
     pub(super) hosts: Vec<HostState>,
     links: BTreeMap<(HostId, HostId), Link>,
-    /// The stalled Raft channels, as (source, destination, channel).
+    /// The stalled kinds of Raft traffic, such as appends, as (source, destination, kind).
     stalls: BTreeSet<(HostId, HostId, ChannelKind)>,
     pub(super) ports: BTreeMap<(HostId, u16), Port>,
     pub(super) pipes: BTreeMap<u64, Pipe>,
@@ -162,8 +162,8 @@ impl Net {
         }
     }
 
-    /// Stalls or resumes one Raft channel from `from` to `to`. New connections for a stalled
-    /// channel are established and then stall as well.
+    /// Stalls or resumes one kind of Raft traffic, such as appends, from `from` to `to`. New
+    /// connections for that traffic are established and then stall as well.
     pub fn stall(&self, from: HostId, to: HostId, channel: ChannelKind, stalled: bool) {
         let mut state = self.state.lock();
         match stalled {

@@ -1,5 +1,5 @@
-//! Determines which range of entries the journal holds for each group, using the group summaries at
-//! the start of its segments.
+//! Determines which range of entries the audit journal (old log segments kept for auditing) holds
+//! for each Raft group, using the summary of each group's log at the start of every segment.
 //!
 //! This normally reads only a few segment beginnings, and reads a whole segment only if a group
 //! first appears in it. It does not verify the entries in between; `read` does that.
@@ -18,15 +18,15 @@ use super::read::{SegmentBuffer, SegmentItem};
 use crate::GroupId;
 use crate::frame::FileHeader;
 
-/// Number of bytes read to get a segment's group summaries. They take 200 bytes each for tens of
-/// groups, so this leaves a wide margin.
+/// Number of bytes read from the start of a segment to get its summary of each Raft group's log. A
+/// summary takes 200 bytes and there are tens of groups, so this leaves a wide margin.
 const SUMMARIES_BYTES_MAX: usize = 64 << 10;
 
-/// The state of each group's log at the start of a segment.
+/// The state of each Raft group's log at the start of a segment.
 pub type GroupSummaries = BTreeMap<GroupId, GroupSummary>;
 
-/// Returns the first and last entry index of each group in the journal segments `names` in `dir`.
-/// `log` is the directory of the live log, which continues after the journal.
+/// Returns the first and last entry index of each Raft group in the audit journal segments `names`
+/// in `dir`. `log` is the directory of the live log, which continues after the journal.
 pub async fn ranges(
     disk: &dyn Disk,
     (dir, log): (&Path, &Path),
@@ -85,8 +85,8 @@ fn last_indexes(summaries: &GroupSummaries) -> BTreeMap<GroupId, u64> {
         .collect()
 }
 
-/// Reads the group summaries at the start of a segment. Returns `None` if the file is missing or
-/// its header is unreadable.
+/// Reads the summary of each Raft group's log from the start of a segment. Returns `None` if the
+/// file is missing or its header is unreadable.
 pub async fn summaries(
     disk: &dyn Disk,
     path: &Path,
@@ -117,8 +117,8 @@ pub async fn summaries(
 
 type IndexBounds = (BTreeMap<GroupId, u64>, BTreeMap<GroupId, u64>);
 
-/// Scans a whole segment and returns the first and last entry index of each group that has entries
-/// in it.
+/// Scans a whole segment and returns the first and last entry index of each Raft group that has
+/// entries in it.
 async fn scan_index_bounds(disk: &dyn Disk, path: &Path, number: u32) -> io::Result<IndexBounds> {
     let (mut firsts, mut lasts) = IndexBounds::default();
     let Some(segment) = SegmentBuffer::load(disk, path, number).await? else {

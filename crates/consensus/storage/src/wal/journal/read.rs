@@ -1,5 +1,5 @@
-//! Read-only verification of the audit journal: reports each group's entry range and any integrity
-//! problems.
+//! Read-only verification of the audit journal (old log segments kept for auditing): reports each
+//! Raft group's entry range and any integrity problems.
 //!
 //! Nothing on disk is modified, and only one segment is in memory at a time. Damage is reported
 //! with its entries and location, and reading continues after it. The `verify` crate interprets the
@@ -28,7 +28,8 @@ use crate::GroupId;
 /// because an operator acts on the first ones.
 const PROBLEMS_MAX: usize = 100;
 
-/// The contents of an audit journal and the problems found in it.
+/// The contents of an audit journal (old log segments kept for auditing) and the problems found in
+/// it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct JournalContent {
     /// The number of segments in the journal.
@@ -41,7 +42,7 @@ pub struct JournalContent {
     /// The UTC day of the newest segment, in days since 1970-01-01, or `None` if the journal is
     /// empty.
     pub newest_day: Option<u32>,
-    /// The groups that have entries in the journal, sorted by ID.
+    /// The Raft groups that have entries in the journal, sorted by ID.
     pub groups: Vec<JournalGroup>,
     /// The integrity problems found, in file order.
     pub problems: Vec<JournalProblem>,
@@ -49,7 +50,7 @@ pub struct JournalContent {
     pub more_problems: u64,
 }
 
-/// The entries that the journal contains for one group.
+/// The log entries that the audit journal contains for one Raft group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JournalGroup {
     /// The ID of the Raft group.
@@ -58,8 +59,8 @@ pub struct JournalGroup {
     pub indexes: RangeInclusive<u64>,
     /// The number of readable entries within `indexes`.
     pub entries: u64,
-    /// The entries between the end of the journal and the start of the live log that are in
-    /// neither, or `None` if there is no gap.
+    /// The entries that are missing between the end of the audit journal (the retained old
+    /// segments) and the start of the live log, or `None` if there is no gap.
     pub gap: Option<RangeInclusive<u64>>,
 }
 
@@ -68,7 +69,7 @@ pub struct JournalGroup {
 pub struct JournalProblem {
     /// The kind of problem.
     pub fault: JournalFault,
-    /// The affected group and entry indexes, or `None` if they cannot be determined.
+    /// The affected Raft group and entry indexes, or `None` if they cannot be determined.
     pub entries: Option<(GroupId, RangeInclusive<u64>)>,
     /// The file and offset of the problem.
     pub location: RecordPosition,
@@ -79,8 +80,8 @@ pub struct JournalProblem {
 pub enum JournalFault {
     /// A checksum does not match, so the entries are unreadable.
     Checksum,
-    /// A record has a valid checksum but does not match its group's hash chain, which means that it
-    /// was altered.
+    /// A record has a valid checksum but does not match the running hash of its Raft group's log,
+    /// which means that it was altered.
     Chain,
     /// A segment or a range of entries is missing from the middle of the journal.
     Missing,
@@ -181,10 +182,11 @@ impl SegmentBuffer {
     }
 }
 
-/// The verification state of one group while the journal is being read.
+/// The verification state of one Raft group while the journal is being read.
 #[derive(Default)]
 struct GroupTracker {
-    /// The index and chain hash of the last entry that was read or that a summary referred to.
+    /// The index of the last entry that was read, or that a segment's opening summary named, and
+    /// the log's running hash at that entry.
     last: Option<(u64, ChainHash)>,
     retained: Option<RangeInclusive<u64>>,
     /// The number of entries within `retained` that are unreadable or were never in this log.
@@ -198,7 +200,8 @@ struct JournalVerifier {
     content: JournalContent,
     tracks: BTreeMap<GroupId, GroupTracker>,
     previous: Option<u32>,
-    /// The most recent damage. Entries that turn out to be missing after it are attributed to it.
+    /// The most recently found damage in the files. Entries that turn out to be missing after it
+    /// are reported as lost to that damage.
     damage: Option<(JournalFault, RecordPosition)>,
     /// True if missing entries have already been attributed to `damage`.
     is_attributed: bool,
@@ -267,8 +270,8 @@ impl JournalVerifier {
         }
     }
 
-    /// Applies a truncation. If it keeps an entry that was never seen, the entries up to that one
-    /// are reported as missing.
+    /// Replays a log truncation record. If it keeps an entry that was never seen, the entries up to
+    /// that one are reported as missing.
     fn apply_truncate(
         &mut self,
         (group, keep): (GroupId, Option<ChainedEntryId>),
@@ -320,8 +323,8 @@ impl JournalVerifier {
         self.track(group).add_entry(at);
     }
 
-    /// Checks that a group summary at the start of a segment matches the state derived from the
-    /// preceding segments.
+    /// Checks that the summary of a Raft group's log at the start of a segment matches the state
+    /// derived from the preceding segments.
     fn check_summary(
         &mut self,
         group: GroupId,
@@ -346,8 +349,8 @@ impl JournalVerifier {
         self.track(group).last = Some((index, last.chain));
     }
 
-    /// Compares the end of the journal with the first segment of the live log, to detect a gap or a
-    /// chain mismatch.
+    /// Compares the end of the audit journal with the first segment of the live log, to detect
+    /// missing entries or a mismatch in the log's running hash.
     async fn check_against_log(
         &mut self,
         disk: &dyn Disk,
@@ -416,8 +419,8 @@ impl JournalVerifier {
         self.is_attributed = false;
     }
 
-    /// Reports the pending damage without an entry range if no missing entries were attributed to
-    /// it.
+    /// Reports the most recently found damage without an entry range, unless it was already
+    /// reported as the cause of missing entries.
     fn flush_damage(&mut self) {
         let unnamed = self.damage.take().filter(|_| !self.is_attributed);
         if let Some((fault, location)) = unnamed {
@@ -474,8 +477,9 @@ impl GroupTracker {
         });
     }
 
-    /// Applies a purge. A purge beyond the end of the log means that a snapshot was installed, so
-    /// the skipped entries were never in this log.
+    /// Replays a purge record, which removes the entries that a snapshot covers. A purge beyond the
+    /// end of the log means that a snapshot was installed, so the skipped entries were never in
+    /// this log.
     fn purge(&mut self, upto: ChainedEntryId) {
         let index = upto.id.index;
         if let Some((last, _)) = self.last

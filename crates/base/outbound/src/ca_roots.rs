@@ -11,7 +11,7 @@ use bytes::Bytes;
 use tonic::transport::Certificate;
 
 use super::ExternalService;
-use crate::{CreateMode, DiskQueue, Env, OpenFileOptions};
+use platform::{CreateMode, DiskQueue, Env, OpenFileOptions};
 
 /// System CA bundle locations for Debian and Alpine, Fedora, SUSE, and the BSDs, in that order.
 const SYSTEM_CA_BUNDLES: [&str; 4] = [

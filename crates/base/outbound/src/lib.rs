@@ -14,7 +14,7 @@ use hyper_util::rt::TokioIo;
 use tonic::Status;
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint, Uri};
 
-use crate::{Env, Network};
+use platform::{Env, Network};
 
 /// Maximum depth to which an error's source chain is followed.
 const MAX_SOURCE_DEPTH: usize = 8;
