@@ -61,6 +61,7 @@ impl<C: Fn() -> Vec<CellArchive> + Clone + Send + Sync + 'static> ArchiveMainten
             .run_until_cancelled(sleep(NOTICE_INTERVAL))
             .await
             .is_some()
+            && !stop.is_cancelled()
         {
             self.round().await;
         }

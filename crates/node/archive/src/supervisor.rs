@@ -49,6 +49,7 @@ fn restart_after_delay<B, F>(
             .run_until_cancelled(sleep(RESTART_DELAY))
             .await
             .is_some()
+            && !stop.is_cancelled()
         {
             spawn_supervised(&next, stop, name, make_task);
         }

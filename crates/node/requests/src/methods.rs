@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use ports::CallResult;
+use prost::bytes::Bytes;
 use proto_api::rpc::{Rpc, encode};
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
@@ -62,8 +63,9 @@ pub type Handler<C, R> = for<'a> fn(
     &'a ForwardCall,
 ) -> BoxFuture<'a, Result<<R as Rpc>::Response, Refusal>>;
 
-/// A [`Route`] that decodes the request itself.
-pub type ErasedRoute = Arc<dyn Fn(&ForwardCall) -> Result<Target, Refusal> + Send + Sync>;
+/// A [`Route`] that decodes the request itself, and also returns it encoded again. Encoding drops
+/// unknown and repeated fields, so only validated bytes travel between nodes.
+pub type ErasedRoute = Arc<dyn Fn(&ForwardCall) -> Result<(Target, Bytes), Refusal> + Send + Sync>;
 
 type ErasedHandler<C> =
     Box<dyn for<'a> Fn(&'a C, &'a ForwardCall) -> BoxFuture<'a, CallResult> + Send + Sync>;
@@ -93,7 +95,10 @@ impl<C: Send + Sync + 'static> Handlers<C> {
 
     /// Declares a method that the edge forwards to the target that `route` returns.
     pub fn routed<R: Rpc>(&mut self, route: Route<R>, handler: Handler<C, R>) {
-        let route: ErasedRoute = Arc::new(move |call| route(&decode(call)?));
+        let route: ErasedRoute = Arc::new(move |call| {
+            let request = decode(call)?;
+            Ok((route(&request)?, encode(&request)))
+        });
         self.insert(Some(route), handler);
     }
 
@@ -219,5 +224,29 @@ impl MethodTable {
     /// Returns all methods, ordered by path.
     pub fn iter(&self) -> impl Iterator<Item = &Method> {
         self.0.values()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto_api::v1::{GetLayoutRequest, GetLayoutResponse};
+
+    use super::*;
+
+    #[test]
+    fn route_drops_unknown_fields() {
+        let handlers = Handlers::<()>::new(&[|handlers| {
+            handlers.routed::<GetLayoutRequest>(
+                |_| Ok(Target::Control),
+                |(), _, _| Box::pin(async { Ok(GetLayoutResponse::default()) }),
+            );
+        }]);
+        let route = handlers.0[GetLayoutRequest::PATH].route.clone().unwrap();
+        let padded = ForwardCall {
+            // Field 15, which the request does not have, with three bytes.
+            payload: Bytes::from_static(b"\x7a\x03pad"),
+            ..ForwardCall::new(&GetLayoutRequest::default())
+        };
+        assert_eq!(route(&padded), Ok((Target::Control, Bytes::new())));
     }
 }

@@ -544,7 +544,8 @@ impl Simulator<'_> {
         })
     }
 
-    /// Logs the result of a router action in the originating cell and reports it to the router.
+    /// Handles another cell's answer to a router's request: applies it to the requesting cell as a
+    /// log entry, and then passes it to that cell's router.
     fn on_action_return(
         &mut self,
         cell: usize,

@@ -32,7 +32,7 @@ pub struct FakeFaults {
 }
 
 impl FakeFaults {
-    /// Makes an edge unreachable.
+    /// Simulates the loss of the connection to a node that clients are connected to.
     pub fn disconnect_edge(&self, edge: NodeId) {
         self.edges.lock().insert(edge);
     }

@@ -44,10 +44,11 @@ impl Edge {
             traceparent: trace.map(|trace| trace.to_string()).unwrap_or_default(),
             ..ForwardCall::default()
         };
-        let target = match &method.dispatch {
+        let (target, payload) = match &method.dispatch {
             Dispatch::Local(handlers) => return handlers.call(&call).await,
             Dispatch::Forward(route) => route(&call)?,
         };
+        let call = ForwardCall { payload, ..call };
         let group = match target {
             Target::Node(node) => return self.node_admin().execute(&node, call).await,
             Target::Control => CONTROL_GROUP,

@@ -18,7 +18,8 @@ struct LoneSurvivor {
     at: usize,
     node: Stubs,
     id: String,
-    /// A conversation in a queue that spools messages at an isolated site.
+    /// The ID of a conversation whose queue lets a cut-off site keep customer messages on disk until
+    /// the site reaches the leader again.
     spooling_id: String,
 }
 

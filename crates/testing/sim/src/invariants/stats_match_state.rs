@@ -165,7 +165,7 @@ fn find_combination<'f>(
     })
 }
 
-/// Returns true if each queue count is the sum over all cells and each agent matches at least one
+/// Returns true if each queue count is the sum over all cells and each agent's statistics equal those in at least one
 /// cell.
 fn is_sum(cells: &[&CellStats], reported: &CellStats) -> bool {
     let queue = |(name, numbers): (&String, &QueueCounts)| {
