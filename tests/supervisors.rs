@@ -332,20 +332,20 @@ async fn agent_sees_supervisor_status_change(
     );
     let shown = tester.json("agent show ana").await?;
     assert_eq!(shown["agent"]["status"]["reason"], "Mittag");
-    assert_eq!(shown["agent"]["setBy"], "");
+    assert_eq!(shown["agent"]["statusSetBy"], "");
     Ok(())
 }
 
 async fn agent_show_reports_reassignment(tester: &TestSupervisor) -> anyhow::Result<()> {
     let planned = tester.json("agent show ana").await?;
-    assert_eq!(planned["agent"]["movedBy"], "");
+    assert_eq!(planned["agent"]["reassignedBy"], "");
     let moved = tester
         .run("agent move ana --pool reserve --yes --reason Andrang am Abend")
         .await?;
     assert_eq!(moved.code, Some(0), "{}", moved.stderr);
     let shown = tester.json("agent show ana").await?;
     assert_eq!(shown["agent"]["pool"], "reserve");
-    assert_eq!(shown["agent"]["movedWhy"], "Andrang am Abend");
+    assert_eq!(shown["agent"]["reassignReason"], "Andrang am Abend");
     let mistyped = tester
         .run("agent move ana --team tsets --yes --reason Andrang am Abend")
         .await?;
