@@ -82,7 +82,7 @@ run_seed() {
 }
 export -f passes_without_mutant run_seed
 
-commit=$(git rev-parse --short HEAD)
+commit=$(git rev-parse --short HEAD 2>/dev/null || echo unknown)
 tested=0
 missed=0
 : >"$logs/took"

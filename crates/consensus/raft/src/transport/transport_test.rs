@@ -274,7 +274,7 @@ async fn node_newer_than_member_list_may_only_call_the_control_group() {
     assert!(heard.is_ok(), "{heard:?}");
     let refused = cell.append_entries(append(), option.clone()).await;
     let refused = refused.unwrap_err().to_string();
-    assert!(refused.contains("NOT_KNOWN_YET"), "{refused}");
+    assert!(refused.contains("UNKNOWN_SENDER"), "{refused}");
     directory.set_members(members(&[1, 2], 2));
     let heard = cell.append_entries(append(), option).await;
     assert!(heard.is_ok(), "{heard:?}");

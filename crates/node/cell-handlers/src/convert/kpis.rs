@@ -32,7 +32,7 @@ impl KpiTotals {
     }
 
     /// Converts the totals into the API's KPIs.
-    pub(super) fn to_kpis(&self) -> Kpis {
+    pub(super) fn to_kpis(self) -> Kpis {
         let over_all = ServiceLevel {
             threshold_ms: 0,
             target_permille: 0,
