@@ -3,6 +3,7 @@
 //! Each test is named for the behavior that it checks. Tests are deterministic: they never read a
 //! clock, and the property tests use fixed seeds. Replication and streams are tested in other
 //! crates. The harness is `acd::testing`.
+#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod fired_deadlines;
 mod overtakes;
