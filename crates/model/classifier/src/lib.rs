@@ -10,7 +10,7 @@
 //! input causes a panic, and classification takes time linear in the length of the text.
 //!
 //! ```
-//! use triage::{Contact, IntentModel, NormalizedText, Rule, RuleSet};
+//! use classifier::{Contact, IntentModel, NormalizedText, Rule, RuleSet};
 //! let intents = IntentModel::train([
 //!     ("delivery", "where is my parcel"),
 //!     ("delivery", "我的快递到哪里了"),

@@ -33,10 +33,10 @@ const THREE: CellId = CellId(3);
 enum Step {
     /// The control group's leader runs the handover for the next move of customers between cells,
     /// or records a finished one.
-    LeaderStep,
+    Handover,
     /// A new control leader takes over and knows nothing of the handover in progress.
     LeaderChange,
-    /// The cell at the customers' own site is lost and given up permanently.
+    /// The cell at the customers' own site is lost and abandoned.
     AbandonCell,
     /// The third cell starts running.
     StartThirdCell,
@@ -47,7 +47,7 @@ enum Step {
 
 /// How many times each step occurs.
 const STEPS: [(Step, usize); 5] = [
-    (Step::LeaderStep, 4),
+    (Step::Handover, 4),
     (Step::LeaderChange, 1),
     (Step::AbandonCell, 1),
     (Step::StartThirdCell, 1),
@@ -185,7 +185,7 @@ impl World {
 
     fn run_step(&mut self, step: Step) {
         match step {
-            Step::LeaderStep => match self.taken.take() {
+            Step::Handover => match self.taken.take() {
                 Some((region, cell)) => {
                     self.apply_control(ControlCommand::MoveRegion { region, cell })
                 }
@@ -319,7 +319,7 @@ fn assigned_successor_takes_region_even_if_better_cell_starts() {
     let mut world = World::new();
     for step in [
         Step::AbandonCell,
-        Step::LeaderStep,
+        Step::Handover,
         Step::CustomerMessage,
         Step::StartThirdCell,
     ] {
@@ -329,8 +329,8 @@ fn assigned_successor_takes_region_even_if_better_cell_starts() {
     assert_eq!(due, Some((site("fra"), TWO, ONE)));
     for step in [
         Step::LeaderChange,
-        Step::LeaderStep,
-        Step::LeaderStep,
+        Step::Handover,
+        Step::Handover,
         Step::CustomerMessage,
     ] {
         world.run_step(step);

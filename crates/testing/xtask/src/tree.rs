@@ -11,7 +11,9 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 /// Directories to skip when git is unavailable: build output and downloaded tools.
-const SKIPPED: &[&str] = &[".git", "target", "node_modules", "data"];
+const SKIPPED: &[&str] = &[".git", "target", "node_modules"];
+/// The data directory of a local node. Only the one at the root is skipped.
+const NODE_DATA: &str = "data";
 
 /// A text file and its contents.
 #[derive(Clone, Debug)]
@@ -150,7 +152,7 @@ fn walk_paths(root: &Path) -> Result<BTreeSet<String>> {
             };
             if !entry.file_type()?.is_dir() {
                 names.insert(path);
-            } else if !SKIPPED.contains(&name.as_str()) {
+            } else if !SKIPPED.contains(&name.as_str()) && path != NODE_DATA {
                 folders.push(path);
             }
         }
@@ -188,6 +190,17 @@ mod tests {
             "directories are part of the tree"
         );
         assert!(!tree.contains("crates/b"));
+    }
+
+    #[test]
+    fn walk_skips_only_the_data_directory_at_the_root() {
+        let folder = tempfile::tempdir().unwrap();
+        for directory in ["data", "tests/data"] {
+            fs::create_dir_all(folder.path().join(directory)).unwrap();
+            fs::write(folder.path().join(directory).join("a.md"), "").unwrap();
+        }
+        let tree = Tree::read(folder.path()).unwrap();
+        assert!(tree.contains("tests/data/a.md") && !tree.contains("data/a.md"));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Disk faults.
 //!
-//! The parent module chooses the disk and the fault. `runtime::memory` implements the faulty
+//! The parent module chooses the disk and the fault. `platform::memory` implements the faulty
 //! behavior.
 
 use std::path::{Path, PathBuf};
