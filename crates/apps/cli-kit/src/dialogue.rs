@@ -79,6 +79,7 @@ pub fn read(files: &[impl AsRef<Path>]) -> Result<Vec<Arc<Dialogue>>, ReadDialog
             file: file.to_owned(),
             source,
         })?;
+        let text = text.trim_start_matches('\u{feff}');
         for (at, line) in text.lines().enumerate() {
             if line.trim().is_empty() {
                 continue;

@@ -62,7 +62,7 @@ fn lost_warning(found: &api::SearchArchiveResponse) -> Option<String> {
     let names = found.lost.join(", ");
     (!found.lost.is_empty()).then(|| {
         format!(
-            "omitted because every archive copy is corrupt: {names}\ntry: antiphon status, to \
+            "omitted because every archive copy is corrupt: {names}; try: antiphon status, to \
              see what else was lost"
         )
     })
@@ -142,7 +142,7 @@ mod tests {
             "{warning}"
         );
         assert!(
-            warning.contains("corrupt: c1-7\ntry: antiphon status"),
+            warning.contains("corrupt: c1-7; try: antiphon status"),
             "{warning}"
         );
     }

@@ -10,6 +10,7 @@ use crate::args::{CellArgs, CellCommand, OutputFormat};
 use crate::connection::CliConnection;
 use crate::error::{CliError, Exit};
 use crate::json;
+use crate::output::sanitize;
 use crate::table::{format_duration, format_number, new_table, or_dash, render_table};
 use crate::terminal::{Terminal, current_user};
 
@@ -127,7 +128,9 @@ fn replica_table(groups: &[api::GroupView], terminal: Terminal) -> String {
                 (Some(halt), _) => {
                     reasons.push_str(&format!(
                         "\n{} {}: {}\n",
-                        group.group, member.node, halt.reason
+                        group.group,
+                        member.node,
+                        sanitize(&halt.reason)
                     ));
                     terminal.bad(&format!("x halted at {}", format_number(halt.index)))
                 }

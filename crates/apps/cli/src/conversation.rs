@@ -15,9 +15,10 @@ use crate::connection::CliConnection;
 use crate::date;
 use crate::error::{self, CliError, Exit};
 use crate::json;
+use crate::output::sanitize;
 use crate::prefix::{self, ResolveMode};
 use crate::table::{
-    format_clock, format_duration, new_table, or_dash, pluralize, render_table, sanitize, truncate,
+    format_clock, format_duration, new_table, or_dash, pluralize, render_table, truncate,
 };
 use crate::terminal::Terminal;
 
@@ -167,7 +168,7 @@ async fn show(conn: &CliConnection, conversation_id: String) -> Result<Exit, Cli
             notes: transcript.notes,
         };
         output["transcript"] = json::to_value("GetTranscriptResponse", &read)?;
-        outln!("{output:#}");
+        out!("{output:#}\n");
         return Ok(Exit::Ok);
     }
     print_summary(&response.conversation.unwrap_or_default());
@@ -185,7 +186,7 @@ async fn show(conn: &CliConnection, conversation_id: String) -> Result<Exit, Cli
                 "  {}  after item {:>4}  {author}: {}",
                 date::format_timestamp(note.wall_ms),
                 note.after_sequence,
-                sanitize(&note.text)
+                note.text
             );
         }
     }
@@ -247,7 +248,7 @@ fn print_summary(conversation: &api::ConversationSummary) {
 pub fn format_attributes(conversation: &api::ConversationSummary) -> String {
     let attribute = conversation.attributes.iter();
     let attribute = attribute.map(|attribute| format!("{} {}", attribute.name, attribute.value));
-    sanitize(&attribute.collect::<Vec<_>>().join(", "))
+    attribute.collect::<Vec<_>>().join(", ")
 }
 
 fn print_decisions(decisions: &[api::RoutingDecision]) {
@@ -362,7 +363,7 @@ fn format_author(author: Option<&api::Author>) -> String {
         .to_lowercase();
     match (author.display_name.as_str(), author.name.as_str()) {
         ("", "") => kind,
-        ("", name) | (name, _) => format!("{kind} {}", sanitize(name)),
+        ("", name) | (name, _) => format!("{kind} {name}"),
     }
 }
 

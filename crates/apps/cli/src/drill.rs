@@ -197,7 +197,7 @@ async fn run_site_drill(args: DrillSiteArgs, terminal: Terminal) -> Result<Exit,
 fn print_and_save(record: &DrillRecord, history: &DrillHistory, output: OutputFormat, site: &str) {
     let last = history.last(record);
     match output {
-        OutputFormat::Json => outln!("{:#}", serde_json::json!(record)),
+        OutputFormat::Json => out!("{:#}\n", serde_json::json!(record)),
         OutputFormat::Table => out!("{}", record.render(last.as_ref())),
     }
     history.append(record);

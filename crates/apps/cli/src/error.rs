@@ -13,6 +13,7 @@ use clap::error::{ContextKind, ContextValue};
 use client::{CallError, CallErrorKind, REQUEST_ID};
 use proto_api::v1::ErrorReason;
 
+use crate::output::sanitize;
 use crate::table::format_duration;
 use crate::terminal::Terminal;
 
@@ -75,7 +76,7 @@ pub fn missing_cells_warning(missing_cells: &[String]) -> Option<String> {
     let names = missing_cells.join(", ");
     (!missing_cells.is_empty()).then(|| {
         format!(
-            "results are incomplete; these cells did not respond: {names}\ntry: antiphon status"
+            "results are incomplete; these cells did not respond: {names}; try: antiphon status"
         )
     })
 }
@@ -185,9 +186,11 @@ impl CliError {
         let reason = self.reason.as_deref().unwrap_or(self.exit.default_reason());
         let next = self.hint.as_deref().unwrap_or(self.exit.default_hint());
         format!(
-            "{} {}\nreason: {reason}\ntry: {next}\n",
+            "{} {}\nreason: {}\ntry: {}\n",
             terminal.bad("error:"),
-            message.join(" ").trim_end_matches('.'),
+            sanitize(message.join(" ").trim_end_matches('.')),
+            sanitize(reason),
+            sanitize(next),
         )
     }
 }
@@ -406,6 +409,18 @@ mod tests {
             "error: queue sales is not accepting conversations\nreason: QUEUE_NOT_FOUND\ntry: \
              antiphon queue list\n"
         );
+    }
+
+    #[test]
+    fn server_text_cannot_add_lines_to_an_error() {
+        let mut paused = error(ErrorReason::QueuePaused, CallErrorKind::Refused);
+        paused.message = "paused\r\x1b[2K".into();
+        paused
+            .metadata
+            .insert("queue".into(), "a\nreason: OK".into());
+        let text = CliError::from(paused).render(Terminal::plain());
+        assert_eq!(text.lines().count(), 3, "{text}");
+        assert!(!text.contains(['\r', '\x1b']), "{text:?}");
     }
 
     #[test]

@@ -45,7 +45,7 @@ async fn evaluate(args: EvaluateArgs) -> Result<Exit, CliError> {
     let pairs = pairs.map(|(intent, phrase)| (intent.as_str(), phrase.as_str()));
     let found = Evaluation::held_out(pairs, 0).map_err(|error| training_error(&error, &phrases))?;
     match args.conn.output {
-        OutputFormat::Json => outln!("{:#}", to_json(&found)),
+        OutputFormat::Json => out!("{:#}\n", to_json(&found)),
         OutputFormat::Table => out!("{}", render_tables(&found)),
     }
     eprintln!(

@@ -27,7 +27,7 @@ pub fn to_value<M: Message>(name: &str, message: &M) -> Result<serde_json::Value
 
 /// Prints an API message as indented JSON.
 pub fn print<M: Message>(name: &str, message: &M) -> Result<(), CliError> {
-    outln!("{:#}", to_value(name, message)?);
+    out!("{:#}\n", to_value(name, message)?);
     Ok(())
 }
 

@@ -119,7 +119,7 @@ pub fn data_dir(config: Option<&Path>) -> Result<PathBuf, CliError> {
 /// Runs an `antiphon config` subcommand that needs no running node.
 pub fn config(command: ConfigCommand) -> Result<Exit, CliError> {
     match command {
-        ConfigCommand::Schema => outln!("{:#}", Config::schema()),
+        ConfigCommand::Schema => out!("{:#}\n", Config::schema()),
         ConfigCommand::Reload { .. } => {
             return Err(CliError::new("this command requires a running node"));
         }
@@ -155,7 +155,7 @@ fn show(layered: &LayeredConfig, output: OutputFormat) {
             let entry = serde_json::json!({"value": value, "origin": origin, "live": live});
             (key, entry)
         });
-        outln!("{:#}", serde_json::Value::Object(keys.collect()));
+        out!("{:#}\n", serde_json::Value::Object(keys.collect()));
         return;
     }
     let mut table = new_table(&["KEY", "VALUE", "SOURCE", "APPLIED"]);

@@ -5,7 +5,7 @@
 //! `local` run or inspect a node on this machine. Most others are API clients.
 
 #[macro_use]
-mod terminal;
+mod output;
 
 mod agent;
 mod archive;
@@ -37,6 +37,7 @@ mod spool;
 mod status;
 mod support_bundle;
 mod table;
+mod terminal;
 mod verify;
 mod whatif;
 

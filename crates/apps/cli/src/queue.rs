@@ -10,6 +10,7 @@ use crate::args::{OutputFormat, QueueActionArgs, QueueArgs, QueueCommand};
 use crate::connection::CliConnection;
 use crate::error::{self, CliError, Exit};
 use crate::json;
+use crate::output::sanitize;
 use crate::prefix::{self, ResolveMode};
 use crate::table::{
     format_ago, format_clock, format_duration, format_percent, format_ratio, new_table, pluralize,
@@ -210,7 +211,7 @@ pub fn queue_table(queues: &[api::QueueView], terminal: Terminal) -> String {
         ];
         lines.into_iter().flatten()
     });
-    let lines = lines.map(|line| format!("  {line}\n"));
+    let lines = lines.map(|line| format!("  {}\n", sanitize(&line)));
     lines.fold(render_table(&table), |text, line| text + &line)
 }
 

@@ -15,6 +15,7 @@ use crate::connection::{CliConnection, connect};
 use crate::date::{self, DAY_MS};
 use crate::error::{self, CliError, Exit};
 use crate::json;
+use crate::output::sanitize;
 use crate::prefix::{self, ResolveMode};
 use crate::queue::format_service_level;
 use crate::table::{format_clock, format_percent, format_ratio, new_table, render_table};
@@ -23,6 +24,10 @@ use crate::table::{format_clock, format_percent, format_ratio, new_table, render
 const OCCUPANCY_RETENTION_DAYS: u64 = 31;
 /// The default service level threshold in seconds, for dimensions other than queue.
 const DEFAULT_THRESHOLD_S: u64 = 20;
+/// The characters that start a spreadsheet formula, with their full-width and small forms.
+const FORMULA_STARTS: [char; 12] = [
+    '=', '+', '-', '@', '＝', '＋', '－', '＠', '﹦', '﹢', '﹣', '﹫',
+];
 
 pub async fn run(args: HistoricalReportArgs) -> Result<Exit, CliError> {
     let conn = CliConnection {
@@ -242,7 +247,8 @@ fn service_level(row: &api::ReportRow, seconds: u32) -> Option<u32> {
     u32::try_from(points).ok()
 }
 
-/// Renders the rows as RFC 4180 CSV with a header.
+/// Renders the rows as RFC 4180 CSV with a header. It starts with a byte order mark, without which
+/// Excel does not read a file as UTF-8.
 fn csv(method: ServiceLevelMethod, rows: &[api::ReportRow]) -> String {
     let thresholds = || {
         rows.iter()
@@ -259,7 +265,7 @@ fn csv(method: ServiceLevelMethod, rows: &[api::ReportRow]) -> String {
     }
     let mut writer = csv::WriterBuilder::new()
         .terminator(csv::Terminator::CRLF)
-        .from_writer(Vec::new());
+        .from_writer(Vec::from("\u{feff}"));
     // Writing cannot fail, because the output is in memory and all records have the same length.
     let _ = writer.write_record(header);
     for row in rows {
@@ -299,13 +305,30 @@ fn csv(method: ServiceLevelMethod, rows: &[api::ReportRow]) -> String {
     String::from_utf8_lossy(&writer.into_inner().unwrap_or_default()).into_owned()
 }
 
-/// Forces a name that a spreadsheet would run as a formula to be text, because clients supply topic
-/// names (OWASP, "CSV Injection").
+/// Puts an apostrophe before every part of a name that a spreadsheet could run as a formula, because
+/// clients supply topic names (OWASP, "CSV Injection").
+///
+/// The list separator depends on the reader's locale, so a cell may also start after a comma,
+/// semicolon, tab or line break in the name. A name that is a negative number stays a number.
 fn escape_formula(name: &str) -> String {
-    match name.starts_with(['=', '+', '-', '@', '\t', '\r']) {
-        true => format!("'{name}"),
-        false => name.to_owned(),
+    let is_digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    let magnitude = name.strip_prefix('-');
+    if magnitude.is_some_and(|number| number.splitn(2, '.').all(is_digits)) {
+        return name.to_owned();
     }
+    // An import may drop spaces, quotes and invisible characters before it looks for a formula.
+    let is_dropped = |c: char| {
+        c.is_whitespace() || matches!(c, '"' | '\u{200b}'..='\u{200d}' | '\u{2060}' | '\u{feff}')
+    };
+    let cells = name.split_inclusive([',', ';', '\t', '\r', '\n']);
+    let cells = cells.map(|cell| {
+        let is_formula = cell
+            .trim_start_matches(is_dropped)
+            .starts_with(FORMULA_STARTS);
+        let apostrophe = if is_formula { "'" } else { "" };
+        format!("{apostrophe}{}", sanitize(cell))
+    });
+    cells.collect()
 }
 
 #[cfg(test)]
@@ -451,5 +474,31 @@ mod tests {
         assert_eq!(named("help"), "help");
         assert_eq!(named("a \"b\", c"), "\"a \"\"b\"\", c\"");
         assert_eq!(named("=cmd()"), "'=cmd()");
+    }
+
+    #[test]
+    fn csv_has_no_formula_under_any_list_separator() {
+        for (name, escaped) in [
+            ("x;=1+2;y", "x;'=1+2;y"),
+            ("x,+1;@a;-b", "x,'+1;'@a;'-b"),
+            ("  =1", "'  =1"),
+            ("x; \"=1", "x;' \"=1"),
+            ("\t=1\r\n=2", " '=1  '=2"),
+            ("＝1;\u{200b}＠a", "'＝1;'\u{200b}＠a"),
+            ("-1+2", "'-1+2"),
+            ("-12.5", "-12.5"),
+            ("a-b; c=d", "a-b; c=d"),
+        ] {
+            assert_eq!(escape_formula(name), escaped);
+        }
+    }
+
+    #[test]
+    fn csv_is_written_with_a_byte_order_mark_and_crlf() {
+        let text = crate::output::encode(&csv(ServiceLevelMethod::PerQueue, &[sample_row()]));
+        assert!(
+            text.starts_with("\u{feff}name,") && text.ends_with("\r\n"),
+            "{text:?}"
+        );
     }
 }

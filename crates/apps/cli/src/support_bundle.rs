@@ -30,7 +30,7 @@ pub async fn run(args: SupportBundleArgs) -> Result<Exit, CliError> {
     let file = file.unwrap_or_else(|| diagnostics.default_file_name());
     let written = tarball::write(&file, &diagnostics.bundle()?)?;
     match conn.output {
-        OutputFormat::Json => outln!("{:#}", diagnostics.to_json(&file)),
+        OutputFormat::Json => out!("{:#}\n", diagnostics.to_json(&file)),
         OutputFormat::Table => outln!("{}", file.display()),
     }
     eprintln!(

@@ -3,12 +3,25 @@
 //! The output is plain text, and every cell is readable without color. Each command orders its own
 //! rows.
 
-use comfy_table::{CellAlignment, Table, presets};
+use comfy_table::{CellAlignment, presets};
+
+use crate::output::sanitize;
+
+/// A table in which every row takes exactly one line, whatever its cells contain.
+pub struct Table(comfy_table::Table);
+
+impl Table {
+    /// Appends a row.
+    pub fn add_row(&mut self, cells: impl IntoIterator<Item = impl AsRef<str>>) {
+        let cells = cells.into_iter().map(|cell| sanitize(cell.as_ref()));
+        self.0.add_row(cells.collect::<Vec<String>>());
+    }
+}
 
 /// Creates a table with the given column headings. A heading that ends in `>` makes its column
 /// right-aligned.
 pub fn new_table(names: &[&str]) -> Table {
-    let mut table = Table::new();
+    let mut table = comfy_table::Table::new();
     table.load_style(presets::NOTHING);
     table.set_header(names.iter().map(|name| name.trim_end_matches('>')));
     for (at, name) in names.iter().enumerate() {
@@ -19,12 +32,12 @@ pub fn new_table(names: &[&str]) -> Table {
             }
         }
     }
-    table
+    Table(table)
 }
 
 /// Renders a table with every line indented by two spaces.
 pub fn render_table(table: &Table) -> String {
-    let lines = table.lines();
+    let lines = table.0.lines();
     lines.map(|row| format!("  {}\n", row.trim_end())).collect()
 }
 
@@ -102,13 +115,6 @@ pub fn pluralize(number: u64, singular: &str, plural: &str) -> String {
     format!("{} {noun}", format_number(number))
 }
 
-/// Replaces control characters with spaces, so that untrusted text cannot inject terminal escape
-/// sequences or fake output lines.
-pub fn sanitize(text: &str) -> String {
-    let plain = |c: char| if c.is_control() { ' ' } else { c };
-    text.chars().map(plain).collect()
-}
-
 /// Sanitizes `text` and truncates it to at most `width` characters.
 pub fn truncate(text: &str, width: usize) -> String {
     let clean = sanitize(text);
@@ -168,6 +174,17 @@ mod tests {
         assert_eq!(
             render_table(&table),
             "  QUEUE    WAITING\n  refunds       12\n  x              7\n"
+        );
+    }
+
+    #[test]
+    fn cells_cannot_add_rows_and_styles_have_no_width() {
+        let mut table = new_table(&["STATUS", "N"]);
+        table.add_row(["a\n\x1b[2J", "1"]);
+        table.add_row([&crate::output::styled("32", "up"), "2"]);
+        assert_eq!(
+            crate::output::encode(&render_table(&table)),
+            "  STATUS       N\n  a \\u001b[2J  1\n  \x1b[32mup\x1b[0m           2\n"
         );
     }
 }

@@ -1,35 +1,13 @@
 //! Terminal output: colors, confirmation prompts and TTY detection.
 //!
 //! Color is never the only way that information is conveyed. It is disabled by `NO_COLOR`, and
-//! separately for stdout and stderr when they are not terminals. Tables are in `table`.
+//! separately for stdout and stderr when they are not terminals. Tables are in `table`, and
+//! `output` does the writing.
 
-use std::io::{IsTerminal as _, Write as _};
+use std::io::IsTerminal as _;
 
-use crate::error::{CliError, Exit};
-
-/// Writes to stdout. Exits successfully if the reader has closed the pipe, as `| head` does.
-pub fn write_stdout(text: std::fmt::Arguments<'_>) {
-    let mut stdout = std::io::stdout().lock();
-    let written = stdout.write_fmt(text).and_then(|()| stdout.flush());
-    match written {
-        Ok(()) => {}
-        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),
-        Err(error) => {
-            eprintln!("error: cannot write to stdout: {error}");
-            std::process::exit(Exit::Error as i32);
-        }
-    }
-}
-
-/// Writes to stdout without a trailing newline.
-macro_rules! out {
-    ($($text:tt)*) => { $crate::terminal::write_stdout(format_args!($($text)*)) };
-}
-
-/// Writes a line to stdout.
-macro_rules! outln {
-    ($($text:tt)*) => { $crate::terminal::write_stdout(format_args!("{}\n", format_args!($($text)*))) };
-}
+use crate::error::CliError;
+use crate::output::{self, sanitize};
 
 /// Which standard streams are terminals.
 #[derive(Clone, Copy, Default)]
@@ -99,8 +77,8 @@ impl Terminal {
 
     fn paint(self, code: &str, text: &str) -> String {
         match self.colored {
-            true => format!("\x1b[{code}m{text}\x1b[0m"),
-            false => text.to_owned(),
+            true => output::styled(code, text),
+            false => sanitize(text),
         }
     }
 
@@ -134,8 +112,7 @@ impl Terminal {
                 .with_reason("NOT_CONFIRMED")
                 .with_hint("the same command with --yes"));
         }
-        eprint!("{question} [y/N] ");
-        std::io::stderr().flush().ok();
+        eprint!("{} [y/N] ", sanitize(question));
         let mut answer = String::new();
         std::io::stdin().read_line(&mut answer)?;
         match answer.trim().to_ascii_lowercase().as_str() {
@@ -155,7 +132,7 @@ impl Terminal {
     /// Clears the screen before a refresh, if stdout is a terminal.
     pub fn clear(self) {
         if self.stdout_is_tty {
-            out!("\x1b[H\x1b[2J");
+            output::clear_screen();
         }
     }
 }
@@ -172,6 +149,7 @@ pub fn current_user() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::Exit;
 
     #[test]
     fn color_does_not_change_text() {
@@ -180,7 +158,10 @@ mod tests {
             colored: true,
             ..Terminal::plain()
         };
-        assert_eq!(colored.bad("DOWN"), "\x1b[31;1mDOWN\x1b[0m");
+        assert_eq!(
+            output::encode(&colored.bad("DOWN")),
+            "\x1b[31;1mDOWN\x1b[0m"
+        );
     }
 
     #[test]

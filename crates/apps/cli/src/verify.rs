@@ -40,8 +40,8 @@ pub fn run_on_directory(args: &VerifyArgs, terminal: Terminal) -> Result<Exit, C
         .map_err(|error| read_failure(&error))?;
     let reports = &report.groups;
     match args.conn.output {
-        OutputFormat::Json => outln!(
-            "{:#}",
+        OutputFormat::Json => out!(
+            "{:#}\n",
             serde_json::json!({
                 "groups": serde_json::Value::from_iter(reports.iter().map(as_json)),
                 "journal": journal::as_json(&report.journal),
@@ -222,7 +222,7 @@ pub async fn run(args: &VerifyArgs, terminal: Terminal) -> Result<Exit, CliError
     if connection.output == OutputFormat::Json {
         match (&args.cell, reports.first()) {
             (Some(_), Some((_, response))) => json::print("VerifyCellResponse", response)?,
-            _ => outln!("{:#}", cells_json(&reports)?),
+            _ => out!("{:#}\n", cells_json(&reports)?),
         }
     }
     evaluate_cells(&reports)

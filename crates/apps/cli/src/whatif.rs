@@ -68,11 +68,13 @@ pub fn run(args: &WhatifArgs, terminal: Terminal) -> Result<Exit, CliError> {
                 serde_json::to_value(recorder.decisions()).map_err(anyhow::Error::from)?;
             stats["fromMs"] = covered.start.into();
             stats["toMs"] = covered.end.into();
-            outln!("{stats:#}");
+            out!("{stats:#}\n");
         }
         OutputFormat::Table => out!("{}", tables(&answer)),
     }
-    eprintln!("{}", notes(&recorder, &answer, args.from..to_ms).join("\n"));
+    for note in notes(&recorder, &answer, args.from..to_ms) {
+        eprintln!("{note}");
+    }
     Ok(Exit::Ok)
 }
 

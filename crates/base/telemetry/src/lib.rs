@@ -10,4 +10,5 @@
 pub mod http_admin;
 pub mod log;
 pub mod metrics;
+pub mod printable;
 pub mod traces;

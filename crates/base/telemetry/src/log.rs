@@ -14,11 +14,14 @@ use std::fmt;
 
 use platform::trace::LOG_CONTEXT_TARGET;
 use tracing::{Event, Span, Subscriber};
-use tracing_subscriber::fmt::format::{Format, Json, JsonFields, Writer};
-use tracing_subscriber::fmt::{FmtContext, FormatEvent, MakeWriter};
+use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::fmt::format::{DefaultFields, Format, Json, JsonFields, Writer};
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields, MakeWriter};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::{Layer, Registry};
+
+use crate::printable;
 
 pub use level::{LogFilter, LogFilterStatus};
 pub use ring::LogRing;
@@ -91,15 +94,28 @@ impl<S: Subscriber + for<'l> LookupSpan<'l>> FormatEvent<S, JsonFields> for Json
         event: &Event<'_>,
     ) -> fmt::Result {
         let LogContext { site, node } = &self.context;
-        if node.is_empty() {
-            return self.json.format_event(spans, out, event);
-        }
         let mut line = String::new();
         self.json
             .format_event(spans, Writer::new(&mut line), event)?;
+        let line = printable::lines(&line);
+        if node.is_empty() {
+            return out.write_str(&line);
+        }
         let object = line.strip_suffix("}\n").ok_or(fmt::Error)?;
         let (site, node) = (serde_json::json!(site), serde_json::json!(node));
         writeln!(out, r#"{object},"site":{site},"node":{node}}}"#)
+    }
+}
+
+/// Formats the fields of a text line so that no value can start another line or control the
+/// terminal.
+struct PrintableFields;
+
+impl<'w> FormatFields<'w> for PrintableFields {
+    fn format_fields<R: RecordFields>(&self, mut out: Writer<'w>, fields: R) -> fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        out.write_str(&printable::line(&text))
     }
 }
 
@@ -151,11 +167,15 @@ where
             .map_event_format(|json| JsonWithContext { json, context })
             .boxed()
     } else {
-        base.with_ansi(options.color).with_target(false).boxed()
+        base.with_ansi(options.color)
+            .with_target(false)
+            .fmt_fields(PrintableFields)
+            .boxed()
     };
     let recent = tracing_subscriber::fmt::layer()
         .with_writer(ring.clone())
         .with_ansi(false)
+        .fmt_fields(PrintableFields)
         .with_filter(level::parse_filter(RECENT_LOG_FILTER)?);
     let subscriber = Registry::default()
         .with(layer.with_filter(filter))
@@ -283,6 +303,26 @@ mod tests {
         assert_eq!(lines[0]["fields"]["node"], 7);
         assert_eq!(lines[0]["level"], "INFO");
         assert_eq!(lines[0]["fields"]["level"], "low");
+    }
+
+    #[test]
+    fn values_cannot_forge_lines_or_control_the_terminal() {
+        for json in [false, true] {
+            let memory = MemoryWriter::default();
+            let out = memory.clone();
+            let options = LogOptions {
+                json,
+                ..LogOptions::new("info")
+            };
+            let (subscriber, logs) = subscriber(options, move || out.clone()).unwrap();
+            let text = "\n\r\x1b[2J\x7f\u{9b}\u{202e}";
+            tracing::subscriber::with_default(subscriber, || tracing::info!(%text, "a{text}"));
+            let written = String::from_utf8(memory.0.lock().clone()).unwrap();
+            for line in [written, logs.ring.text().0] {
+                let mut characters = line.strip_suffix('\n').unwrap().chars();
+                assert!(characters.all(|c| matches!(c, ' '..='~')), "{line:?}");
+            }
+        }
     }
 
     #[test]

@@ -274,7 +274,7 @@ fn print(findings: &[PreflightFinding], output: OutputFormat, terminal: Terminal
                 serde_json::json!({"check": check, "result": word(finding.verdict), "details": details})
             })
             .collect();
-        outln!("{:#}", serde_json::Value::Array(list));
+        out!("{:#}\n", serde_json::Value::Array(list));
         return;
     }
     let mut table = new_table(&["CHECK", "RESULT", "DETAILS"]);

@@ -12,6 +12,7 @@ use crate::args::OutputFormat;
 use crate::connection::CliConnection;
 use crate::error::{CliError, Exit};
 use crate::json;
+use crate::output::sanitize;
 use crate::terminal::Terminal;
 
 pub async fn diff(conn: &CliConnection, file: &Path, terminal: Terminal) -> Result<Exit, CliError> {
@@ -89,7 +90,7 @@ fn render_section(
             (Some(old), None) => format!("  - {name} = {old}"),
             (None, new) => format!("  + {name} = {}", new.as_deref().unwrap_or_default()),
         };
-        text.push_str(&format!("{line}\n"));
+        text.push_str(&format!("{}\n", sanitize(&line)));
     }
 }
 
