@@ -28,7 +28,7 @@ async fn site_replace_removes_dead_node() -> anyhow::Result<()> {
     let replaced = replace(cluster.addresses()).await?;
     ensure!(replaced.code == Some(0), "{replaced:?}");
     ensure!(
-        replaced.stderr.contains("fra-n2 becomes a voter in fra-c1"),
+        replaced.stderr.contains("fra-n2 becomes a voter in c1"),
         "{replaced:?}"
     );
     cluster.wait_until_healthy(TIMEOUT).await?;

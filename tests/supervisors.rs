@@ -374,8 +374,8 @@ async fn cli_explains_and_requires_confirmation(
     let explained = tester.run(&format!("conversation explain {id}")).await?;
     for expected in [
         "Waiting in queue desk at position 1 of 1",
-        "In its home cell fra-c1, no eligible agent is available.",
-        "It requires skill help 1, language de 3; 2 agents eligible, 2 logged in to cell fra-c1.",
+        "In its home cell c1, no eligible agent is available.",
+        "It requires skill help 1, language de 3; 2 agents eligible, 2 logged in to cell c1.",
         "not ready: Mittag",
         "not ready: Schulung, set by mia",
         "try: antiphon agent list",

@@ -286,7 +286,7 @@ impl Scenario {
     /// Returns the cell that the faults target. It is the first site's cell, which owns the
     /// conversations of active and waiting customers.
     pub fn cell(&self) -> String {
-        format!("{}-c1", self.sites[0])
+        "c1".to_owned()
     }
 
     /// Returns the total number of nodes. Nodes are numbered round-robin over the sites, so

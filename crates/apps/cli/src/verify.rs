@@ -95,8 +95,8 @@ pub fn read_failure(error: &VerifyError) -> CliError {
 
 fn group_name(group: u32) -> String {
     match group {
-        0 => "control group".to_owned(),
-        cell => format!("cell c{cell}"),
+        0 => CONTROL_NAME.to_owned(),
+        cell => format!("c{cell}"),
     }
 }
 

@@ -61,7 +61,7 @@ impl Replica {
     pub(crate) async fn apply_skip_marker(&mut self, skip: &pb::SkipMarker, marker_index: u64) {
         let index = skip.index;
         tracing::warn!(
-            group = self.context.group.0,
+            group = &*self.context.name,
             index,
             by = skip.by,
             reason = skip.reason,
@@ -88,7 +88,7 @@ impl Replica {
             Ok(true) => {
                 self.shared.halted.send_replace(None);
                 tracing::info!(
-                    group = self.context.group.0,
+                    group = &*self.context.name,
                     index,
                     "the replica has resumed"
                 );

@@ -42,7 +42,10 @@ pub struct GroupId(pub u32);
 
 impl fmt::Display for GroupId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "group {}", self.0)
+        match self.0 {
+            0 => f.write_str("group control"),
+            cell => write!(f, "group c{cell}"),
+        }
     }
 }
 

@@ -288,7 +288,7 @@ pub enum Refusal {
         retry_after_ms: u64,
     },
     /// The maximum number of remote agent requests are open between two cells.
-    #[error("too many remote agent requests are open between this cell and cell {cell}")]
+    #[error("too many remote agent requests are open between this cell and cell c{cell}")]
     TooManyRemoteRequests {
         /// The other cell.
         cell: CellId,

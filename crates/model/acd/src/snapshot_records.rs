@@ -53,7 +53,7 @@ pub enum LoadError {
     #[error("the snapshot contains the cell metadata twice")]
     SecondMeta,
     /// The snapshot contains a conversation of another cell.
-    #[error("the snapshot of cell {cell} contains a conversation of cell {found}")]
+    #[error("the snapshot of cell c{cell} contains a conversation of cell c{found}")]
     ForeignConversation {
         /// The cell that the snapshot belongs to.
         cell: CellId,

@@ -86,20 +86,6 @@ impl ControlState {
         self.abandoned_cells.contains_key(&cell)
     }
 
-    /// Returns an unused name for the next cell of a site. Abandoned cells keep their names, as do
-    /// cells that moved to another home site.
-    pub fn next_cell_name(&self, home: &SiteId) -> String {
-        let before = self
-            .abandoned_cells
-            .values()
-            .filter(|record| record.home == *home);
-        let mut names = (before.count() + 1..).map(|number| format!("{home}-c{number}"));
-        let abandoned = self.abandoned_cells.values().map(|record| &record.name);
-        let cells = self.cells.values().map(|cell| &cell.name);
-        let used: BTreeSet<&String> = abandoned.chain(cells).collect();
-        names.find(|name| !used.contains(name)).unwrap_or_default()
-    }
-
     /// Permanently removes `cells`. Each region (one site's customers) that they served moves
     /// later, when the cell chosen as its successor has taken it over.
     pub(super) fn abandon_cells(&mut self, cells: &BTreeSet<CellId>, by: Option<&StaffId>) {

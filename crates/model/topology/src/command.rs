@@ -397,7 +397,7 @@ pub struct CreateCell {
     pub request_id: RequestId,
     /// The principal that made the request.
     pub by: StaffId,
-    /// The cell's name, such as `main` or `fra-c1`. At most 128 bytes, and never reused.
+    /// The cell's name, such as `c2` (see `CellId::name`). At most 128 bytes, and never reused.
     pub name: String,
     /// The cell's home site, where its leader should run. It must be one of the sites in `members`.
     pub home: SiteId,

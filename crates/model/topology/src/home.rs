@@ -36,7 +36,7 @@ pub enum HomeCellError {
     #[error("no cell is located entirely at the sites where this customer's data may be stored")]
     OutsideResidency,
     /// The map from customers to cells refers to a cell that this node does not know.
-    #[error("cell {cell}, which owns this customer, is not known to this node yet")]
+    #[error("cell c{cell}, which owns this customer, is not known to this node yet")]
     UnknownCell {
         /// The ID of the unknown cell.
         cell: CellId,

@@ -330,7 +330,6 @@ fn abandoned_cells_customers_and_agents_move_to_running_cell() {
         "an abandoned cell cannot release agents"
     );
     assert_eq!(topology.cell_name(TWO), "fra-c1");
-    assert_eq!(topology.next_cell_name(&fra()), "fra-c2");
 }
 
 #[test]
@@ -376,11 +375,8 @@ fn new_cell_of_site_takes_region_from_successor() {
 }
 
 #[test]
-fn cell_name_is_not_reused_after_home_site_changes() {
-    let mut topology = two_cells();
-    assert_eq!(topology.next_cell_name(&sha()), "sha-c1");
-    topology.cells.get_mut(&TWO).expect("the cell exists").home = sha();
-    assert_eq!(topology.next_cell_name(&fra()), "fra-c2");
+fn cell_that_is_not_known_yet_is_named_after_its_id() {
+    assert_eq!(two_cells().cell_name(CellId(7)), "c7");
 }
 
 #[test]

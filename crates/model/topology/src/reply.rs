@@ -217,7 +217,7 @@ pub enum ControlRefusal {
         node: TimingProfile,
     },
     /// A current member already has this name.
-    #[error("the name {name} is in use by node {node}")]
+    #[error("the name {name} is in use by another node")]
     NodeNameInUse {
         /// The requested name.
         name: NodeName,
@@ -237,7 +237,7 @@ pub enum ControlRefusal {
         node: NodeId,
     },
     /// The node cannot be removed because it is still a voter in a cell.
-    #[error("node {node} is still a voter in cell {cell}")]
+    #[error("node {node} is still a voter in cell c{cell}")]
     NodeInCell {
         /// The node that was to be removed.
         node: NodeId,
@@ -320,13 +320,13 @@ pub enum ControlRefusal {
         site: SiteId,
     },
     /// The cell does not exist.
-    #[error("cell {cell} does not exist")]
+    #[error("cell c{cell} does not exist")]
     CellNotFound {
         /// The unknown cell ID.
         cell: CellId,
     },
     /// An existing or abandoned cell has this name. Cell names are never reused.
-    #[error("the name {name} is in use by cell {cell}")]
+    #[error("the name {name} is in use by another cell")]
     CellNameInUse {
         /// The requested name.
         name: String,

@@ -48,7 +48,7 @@ fn five_sites(mut bench: ControlFixture) -> ControlFixture {
 fn create(bench: &mut ControlFixture, home: &str) -> CellId {
     let topology = bench.control.state();
     let (id, home) = (topology.next_cell, site(home));
-    let name = topology.next_cell_name(&home);
+    let name = id.name();
     let members = new_cell_members(topology, &home).expect("there are enough sites");
     let created = bench.submit(ControlCommand::CreateCell(CreateCell {
         request_id: request(&format!("new-{id}")),
@@ -110,12 +110,12 @@ fn cell_stays_within_residency_when_most_allowed_sites_are_lost() {
     };
     let refused = ControlRefusal::NoSuccessorWithinResidency {
         node: muc,
-        cell: "fra-c1".to_owned(),
+        cell: "c1".to_owned(),
         residency: restriction(),
     };
     assert_eq!(bench.submit(decommission(None, "r1")), Err(refused));
     let outside = ControlRefusal::OutsideResidency {
-        cell: "fra-c1".to_owned(),
+        cell: "c1".to_owned(),
         site: site("sha"),
         residency: restriction(),
     };

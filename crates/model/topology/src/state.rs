@@ -238,12 +238,19 @@ impl ControlState {
         self.sites.iter().filter(move |(id, _)| has_nodes(id))
     }
 
-    /// Returns the name of a cell, even an abandoned one. Falls back to the cell's ID if this
-    /// replica does not know the cell yet.
+    /// Returns the name of a cell, even an abandoned one. A cell that this replica does not know
+    /// yet has the name that follows from its ID.
     pub fn cell_name(&self, id: CellId) -> String {
         let known = self.cells.get(&id).map(|cell| &cell.name);
         let known = known.or_else(|| self.abandoned_cells.get(&id).map(|gone| &gone.name));
-        known.cloned().unwrap_or_else(|| id.to_string())
+        known.cloned().unwrap_or_else(|| id.name())
+    }
+
+    /// Returns the name of a node, even a removed one. Falls back to its ID if this replica does
+    /// not know the node yet.
+    pub fn node_name(&self, id: NodeId) -> String {
+        let known = self.nodes.get(&id);
+        known.map_or_else(|| format!("node {id}"), |node| node.name.to_string())
     }
 
     /// Returns the version of the active routing configuration, or 0 if there is none.

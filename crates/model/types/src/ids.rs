@@ -264,6 +264,13 @@ number_id!(
     CellTime(u64)
 );
 
+impl CellId {
+    /// Returns the cell's name, such as `c2`. The IDs of its conversations start with it.
+    pub fn name(self) -> String {
+        format!("c{}", self.0)
+    }
+}
+
 impl CellTime {
     /// Returns this time plus `ms`, saturating on overflow.
     pub fn plus_ms(self, ms: u64) -> Self {

@@ -15,6 +15,7 @@ use std::time::Duration;
 use acd::archive::ArchivedRange;
 use storage::archive::ChainError;
 use tokio::time::{Instant, sleep};
+use types::ids::CellId;
 
 use super::CellArchive;
 use super::multi_peer_repair::MultiPeerOutcome;
@@ -161,7 +162,7 @@ impl AntiEntropy {
         }
         let cell = self.archive.shared.cell.0;
         tracing::warn!(
-            cell,
+            cell = CellId(cell).name(),
             after = range.after.0,
             upto = range.upto.0,
             conversations = range.count,
@@ -173,19 +174,19 @@ impl AntiEntropy {
                 Ok(RepairOutcome::Complete)
                     if self.archive.verify_range(range).await == RangeCheck::Intact =>
                 {
-                    tracing::info!(cell, peer, "archive range repaired");
+                    tracing::info!(cell = CellId(cell).name(), peer, "archive range repaired");
                     return true;
                 }
                 Ok(RepairOutcome::Complete) => {
                     self.archive.shared.verified.lock().reset(range);
                     tracing::warn!(
-                        cell,
+                        cell = CellId(cell).name(),
                         peer,
                         "archive range still fails verification after repair"
                     );
                 }
                 Err(reason) => tracing::warn!(
-                    cell,
+                    cell = CellId(cell).name(),
                     peer,
                     reason,
                     "failed to repair an archive range from a peer"
@@ -209,7 +210,10 @@ impl AntiEntropy {
                 }
                 let is_intact = archive.verify_range(range).await == RangeCheck::Intact;
                 if is_intact {
-                    tracing::info!(cell, "archive range repaired from all members combined");
+                    tracing::info!(
+                        cell = CellId(cell).name(),
+                        "archive range repaired from all members combined"
+                    );
                 }
                 is_intact
             }
@@ -219,7 +223,7 @@ impl AntiEntropy {
                 verified.mark_lossy(range, before, losses, generation);
                 let (after, upto) = (range.after.0, range.upto.0);
                 tracing::error!(
-                    cell,
+                    cell = CellId(cell).name(),
                     after,
                     upto,
                     count,
@@ -229,7 +233,7 @@ impl AntiEntropy {
             }
             Err(reason) => {
                 tracing::warn!(
-                    cell,
+                    cell = CellId(cell).name(),
                     reason,
                     "failed to repair an archive range from all members combined"
                 );
@@ -285,7 +289,7 @@ impl CellArchive {
             Ok(chained) if chained.digest == range.digest.0 => RangeCheck::Intact,
             Ok(_) | Err(ChainError::Missing { .. }) => RangeCheck::Mismatch,
             Err(ChainError::Archive(error)) => {
-                tracing::debug!(cell, %error, "archive range is temporarily unreadable");
+                tracing::debug!(cell = CellId(cell).name(), %error, "archive range is temporarily unreadable");
                 RangeCheck::Unknown
             }
         }

@@ -21,7 +21,7 @@ use ports::Group;
 use proto_internal::raft::v1::{ArchiveDigestRequest, ArchiveDigestResponse};
 use storage::archive::{ArchiveError, ChainError, Hash16, SealPosition};
 use tokio::time::sleep;
-use types::ids::{LogIndex, NodeId};
+use types::ids::{CellId, LogIndex, NodeId};
 
 use super::CellArchive;
 use super::peer_rpc::PEER_CALL_TIMEOUT;
@@ -317,7 +317,7 @@ impl CellArchive {
                 count: chained.count,
             }),
             Err(error) => {
-                tracing::warn!(cell, after, upto, %error, "failed to read back an archive range");
+                tracing::warn!(cell = CellId(cell).name(), after, upto, %error, "failed to read back an archive range");
                 // Only missing records need a rewrite. It would not help with a busy store or a
                 // failing disk.
                 if matches!(error, ChainError::Missing { .. }) {

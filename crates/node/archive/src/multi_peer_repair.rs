@@ -14,7 +14,7 @@ use std::collections::{BTreeSet, VecDeque};
 use acd::archive::ArchivedRange;
 use futures::future::join_all;
 use storage::archive::{RecordHash, SealPosition};
-use types::ids::NodeId;
+use types::ids::{CellId, NodeId};
 
 use super::CellArchive;
 use super::anti_entropy::is_retained;
@@ -210,7 +210,7 @@ impl CellArchive {
         let result = store.mark_evicted(cell, range.upto.0).await;
         result.map_err(|error| error.to_string())?;
         tracing::info!(
-            cell,
+            cell = CellId(cell).name(),
             upto = range.upto.0,
             "the other members dropped archive records up to this index for lack of space; this \
              node will not retain them either"

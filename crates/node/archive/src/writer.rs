@@ -16,7 +16,7 @@ use storage::archive::{
     APPEND_BYTES_MAX, APPEND_RECORDS_MAX, ArchiveError, ArchiveRecord, SealPosition,
 };
 use tokio::time::{Instant, sleep_until};
-use types::ids::LogIndex;
+use types::ids::{CellId, LogIndex};
 
 use super::CellArchive;
 use super::quorum::RangeDigest;
@@ -174,7 +174,7 @@ impl ArchiveWriter {
         }
         let cell = self.archive.shared.cell.0;
         tracing::warn!(
-            cell,
+            cell = CellId(cell).name(),
             "comparing sealed conversations with the archive and rewriting those that differ"
         );
         self.after = 0;
@@ -183,7 +183,7 @@ impl ArchiveWriter {
             self.remove_surplus().await
         };
         if let Err(error) = written.await {
-            tracing::warn!(cell, %error, "failed to archive ended conversations; will retry");
+            tracing::warn!(cell = CellId(cell).name(), %error, "failed to archive ended conversations; will retry");
             self.write_at = Some(Instant::now() + WRITE_RETRY_DELAY);
             self.archive.request_rewrite();
         }
@@ -216,7 +216,7 @@ impl ArchiveWriter {
             return Ok(());
         }
         tracing::warn!(
-            cell,
+            cell = CellId(cell).name(),
             after,
             upto,
             "the archive contains records that were never sealed; rewriting the range"
@@ -254,7 +254,11 @@ impl CellArchive {
                     let Some(existing) = store.get(cell, conversation).await? else {
                         continue;
                     };
-                    tracing::warn!(cell, conversation, "replacing a conflicting archive record");
+                    tracing::warn!(
+                        cell = CellId(cell).name(),
+                        conversation,
+                        "replacing a conflicting archive record"
+                    );
                     store
                         .discard(cell, existing.seal_position(), existing.seal_position())
                         .await?;

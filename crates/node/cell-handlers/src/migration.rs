@@ -73,7 +73,7 @@ impl LeaderHandler {
             return Ok(());
         }
         let message = format!(
-            "cannot migrate a region to cell {to}: the cell was abandoned or is not known to this node yet"
+            "cannot migrate a region to cell c{to}: the cell was abandoned or is not known to this node yet"
         );
         Err(refusal(ErrorReason::WrongState, message))
     }

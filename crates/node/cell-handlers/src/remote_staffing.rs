@@ -80,7 +80,7 @@ impl LeaderHandler {
     /// Returns the display name of a cell.
     pub(super) fn cell_name(&self, cell: CellId) -> String {
         let peers = self.peers.as_ref();
-        peers.map_or_else(|| cell.to_string(), |peers| peers.locator.cell_name(cell))
+        peers.map_or_else(|| cell.name(), |peers| peers.locator.cell_name(cell))
     }
 
     /// Queries every other cell for its staffing and load for a conversation that is waiting here.

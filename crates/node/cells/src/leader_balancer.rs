@@ -108,11 +108,11 @@ impl LeaderBalancer {
         match group.transfer_leadership_to(to.0).await {
             Ok(()) => tracing::info!(
                 group = name,
-                to = to.0,
+                to = parts.node_name(to),
                 "transferring leadership to the preferred leader"
             ),
             Err(error) => {
-                tracing::warn!(group = name, to = to.0, %error, "failed to transfer leadership to the preferred leader; will retry")
+                tracing::warn!(group = name, to = parts.node_name(to), %error, "failed to transfer leadership to the preferred leader; will retry")
             }
         }
     }

@@ -301,7 +301,7 @@ impl CellHost {
         // Otherwise a node that crashes here could restart without knowing that the cell was
         // abandoned, try to start the replica, and fail on the missing snapshot.
         if let Err(error) = log.purge(last, None).await {
-            tracing::warn!(cell = abandoned.0, %error, "failed to purge the log of an abandoned cell");
+            tracing::warn!(cell = abandoned.name(), %error, "failed to purge the log of an abandoned cell");
             return false;
         }
         let forgotten = self
@@ -311,7 +311,7 @@ impl CellHost {
             .remove_group(GroupId(abandoned.0))
             .await;
         if let Err(error) = &forgotten {
-            tracing::warn!(cell = abandoned.0, %error, "failed to delete the snapshots of an abandoned cell");
+            tracing::warn!(cell = abandoned.name(), %error, "failed to delete the snapshots of an abandoned cell");
         }
         forgotten.is_ok()
     }

@@ -7,9 +7,9 @@ use ports::ProposeError;
 use proto_api::v1::{DrainedView, ErrorReason as R, NodeView, Refusal};
 use proto_internal::raft::v1::{AnnounceRequest, JoinRequest};
 use requests::errors::{self, RefusalExt as _, field_invalid, refusal};
-use topology::ControlRefusal;
 use topology::command::{AnnounceNode, Join, NodeAddresses, SiteDescriptor, TimingProfile};
 use topology::state::{ClusterRecord, DrainRecord};
+use topology::{ControlRefusal, ControlState};
 use types::ids::{IdError, MachineVersion, NodeId, NodeName, RequestId, SiteId};
 
 use super::propose::ControlError;
@@ -107,6 +107,37 @@ pub(super) fn control_error(error: &ControlError) -> Refusal {
             .with("node", &outdated.node),
         ControlError::Propose(error) => propose_error(error),
     }
+}
+
+/// Converts a failed operator command to a refusal. The state machine identifies nodes by ID, but
+/// operators know them by name.
+pub(super) fn operator_error(error: &ControlError, parts: &ControlState) -> Refusal {
+    use ControlRefusal as C;
+    let mut reported = control_error(error);
+    let ControlError::Refused(refused) = error else {
+        return reported;
+    };
+    let nodes = match refused {
+        C::NodeNotFound { node } | C::NodeRemoved { node } => {
+            reported = refusal(R::NodeNotFound, refused.to_string());
+            vec![("node", *node)]
+        }
+        C::NoSuccessor { node, .. }
+        | C::NoSuccessorWithinResidency { node, .. }
+        | C::LastNode { node } => vec![("node", *node)],
+        C::InvalidSuccessor { node, successor } => vec![("node", *node), ("successor", *successor)],
+        _ => return reported,
+    };
+    for (key, id) in nodes {
+        let name = parts.node_name(id);
+        // The ID is followed by a space or a colon, which tells node 1 from node 12.
+        for end in [' ', ':'] {
+            let (by_id, by_name) = (format!("node {id}{end}"), format!("node {name}{end}"));
+            reported.message = reported.message.replacen(&by_id, &by_name, 1);
+        }
+        reported.metadata.insert(key.to_owned(), name);
+    }
+    reported
 }
 
 fn propose_error(error: &ProposeError) -> Refusal {
@@ -214,5 +245,25 @@ fn refusal_metadata(refused: &ControlRefusal) -> Vec<(&'static str, String)> {
         }
         C::MachineDefect { index } => vec![("logIndex", index.to_string())],
         _ => Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::TestCluster;
+
+    #[test]
+    fn operator_refusals_name_nodes_and_a_removed_node_is_not_found() {
+        let cluster = TestCluster::with_three_sites();
+        let convert = |refused| operator_error(&ControlError::Refused(refused), STATE);
+        let (node, successor) = (NodeId(1), NodeId(2));
+        let removed = convert(ControlRefusal::NodeRemoved { node });
+        assert_eq!(removed.reason(), R::NodeNotFound);
+        assert_eq!(removed.message, "node sha-n1 was removed from the cluster");
+        assert_eq!(removed.metadata["node"], "sha-n1");
+        let invalid = convert(ControlRefusal::InvalidSuccessor { node, successor });
+        let start = "node fra-n1 cannot take over the votes of node sha-n1: ";
+        assert!(invalid.message.starts_with(start), "{}", invalid.message);
     }
 }

@@ -57,7 +57,11 @@ impl ControlHandler {
                 find_node(&parts, name).map(DrainTarget::Node)
             }
             Some(api::drain_target::Target::Site(name)) => {
-                site(&parts, name).map(DrainTarget::Site)
+                let site = site(&parts, name)?;
+                match parts.member_sites().any(|(id, _)| *id == site) {
+                    true => Ok(DrainTarget::Site(site)),
+                    false => Err(field_invalid("site", format!("{name} has no nodes"))),
+                }
             }
             None => Err(field_invalid("target", "must name a node or a site")),
         }
@@ -65,7 +69,7 @@ impl ControlHandler {
 
     pub(super) async fn submit(&self, command: ControlCommand) -> Result<ControlOutcome, Refusal> {
         let done = self.proposer.propose(command).await;
-        done.map_err(|error| convert::control_error(&error))
+        done.map_err(|error| convert::operator_error(&error, &self.proposer.state().latest()))
     }
 }
 

@@ -39,8 +39,7 @@ impl ControlHandler {
             node,
             successor,
         });
-        let done = self.proposer.propose(command).await;
-        done.map_err(|error| convert::control_error(&error))?;
+        self.submit(command).await?;
         let after = self.proposer.state().latest();
         Ok(RemoveNodeResponse {
             replacements: voter_replacements(&before, &after),

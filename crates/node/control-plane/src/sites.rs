@@ -174,6 +174,7 @@ impl SiteMonitor {
 
     async fn declare_node(&self, node: NodeId, absent: bool) {
         let declared = ControlCommand::SetNodeAbsent { node, absent };
+        let node = self.proposer.state().latest().node_name(node);
         match self.proposer.propose(declared).await {
             Ok(_) => tracing::warn!(%node, absent, "recorded a change in node absence"),
             Err(error) => {

@@ -14,9 +14,6 @@ use topology::placement::{
 };
 use types::ids::{AgentId, CellId, LogIndex, NodeId, SiteId};
 
-/// The name of the cell in a single-cell cluster.
-const SINGLE_CELL_NAME: &str = "main";
-
 /// What the control group's leader currently observes, apart from the control state.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct ControlObservation {
@@ -157,7 +154,7 @@ fn cell(parts: &ControlState, observed: &ControlObservation) -> Option<Reconcile
     if cluster.one_cell {
         return parts.cells.is_empty().then(|| {
             ReconcileAction::CreateCell(NewCell {
-                name: SINGLE_CELL_NAME.to_owned(),
+                name: parts.next_cell.name(),
                 home: oldest.clone(),
                 members: voters.clone(),
             })
@@ -175,7 +172,7 @@ fn cell(parts: &ControlState, observed: &ControlObservation) -> Option<Reconcile
         Some((home, members))
     })?;
     Some(ReconcileAction::CreateCell(NewCell {
-        name: parts.next_cell_name(&home),
+        name: parts.next_cell.name(),
         members,
         home,
     }))

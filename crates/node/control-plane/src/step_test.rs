@@ -77,7 +77,7 @@ fn three_sites_get_one_voter_each_before_the_cell_is_created() {
         Some(ReconcileAction::SetVoters(BTreeSet::from([1, 2, 3])))
     );
     let create = ReconcileAction::CreateCell(NewCell {
-        name: "main".to_owned(),
+        name: "c1".to_owned(),
         home: site("sha"),
         members: three(),
     });
@@ -89,12 +89,12 @@ fn every_site_gets_its_own_cell() {
     let mut cluster = TestCluster::bootstrapped("sha", false)
         .joined("fra", "fra-n1")
         .joined("iad", "iad-n1");
-    for home in ["sha", "fra", "iad"] {
+    for (home, name) in [("sha", "c1"), ("fra", "c2"), ("iad", "c3")] {
         let action = cluster.next(&observation(&[1, 2, 3], &[]));
         let Some(ReconcileAction::CreateCell(cell)) = action else {
             panic!("expected a cell to be created for {home}, got {action:?}");
         };
-        assert_eq!(cell.name, format!("{home}-c1"));
+        assert_eq!(cell.name, name);
         assert_eq!((cell.home.clone(), &cell.members), (site(home), &three()));
         cluster.apply(ControlCommand::CreateCell(CreateCell {
             request_id: RequestId::new(home).unwrap(),

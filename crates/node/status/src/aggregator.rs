@@ -195,6 +195,11 @@ impl StatusAggregator {
         std::iter::once(own).chain(others).collect()
     }
 
+    fn node_name(&self) -> String {
+        let control = self.node_status.control.latest();
+        control.node_name(NodeId(self.node_status.node))
+    }
+
     async fn query_peers(&self) -> BTreeMap<u64, PeerReport> {
         let local = self.node_status.node;
         let peers: Vec<u64> = {
@@ -261,11 +266,7 @@ impl StatusAggregator {
             self.node_status.calendar.update_from_offsets(&offsets);
             let skew = detector.check(&offsets);
             if let ClockSkew::NewlySkewed(problem) = &skew {
-                tracing::warn!(
-                    at_node = self.node_status.node,
-                    problem,
-                    "clock skew detected"
-                );
+                tracing::warn!(at_node = self.node_name(), problem, "clock skew detected");
             }
             rtts.record(
                 reports
@@ -280,7 +281,7 @@ impl StatusAggregator {
             let rtt_warning = rtts.problem(profile);
             if let Some(problem) = rtt_warning.as_ref().filter(|_| !had_rtt_warning) {
                 tracing::warn!(
-                    at_node = self.node_status.node,
+                    at_node = self.node_name(),
                     problem,
                     "network latency exceeds the timing profile"
                 );

@@ -34,10 +34,7 @@ fn name_of(group: GroupId, control: &ControlState) -> String {
     if group.0 == CONTROL_GROUP {
         return CONTROL_NAME.to_owned();
     }
-    match control.cells.get(&CellId(group.0)) {
-        Some(cell) => cell.name.to_string(),
-        None => format!("cell {}", group.0),
-    }
+    control.cell_name(CellId(group.0))
 }
 
 /// Returns a problem message if the journal has failed.

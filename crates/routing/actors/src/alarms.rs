@@ -69,7 +69,7 @@ impl Alarms {
                 continue;
             }
             let (kind, next) = (KINDS[said.kind], said.next_step);
-            tracing::warn!(cell = cell.0, kind, next, "{}", said.description);
+            tracing::warn!(cell = cell.name(), kind, next, "{}", said.description);
         }
     }
 

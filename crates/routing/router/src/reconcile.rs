@@ -115,7 +115,7 @@ impl RouterDeps {
                 }
             });
             if !due.is_empty() {
-                let (ours, other, entries) = (self.cell.0, cell.0, due.len());
+                let (ours, other, entries) = (self.cell.name(), cell.name(), due.len());
                 tracing::warn!(
                     cell = ours,
                     other,

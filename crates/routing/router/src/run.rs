@@ -363,8 +363,8 @@ impl RouterDeps {
             Err(refusal) => {
                 let reason = refusal.reason().as_str_name();
                 tracing::debug!(
-                    cell = self.cell.0,
-                    requested = cell.0,
+                    cell = self.cell.name(),
+                    requested = cell.name(),
                     reason,
                     "another cell refused a request"
                 );

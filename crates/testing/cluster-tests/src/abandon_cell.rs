@@ -99,7 +99,7 @@ async fn cell_without_quorum_is_abandoned_and_never_serves_again() {
     };
     status_until(&env, sha, has_five_voters).await;
 
-    let refused = abandon_cell(&client, "gru-c1").await;
+    let refused = abandon_cell(&client, "c4").await;
     assert_eq!(
         refused,
         Err(ErrorReason::WrongState),
@@ -108,10 +108,10 @@ async fn cell_without_quorum_is_abandoned_and_never_serves_again() {
     gru.kill().await;
     iad.kill().await;
     tokio::time::sleep(Duration::from_secs(10)).await;
-    abandon_cell(&client, "gru-c1")
+    abandon_cell(&client, "c4")
         .await
         .expect("a cell without quorum can be abandoned");
-    abandon_cell(&client, "gru-c1")
+    abandon_cell(&client, "c4")
         .await
         .expect("abandoning is idempotent");
     assert_conversation_lost(&env, fra, &gone.conversation_id).await;
@@ -131,12 +131,15 @@ async fn cell_without_quorum_is_abandoned_and_never_serves_again() {
         assert_conversation_lost(&env, node, &gone.conversation_id).await;
     }
     tokio::time::sleep(Duration::from_secs(60)).await;
-    let has_new_cell = |status: &GetStatusResponse| has_group(status, "gru-c2");
+    let cells = sha.inspector().control().cells.clone();
+    let new = cells.values().find(|cell| cell.home.as_str() == "gru");
+    let new = &new.expect("the site gets a new cell").name;
+    let has_new_cell = |status: &GetStatusResponse| has_group(status, new);
     let status = status_until(&env, sha, has_new_cell).await;
-    assert!(!has_group(&status, "gru-c1"));
-    assert_eq!(status.abandoned_cells[0].cell, "gru-c1");
+    assert!(!has_group(&status, "c4"));
+    assert_eq!(status.abandoned_cells[0].cell, "c4");
     assert!(
-        has_paused_queue(&gru, "gru-c2").await,
+        has_paused_queue(&gru, new).await,
         "a new cell must inherit an earlier pause"
     );
     for node in [&gru, &iad, &mex, sha, fra] {

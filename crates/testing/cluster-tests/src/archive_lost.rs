@@ -304,7 +304,7 @@ async fn dead_node_with_only_copy_keeps_its_vote_until_removed() {
     // A failed range repair is retried after a delay.
     sleep(2 * WAIT).await;
     let wanted = BTreeSet::from(["sha-n2", "fra-n1", "iad-n1"].map(str::to_owned));
-    let votes = |status: &GetStatusResponse| voters(status, "main") == wanted;
+    let votes = |status: &GetStatusResponse| voters(status, "c1") == wanted;
     let after = status_until(&three.env, near, votes).await;
     assert!(
         names(&after),

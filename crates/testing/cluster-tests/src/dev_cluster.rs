@@ -80,7 +80,7 @@ async fn three_nodes_form_cluster_that_tolerates_one_site_failure() {
             .iter()
             .map(|group| group.group.as_str())
             .collect();
-        assert_eq!(groups, ["control", "main"]);
+        assert_eq!(groups, ["control", "c1"]);
         for group in &status.groups {
             assert_eq!(
                 group.members.iter().filter(|member| member.voter).count(),

@@ -99,7 +99,7 @@ async fn divergent_follower_halts_and_others_keep_serving() {
         .clone()
         .expect("the status shows the halt");
     assert!(!halt.skippable && halt.reason.contains("state machine hash"));
-    let start = format!("node {name}: the replica of main is halted");
+    let start = format!("node {name}: the replica of c1 is halted");
     assert!(status.problems.iter().any(|said| said.starts_with(&start)));
     dev.shutdown().await;
 }
@@ -152,7 +152,7 @@ async fn status_until_alarm(env: &Env, dev: &DevCluster, leader: usize) -> Strin
     loop {
         let status = crate::dev_cluster::status(env, &dev.nodes()[leader]).await;
         let mut problems = status.problems.into_iter();
-        if let Some(alarm) = problems.find(|message| message.contains("the checkpoint of main")) {
+        if let Some(alarm) = problems.find(|message| message.contains("the checkpoint of c1")) {
             return alarm;
         }
         tokio::time::sleep(Duration::from_secs(1)).await;

@@ -81,7 +81,7 @@ async fn drained_site_has_no_leaders_or_clients_until_resumed() {
     };
     operator.cluster.resume(resume).await.unwrap();
     tokio::time::sleep(Duration::from_millis(FAILBACK_DELAY_MS)).await;
-    let home = |status: &GetStatusResponse| led_groups(status, "fra-n1") == ["fra-c1"];
+    let home = |status: &GetStatusResponse| led_groups(status, "fra-n1") == ["c2"];
     let status = status_until(&env, near, home).await;
     assert_eq!(site_state(&status, "fra"), SiteState::Up);
     dev.shutdown().await;
@@ -120,7 +120,7 @@ async fn draining_node_leads_until_its_clients_leave_and_other_clients_stay() {
     // One of the two streams is moved immediately, and the other after ten seconds.
     tokio::time::sleep(Duration::from_secs(5)).await;
     let status = status_until(&env, near, |status| streams(status, "fra-n1") == 1).await;
-    assert!(led_groups(&status, "fra-n1").contains(&"fra-c1".to_owned()));
+    assert!(led_groups(&status, "fra-n1").contains(&"c2".to_owned()));
     let empty = |status: &GetStatusResponse| {
         led_groups(status, "fra-n1").is_empty() && streams(status, "fra-n1") == 0
     };

@@ -110,7 +110,7 @@ async fn drilled_site_fails_over_and_returns_automatically() {
     let started = operator.cluster.start_drill(withdraw).await.unwrap();
     assert_eq!(started.into_inner().nodes, ["fra-n1"]);
     let others_lead = |status: &GetStatusResponse| {
-        let leader = leader(status, "fra-c1");
+        let leader = leader(status, "c2");
         site_state(status, "fra") == SiteState::Down && !leader.is_empty() && leader != "fra-n1"
     };
     status_until(&env, near, others_lead).await;

@@ -293,7 +293,7 @@ async fn random_requests_get_response_or_refusal_and_nodes_keep_serving() {
     };
     let dev = formed_with(&env, options).await;
     let mut node = Stubs::at(&env, &dev.nodes()[0]).await;
-    let mut known: Vec<String> = ["web", "desk", "strict", "ana", "ben", "kim", "de", "main"]
+    let mut known: Vec<String> = ["web", "desk", "strict", "ana", "ben", "kim", "de", "c1"]
         .map(str::to_owned)
         .to_vec();
     known.extend(["sha-n1", "fra-n1", "mia", "o1-1-1", "o1-1-2", "phone"].map(str::to_owned));

@@ -151,7 +151,7 @@ async fn status_shows_the_journal_and_retention_limits_hold_across_a_restart() {
     assert_eq!((view.retention_days, view.max_gib), (30, 16));
     assert_eq!(view.oldest_day, 20_454);
     let names: Vec<&str> = view.ranges.iter().map(|range| &*range.group).collect();
-    assert_eq!(names, ["control", "sha-c1", "fra-c1", "iad-c1", "cell 77"]);
+    assert_eq!(names, ["control", "c1", "c2", "c3", "c77"]);
     assert!(view.ranges.iter().all(|range| range.first <= range.last));
     // When disk space runs low, the journal shrinks to leave at least 64 segments free.
     let used: u64 = disk

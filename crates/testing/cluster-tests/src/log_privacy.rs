@@ -294,7 +294,7 @@ async fn log_lines_identify_their_node() {
     }
     let cells = lines
         .iter()
-        .filter(|line| line["fields"]["group"] == "main" || line["fields"]["cell"] == "main");
+        .filter(|line| line["fields"]["group"] == "c1" || line["fields"]["cell"] == "c1");
     assert!(
         cells.count() >= 3,
         "each replica logs a line that names its cell"

@@ -45,7 +45,7 @@ fn is_replaced(status: &GetStatusResponse) -> bool {
     let out = status.nodes.iter().all(|node| node.node != "sha-n1")
         && members.all(|member| wanted.contains(&member.node));
     let votes = |group| voters(status, group) == wanted;
-    out && votes("control") && votes("main") && status.health() == Health::Ok
+    out && votes("control") && votes("c1") && status.health() == Health::Ok
 }
 
 pub(super) fn remove(node: &mut Stubs) -> RemoveNodeRequest {
@@ -70,7 +70,7 @@ async fn dead_node_is_replaced_by_new_node_without_data_loss() {
         .iter()
         .map(|vote| (&*vote.group, &*vote.node))
         .collect();
-    assert_eq!(passed, [("control", "sha-n2"), ("main", "sha-n2")]);
+    assert_eq!(passed, [("control", "sha-n2"), ("c1", "sha-n2")]);
     status_until(&env, &dev.nodes()[1], is_replaced).await;
     near.cluster
         .remove_node(request)
@@ -103,7 +103,7 @@ async fn dead_node_is_replaced_after_peers_pruned_archive_for_space() {
     let request = remove(&mut near);
     near.cluster.remove_node(request).await.unwrap();
     let wanted = BTreeSet::from(["sha-n2", "fra-n1", "iad-n1"].map(str::to_owned));
-    let votes = |status: &GetStatusResponse| voters(status, "main") == wanted;
+    let votes = |status: &GetStatusResponse| voters(status, "c1") == wanted;
     // The dead node is also queried, so wait for that to time out.
     sleep(WAIT).await;
     let after = status_until(&env, &dev.nodes()[1], votes).await;
@@ -123,7 +123,7 @@ async fn leadership_stays_at_home_site_when_one_of_its_two_nodes_fails() {
     let near = join_second_node(&env, &dev).await;
     let far = join_node_at(&env, &dev, (1, "fra-n2")).await;
     let main = |status: &GetStatusResponse| {
-        let found = status.groups.iter().find(|group| group.group == "main");
+        let found = status.groups.iter().find(|group| group.group == "c1");
         found.cloned().unwrap_or_default()
     };
     let is_safe = |status: &GetStatusResponse| {
@@ -149,7 +149,7 @@ async fn leadership_stays_at_home_site_when_one_of_its_two_nodes_fails() {
 /// Returns how many more node failures and site failures the only cell can tolerate.
 fn failures_tolerated(status: &GetStatusResponse) -> (u32, u32) {
     let mut groups = status.groups.iter();
-    let main = groups.find(|group| group.group == "main");
+    let main = groups.find(|group| group.group == "c1");
     main.map_or((0, 0), |main| {
         (main.tolerated_node_failures, main.tolerated_site_failures)
     })
@@ -182,7 +182,7 @@ async fn cell_survives_dead_second_voter_then_loss_of_other_two_voter_site() {
 /// Returns true if exactly these nodes are the voters of both the control group and the cell.
 fn votes_in_both(status: &GetStatusResponse, nodes: [&str; 3]) -> bool {
     let wanted = BTreeSet::from(nodes.map(str::to_owned));
-    ["control", "main"]
+    ["control", "c1"]
         .iter()
         .all(|group| voters(status, group) == wanted)
 }
@@ -259,7 +259,7 @@ async fn replace_site_restores_votes_and_leadership_on_new_node() {
     status_until(&env, fra, is_replaced).await;
     // The site does not have to be resumed manually.
     sleep(FAILBACK_WAIT).await;
-    status_until(&env, fra, |status| leads(status, "main", "sha-n2")).await;
+    status_until(&env, fra, |status| leads(status, "c1", "sha-n2")).await;
     near.cluster
         .replace_site(request)
         .await
@@ -300,11 +300,11 @@ async fn successor_site_permanently_takes_over_dead_site_cell_with_its_data() {
         ..ReplaceSiteRequest::default()
     };
     let replaced = near.cluster.replace_site(request).await.unwrap();
-    assert_eq!(replaced.into_inner().cells, ["iad-c1"]);
+    assert_eq!(replaced.into_inner().cells, ["c3"]);
     sleep(FAILBACK_WAIT).await;
     let is_replaced = |status: &GetStatusResponse| {
         let is_removed = status.nodes.iter().all(|node| node.node != "iad-n1");
-        is_removed && leads(status, "iad-c1", "gru-n1") && status.health() == Health::Ok
+        is_removed && leads(status, "c3", "gru-n1") && status.health() == Health::Ok
     };
     status_until(&env, sha, is_replaced).await;
     assert_eq!(texts(&client, &id).await, ["hello"]);
@@ -392,7 +392,7 @@ async fn former_member_keeps_records_that_most_members_pruned_for_space() {
 async fn move_vote_from_frankfurt(env: &Env, dev: &DevCluster) {
     let mut near = Stubs::at(env, &dev.nodes()[0]).await;
     let votes = CellVoterSites {
-        cell: "main".to_owned(),
+        cell: "c1".to_owned(),
         sites: ["sha", "iad", "gru"].map(str::to_owned).to_vec(),
     };
     let request = StageLayoutRequest {
@@ -408,7 +408,7 @@ async fn move_vote_from_frankfurt(env: &Env, dev: &DevCluster) {
     };
     near.cluster.apply_layout(request).await.unwrap();
     let wanted = BTreeSet::from(["sha-n1", "iad-n1", "gru-n1"].map(str::to_owned));
-    let votes = |status: &GetStatusResponse| voters(status, "main") == wanted;
+    let votes = |status: &GetStatusResponse| voters(status, "c1") == wanted;
     sleep(WAIT).await;
     status_until(env, &dev.nodes()[0], votes).await;
 }

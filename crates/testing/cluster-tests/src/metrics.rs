@@ -94,26 +94,26 @@ async fn only_leader_reports_queue_metrics_and_each_node_reports_its_rpcs() {
         let leads = f64::from(u8::from(at == leader));
         assert_eq!(sum_of(offered), leads * 2.0, "{page}");
         assert_eq!(sum_of("antiphon_queue_waiting{"), leads, "{page}");
-        assert_eq!(samples["antiphon_raft_is_leader{group=\"main\"}"], leads);
-        assert_eq!(samples["antiphon_raft_has_quorum{group=\"main\"}"], leads);
-        assert_eq!(samples["antiphon_raft_has_leader{group=\"main\"}"], 1.0);
-        assert_eq!(sum_of("antiphon_raft_voters{group=\"main\"}"), leads * 3.0);
+        assert_eq!(samples["antiphon_raft_is_leader{group=\"c1\"}"], leads);
+        assert_eq!(samples["antiphon_raft_has_quorum{group=\"c1\"}"], leads);
+        assert_eq!(samples["antiphon_raft_has_leader{group=\"c1\"}"], 1.0);
+        assert_eq!(sum_of("antiphon_raft_voters{group=\"c1\"}"), leads * 3.0);
         assert_eq!(
-            sum_of("antiphon_raft_voters_reachable{group=\"main\"}"),
+            sum_of("antiphon_raft_voters_reachable{group=\"c1\"}"),
             leads * 3.0
         );
         let opens = f64::from(u8::from(Some(at) == edge)) * 2.0;
         assert_eq!(sum_of(calls), opens, "{page}");
-        assert!(samples["antiphon_raft_elections_total{group=\"main\"}"] >= 1.0);
+        assert!(samples["antiphon_raft_elections_total{group=\"c1\"}"] >= 1.0);
         assert!(samples["antiphon_store_fsync_seconds_count"] > 0.0);
         assert_eq!(samples["antiphon_node_ready"], 1.0);
-        let sample_name = "antiphon_archive_backlog{cell=\"main\"}";
+        let sample_name = "antiphon_archive_backlog{cell=\"c1\"}";
         assert_eq!(
             samples.get(sample_name).copied(),
             (at == leader).then_some(1.0)
         );
         assert_eq!(samples["antiphon_archive_complete"], 1.0);
-        let appended = samples["antiphon_raft_append_seconds_count{group=\"main\"}"];
+        let appended = samples["antiphon_raft_append_seconds_count{group=\"c1\"}"];
         assert_eq!(appended > 0.0, at == leader);
     }
     dev.shutdown().await;
@@ -196,14 +196,14 @@ async fn node_without_quorum_is_not_ready_and_reports_isolation() {
         let (_, page) = http_get(&env, &address, "/metrics").await;
         let samples = samples(&page);
         assert_eq!(samples["antiphon_node_ready"], 0.0);
-        for group in ["main", "control"] {
+        for group in ["c1", "control"] {
             let quorum = format!("antiphon_raft_has_quorum{{group=\"{group}\"}}");
             assert_eq!(samples[quorum.as_str()], 0.0, "{page}");
         }
         let site = &dev.nodes()[survivor].identity().site;
         let isolated = format!("antiphon_site_state{{site=\"{site}\",state=\"isolated\"}}");
         assert_eq!(samples[isolated.as_str()], 1.0, "{page}");
-        let leads = samples["antiphon_raft_is_leader{group=\"main\"}"];
+        let leads = samples["antiphon_raft_is_leader{group=\"c1\"}"];
         assert_eq!(leads, f64::from(u8::from(survivor_leads)));
         dev.nodes()[survivor].kill().await;
     }

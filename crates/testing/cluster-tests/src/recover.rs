@@ -147,7 +147,7 @@ async fn recovery_without_one_cell_moves_its_customers_to_another_cell() {
     let recovery_plan = plan_recovery(&config, &env).await.unwrap();
     assert_eq!(
         recovery_plan.lost_cells,
-        ["gru-c1"],
+        ["c4"],
         "lost cells are reported before recovery starts"
     );
     assert_eq!(recover(&config, &env).await.unwrap().plan, recovery_plan);

@@ -85,7 +85,7 @@ async fn node_with_corrupt_log_rejoins_under_new_id_and_regains_its_votes() {
     let wanted = BTreeSet::from(["sha-n1", is.node_name.as_str(), "iad-n1"].map(str::to_owned));
     let is_replaced = |status: &GetStatusResponse| {
         let votes = |group| voters(status, group) == wanted;
-        votes("control") && votes("main") && status.health() == Health::Ok
+        votes("control") && votes("c1") && status.health() == Health::Ok
     };
     status_until(&env, sha, is_replaced).await;
     let aside = format!("/cluster/fra/damaged-{was}/log");

@@ -38,7 +38,7 @@ async fn skip(
     let api = dev.nodes()[at].addresses().api.to_string();
     let channel = link::connect(env.network.clone(), api, None).await.unwrap();
     let request = SkipEntryRequest {
-        cell: "main".to_owned(),
+        cell: "c1".to_owned(),
         index,
         requested_by: "mia".to_owned(),
         reason: "it stops every replica".to_owned(),
@@ -94,7 +94,7 @@ async fn skipping_poison_entry_resumes_all_replicas() {
         status.health() == Health::Down && !status.groups[1].leader.is_empty()
     });
     let down = down.await;
-    let next = format!("antiphon cell skip --cell main --index {index}");
+    let next = format!("antiphon cell skip --cell c1 --index {index}");
     assert!(
         down.next_steps.iter().any(|line| line.starts_with(&next)),
         "{:?}",

@@ -305,7 +305,7 @@ async fn poll_verification(env: &Env, dev: &DevCluster, proof: &str) -> Vec<Repl
     let channel = link::connect(env.network.clone(), api, None).await.unwrap();
     let mut client = ClusterServiceClient::new(channel);
     let mut request = VerifyCellRequest {
-        cell: "main".to_owned(),
+        cell: "c1".to_owned(),
         verification_id: proof.to_owned(),
         index: 0,
     };

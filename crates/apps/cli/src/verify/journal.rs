@@ -152,11 +152,11 @@ mod tests {
             "{text}"
         );
         assert!(text.contains("1 901 to 2 000"), "{text}");
-        let line = "x cell c1, at entry 7: record checksum mismatch (file a.wal, byte 9)\n";
+        let line = "x c1, at entry 7: record checksum mismatch (file a.wal, byte 9)\n";
         assert_eq!(text.matches(line).count(), MAX_PRINTED_VIOLATIONS);
         assert!(text.contains("x and 7 more"), "{text}");
         let failure = failure(&report()).expect("the journal is damaged");
-        assert!(failure.message.contains("cell c1, at entry 7"));
+        assert!(failure.message.contains("c1, at entry 7"));
         assert_eq!(as_json(&report())["groups"][0]["gap"]["last"], 2_000);
     }
 

@@ -489,9 +489,7 @@ pub enum ArchiveError {
         total: u64,
     },
     /// The record exists but fails its checksum or hash, so it is not served.
-    #[error(
-        "conversation {conversation} of cell {cell} is damaged in this node's archive: {damage}"
-    )]
+    #[error("conversation c{cell}-{conversation} is damaged in this node's archive: {damage}")]
     Damaged {
         /// The ID of the cell.
         cell: u32,
@@ -501,9 +499,7 @@ pub enum ArchiveError {
         damage: DamagedRegion,
     },
     /// The conversation is already archived with a different blob.
-    #[error(
-        "conversation {conversation} of cell {cell} is already archived with different content"
-    )]
+    #[error("conversation c{cell}-{conversation} is already archived with different content")]
     Conflict {
         /// The ID of the cell.
         cell: u32,
@@ -511,7 +507,7 @@ pub enum ArchiveError {
         conversation: u64,
     },
     /// A record or batch exceeds a limit. This is a bug in the caller.
-    #[error("conversation {conversation} of cell {cell} cannot be archived: {what}")]
+    #[error("conversation c{cell}-{conversation} cannot be archived: {what}")]
     LimitExceeded {
         /// The ID of the cell.
         cell: u32,
@@ -551,7 +547,7 @@ impl From<io::Error> for ArchiveError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChainError {
     /// A record in the range is indexed but unreadable. It must be fetched from a peer.
-    #[error("cell {cell}: conversation {} is unreadable in this node's archive: {damage}", at.conversation)]
+    #[error("conversation c{cell}-{} is unreadable in this node's archive: {damage}", at.conversation)]
     Missing {
         /// The ID of the cell.
         cell: u32,

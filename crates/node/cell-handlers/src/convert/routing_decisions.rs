@@ -144,7 +144,8 @@ fn eligible_cell_text(sample: &CellLoadSample, query: &AgentQuery) -> String {
 fn skip_reason_text(why: SkipReason, sample: &CellLoadSample, query: &AgentQuery) -> String {
     match why {
         SkipReason::Residency => "excluded by data residency".to_owned(),
-        SkipReason::NoRecentReport => "unreachable".to_owned(),
+        // A healthy cell's first report may still have been on its way.
+        SkipReason::NoRecentReport => "load not known at the time".to_owned(),
         SkipReason::NoIdleAgent => "no idle agents".to_owned(),
         SkipReason::BackingOff => "backing off after repeated refusals".to_owned(),
         SkipReason::TooCostly => {
@@ -259,5 +260,27 @@ mod tests {
             describe(RankMetric::Weighted(-5_000), 0),
             "weighted idle time 75 s"
         );
+    }
+
+    #[test]
+    fn cell_without_a_load_report_is_not_called_unreachable() {
+        let query = AgentQuery {
+            own_cell: CellId(1),
+            queued: false,
+            priority: types::routing_config::Priority::Normal,
+            max_cost_ms: 0,
+            waited_ms: 0,
+        };
+        let choice = query.selection(vec![CellLoadSample {
+            cell: CellId(2),
+            age_ms: None,
+            idle: 0,
+            cost_ms: 0,
+            backing_off: false,
+            outside_residency: false,
+            queue: None,
+        }]);
+        let considered = cells(&choice, &CellId::name);
+        assert_eq!(considered[0].reason, "load not known at the time");
     }
 }

@@ -249,7 +249,7 @@ impl Checkpointer {
             }
             CollectOutcome::NotAgreed(disagreement) => {
                 tracing::error!(
-                    cell = deps.cell.0,
+                    cell = deps.cell.name(),
                     disagreement,
                     "failed to create a checkpoint"
                 );
