@@ -78,8 +78,16 @@ async fn resume(args: QueueActionArgs, terminal: Terminal) -> Result<Exit, CliEr
 
 /// Fetches and prints the state of a queue after it was paused or resumed.
 async fn print_queue_state(conn: &CliConnection, queue: String) -> Result<Exit, CliError> {
-    let request = api::GetQueueRequest { queue };
-    let response = conn.client.supervisor().get_queue(request).await?;
+    let request = api::GetQueueRequest {
+        queue: queue.clone(),
+    };
+    let response = match conn.client.supervisor().get_queue(request).await {
+        Err(error) if error.reason == api::ErrorReason::QueueNotFound => {
+            eprintln!("{queue} is no longer in the routing configuration");
+            return Ok(Exit::Ok);
+        }
+        response => response?,
+    };
     let queue = response.queue.unwrap_or_default();
     if let Some(line) = error::missing_cells_warning(&response.missing_cells) {
         eprintln!("{line}");

@@ -146,16 +146,26 @@ impl State {
     }
 
     /// Returns the view of a queue at time `now`, which may be later than the last log entry.
+    /// Returns `None` for a removed queue that has no open conversations.
     pub fn queue_view(&self, name: &QueueId, now: CellTime) -> Option<QueueView> {
-        let record = self.queues.get(name)?;
+        let record = self
+            .queues
+            .get(name)
+            .filter(|record| self.is_in_use(record))?;
         Some(self.view_of(record, &self.staffed_agents(), now))
     }
 
-    /// Returns the views of all queues, ordered by ID.
+    /// Returns the views of all queues, ordered by ID. A removed queue is included only while it has
+    /// open conversations.
     pub fn queue_views(&self, now: CellTime) -> impl Iterator<Item = QueueView> {
         let staffed_agents = self.staffed_agents();
-        let queues = self.queues.values();
+        let queues = self.queues.values().filter(|record| self.is_in_use(record));
         queues.map(move |record| self.view_of(record, &staffed_agents, now))
+    }
+
+    fn is_in_use(&self, record: &QueueRecord) -> bool {
+        let mut sites = self.gauges(&record.name);
+        !record.retired || sites.any(|(_, gauges)| *gauges != Gauges::default())
     }
 
     fn view_of(

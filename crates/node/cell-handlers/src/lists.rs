@@ -119,6 +119,7 @@ impl LeaderHandler {
         self.read_linearizable(|state| {
             let mut agents = state
                 .agents()
+                .filter(|agent| !agent.retired || agent.session.is_some())
                 .filter(|agent| {
                     request.site.is_empty() || agent.profile.site.as_str() == request.site
                 })

@@ -143,11 +143,11 @@ impl Edge {
     /// Applies the same action in every cell, including cells that are about to start. A retry
     /// after an error applies it only once per cell.
     ///
-    /// `already_applied` is the refusal reason of a cell that is already in the requested state.
+    /// `already_applied` lists the refusal reasons of a cell that is already in the requested state.
     async fn broadcast(
         &self,
         request: &impl Rpc,
-        already_applied: ErrorReason,
+        already_applied: &[ErrorReason],
         call: &ForwardCall,
     ) -> Result<(), Refusal> {
         let cells = self.at_least_one(self.locator().all_cells());
@@ -163,14 +163,14 @@ impl Edge {
 /// have, the result never claims that it was not applied.
 fn combine_results(
     outcome: Vec<(String, Result<(), Refusal>)>,
-    already_applied: ErrorReason,
+    already_applied: &[ErrorReason],
 ) -> Result<(), Refusal> {
     let is_done = outcome.iter().any(|(_, outcome)| outcome.is_ok());
     let refused = outcome.into_iter();
     let refused =
         refused.filter_map(|(cell, outcome)| outcome.err().map(|refusal| (cell, refusal)));
     let (already, left): (Vec<_>, Vec<_>) =
-        refused.partition(|(_, refusal)| refusal.reason() == already_applied);
+        refused.partition(|(_, refusal)| already_applied.contains(&refusal.reason()));
     let is_unknown = |(_, refusal): &&(_, Refusal)| refusal.reason() == ErrorReason::OutcomeUnknown;
     let unknown = left.iter().find(is_unknown).map(|(_, refusal)| refusal);
     match (left.first(), already.into_iter().next()) {
@@ -438,7 +438,7 @@ impl Edge {
         call: &ForwardCall,
     ) -> Result<PauseQueueResponse, Refusal> {
         validate::supervisor::pause(request)?;
-        self.broadcast(request, ErrorReason::QueuePaused, call)
+        self.broadcast(request, &[ErrorReason::QueuePaused], call)
             .await?;
         Ok(PauseQueueResponse {})
     }
@@ -449,8 +449,9 @@ impl Edge {
         call: &ForwardCall,
     ) -> Result<ResumeQueueResponse, Refusal> {
         validate::supervisor::resume(request)?;
-        self.broadcast(request, ErrorReason::QueueNotPaused, call)
-            .await?;
+        // Only some cells may still know a removed queue.
+        let not_paused = [ErrorReason::QueueNotPaused, ErrorReason::QueueNotFound];
+        self.broadcast(request, &not_paused, call).await?;
         Ok(ResumeQueueResponse {})
     }
 }

@@ -438,6 +438,11 @@ pub(super) fn reassign_agent(
     if let Some(done) = find_reply(rows, &principal, &action.request_id, hash)? {
         return Ok(done);
     }
+    if batch.state.agent(name).is_some_and(|agent| agent.retired) {
+        return Err(Refusal::AgentNotFound {
+            agent: name.clone(),
+        });
+    }
     let assignment = merged_assignment(batch, action);
     validate_assignment(batch, action, &assignment)?;
     let config_version = batch.state.meta.config_version;

@@ -231,6 +231,12 @@ pub(super) fn check_not_paused(
     })
 }
 
+fn queue_not_found(action: &QueueAction) -> Refusal {
+    Refusal::QueueNotFound {
+        queue: action.queue.clone(),
+    }
+}
+
 /// Validates a supervisor's action on a queue. Returns the queue record and, if the request is a
 /// retry, its original result.
 fn validate_queue_action<'s>(
@@ -241,9 +247,7 @@ fn validate_queue_action<'s>(
     let record = state
         .queues
         .get(&action.queue)
-        .ok_or_else(|| Refusal::QueueNotFound {
-            queue: action.queue.clone(),
-        })?;
+        .ok_or_else(|| queue_not_found(action))?;
     let principal = Principal::Supervisor(action.supervisor.clone());
     let cached = find_reply(&record.requests, &principal, &action.request_id, hash)?;
     if cached.is_none() {
@@ -260,6 +264,10 @@ pub(super) fn pause(
     let (record, cached) = validate_queue_action(batch.state, action, hash)?;
     if let Some(done) = cached {
         return Ok(done);
+    }
+    // Every cell must give the same answer, whether or not it still has a record of the queue.
+    if record.retired {
+        return Err(queue_not_found(action));
     }
     if let Some(overridden) = record.paused_by() {
         return Err(Refusal::QueueAlreadyPaused {
@@ -279,6 +287,10 @@ pub(super) fn resume(
     let (record, cached) = validate_queue_action(batch.state, action, hash)?;
     if let Some(done) = cached {
         return Ok(done);
+    }
+    // A removed queue that is still paused can be resumed, so that its customers are served.
+    if record.retired && record.paused_by().is_none() {
+        return Err(queue_not_found(action));
     }
     if record.paused_by().is_none() {
         return Err(Refusal::QueueNotPaused {

@@ -181,3 +181,19 @@ fn second_reassignment_merges_with_first() {
     reassign(&mut acd, "ana", AgentAssignment::default()).unwrap();
     assert_eq!(effective_profile(&acd), configured_profile());
 }
+
+#[test]
+fn removed_agent_cannot_be_reassigned() {
+    let mut acd = TestAcd::new();
+    acd.log_in("ana");
+    let mut reduced = test_config();
+    reduced.agents.remove(&agent("ana"));
+    acd.activate_config(2, reduced);
+    let refused = reassign(&mut acd, "ana", AgentAssignment::default());
+    assert_eq!(
+        refused,
+        Err(Refusal::AgentNotFound {
+            agent: agent("ana")
+        })
+    );
+}

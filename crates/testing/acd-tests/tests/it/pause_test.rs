@@ -288,3 +288,40 @@ fn long_queue_is_parked_in_batches_and_resumes_in_order() {
             .all(|phase| matches!(phase, Phase::Offered(_)))
     );
 }
+
+fn remove_billing(acd: &mut TestAcd) {
+    let mut reduced = test_config();
+    reduced.queues.remove(&queue("billing"));
+    acd.activate_config(2, reduced);
+}
+
+#[test]
+fn removed_queue_cannot_be_paused_and_is_listed_until_it_is_empty() {
+    let mut acd = TestAcd::new();
+    let id = acd.open_in("zoe", "billing");
+    remove_billing(&mut acd);
+    let queue = queue("billing");
+    let is_listed = |acd: &TestAcd| {
+        let mut views = acd.state().queue_views(acd.state().now());
+        views.any(|view| view.queue == queue)
+    };
+    let not_found = Err(Refusal::QueueNotFound {
+        queue: queue.clone(),
+    });
+    assert_eq!(acd.pause("billing"), not_found);
+    assert_eq!(acd.resume_queue("billing"), not_found);
+    assert!(is_listed(&acd));
+    acd.close_by(id, supervisor()).unwrap();
+    assert!(!is_listed(&acd));
+}
+
+#[test]
+fn queue_removed_while_paused_can_be_resumed() {
+    let mut acd = TestAcd::new();
+    let id = acd.open_in("zoe", "billing");
+    acd.pause("billing").unwrap();
+    remove_billing(&mut acd);
+    acd.log_in("ana");
+    acd.resume_queue("billing").unwrap();
+    assert_eq!(acd.offered_to(id).as_deref(), Some("ana"));
+}

@@ -197,3 +197,22 @@ async fn get_queue_reports_missing_cells() {
     let shown = edge.unary(Request::new(GetQueueRequest { queue })).await;
     assert_eq!(shown.expect("shown").missing_cells, ["s2-c1"]);
 }
+
+#[tokio::test]
+async fn resume_succeeds_when_only_some_cells_know_a_removed_queue() {
+    let unknown = || {
+        Err(requests::errors::refusal(
+            ErrorReason::QueueNotFound,
+            "no such queue",
+        ))
+    };
+    let resumed = Ok(encode(&ResumeQueueResponse {}));
+    let (edge, _fake) = service([unknown(), resumed, unknown()]);
+    let request = ResumeQueueRequest {
+        queue: "sales".into(),
+        supervisor: "mia".into(),
+        reason: "done".into(),
+        request_id: "r1".into(),
+    };
+    assert!(edge.unary(Request::new(request)).await.is_ok());
+}
