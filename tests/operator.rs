@@ -269,6 +269,7 @@ async fn refused_degraded_and_timed_out_commands_exit_with_5_3_and_6() -> anyhow
     let plan = dir.path().join("routing.toml");
     std::fs::write(&plan, active_routing_config(&addr).await?)?;
     let plan = plan.to_str().context("a path")?;
+    expect_cluster_exit(0, &["status", "--wait", "healthy"]).await?;
     expect_cluster_exit(0, &["status"]).await?;
     // There is no terminal to confirm on.
     expect_cluster_exit(2, &["routing", "apply", plan]).await?;
@@ -284,6 +285,7 @@ async fn refused_degraded_and_timed_out_commands_exit_with_5_3_and_6() -> anyhow
     })
     .await?;
     expect_cluster_exit(3, &["status"]).await?;
+    expect_cluster_exit(6, &["status", "--wait", "healthy", "--timeout", "1s"]).await?;
     // The node accepts connections but never responds.
     cluster.freeze(0).await?;
     expect_cluster_exit(6, &["status"]).await?;

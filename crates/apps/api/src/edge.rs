@@ -28,6 +28,7 @@ use ports::{ClusterAdmin, ClusterInfo, LeaderClient, NodeAdmin};
 use requests::methods::{Handlers, MethodTable};
 use requests::metrics::RpcMetrics;
 
+pub use cluster::check_routing_config_offline;
 pub use registry::StreamRegistry;
 pub(crate) use stream::Responses;
 

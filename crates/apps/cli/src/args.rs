@@ -76,9 +76,9 @@ pub enum Command {
     /// This is a last resort. Without --accept-data-loss, the command only shows what this node's
     /// data contains.
     Recover(RecoverArgs),
-    /// Show the health of the cluster, its sites, queues and nodes.
+    /// Show the health of the cluster, its sites and its queues.
     ///
-    /// Exits with code 3 if the cluster is degraded or down.
+    /// Exits with code 3 if the cluster is degraded, recovering or down.
     Status(StatusArgs),
     /// Verify the integrity of logs, snapshots and replicated state.
     ///
@@ -292,6 +292,22 @@ pub struct StatusArgs {
     /// Refresh every second.
     #[arg(long)]
     pub watch: bool,
+    /// Also show the nodes, Raft groups, archives and journals that have no problem.
+    #[arg(long, short)]
+    pub verbose: bool,
+    /// Wait for this state, retrying while no node responds. Exits with code 6 on a timeout.
+    #[arg(long, value_enum, value_name = "STATE", conflicts_with = "watch")]
+    pub wait: Option<WaitState>,
+    /// Maximum time to wait for the state. Confirming it takes two more seconds.
+    #[arg(long, default_value = "5m", value_parser = tools::parse_duration, value_name = "DURATION", requires = "wait")]
+    pub timeout: std::time::Duration,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum WaitState {
+    /// It is safe to restart a node: there are no problems, every site is up, every voter has
+    /// caught up, and no leader has changed for two seconds.
+    Healthy,
 }
 
 /// Arguments of `antiphon verify`.

@@ -28,8 +28,21 @@ impl CliConnection {
 
 /// Creates a client for the nodes at `addresses`.
 pub fn connect(addresses: &[String]) -> Result<Client, CliError> {
+    connect_with(addresses, Options::default().attempts)
+}
+
+/// Creates a client that tries each address once, for a command that can do without a cluster.
+pub fn connect_without_retries(addresses: &[String]) -> Result<Client, CliError> {
+    connect_with(
+        addresses,
+        u32::try_from(addresses.len()).unwrap_or(u32::MAX),
+    )
+}
+
+fn connect_with(addresses: &[String], attempts: u32) -> Result<Client, CliError> {
     let options = Options {
         call_budget: CALL_TIMEOUT,
+        attempts,
         ..Options::default()
     };
     let client = Client::connect(addresses.iter().cloned(), options);

@@ -1,8 +1,8 @@
 //! `antiphon routing`: shows, validates and applies the routing configuration.
 //!
 //! An update only succeeds against the expected active version, so concurrent edits cannot
-//! overwrite each other. The cluster validates the configuration, and errors are printed with their
-//! line and column.
+//! overwrite each other. The cluster validates the configuration, except that `check` also works
+//! without one. Errors are printed with their line and column.
 
 mod diff;
 mod history;
@@ -12,9 +12,11 @@ use std::path::{Path, PathBuf};
 
 use client::api::{self, ErrorReason};
 use client::{CallError, REQUEST_ID, reason_name};
+use platform::WallClock as _;
+use platform::real::SystemClock;
 
-use crate::args::{OutputFormat, RoutingCommand, RoutingConfigArgs};
-use crate::connection::CliConnection;
+use crate::args::{ConnectionArgs, OutputFormat, RoutingCommand, RoutingConfigArgs};
+use crate::connection::{CliConnection, connect_without_retries};
 use crate::error::{CliError, Exit};
 use crate::json;
 use crate::terminal::{Terminal, current_user};
@@ -24,9 +26,7 @@ pub async fn run(args: RoutingConfigArgs, terminal: Terminal) -> Result<Exit, Cl
         RoutingCommand::Show { version, conn } => {
             show(&CliConnection::from_args(&conn)?, version).await
         }
-        RoutingCommand::Check { file, conn } => {
-            check(&CliConnection::from_args(&conn)?, &file).await
-        }
+        RoutingCommand::Check { file, conn } => check(&conn, &file).await,
         RoutingCommand::Diff { file, conn } => {
             diff::diff(&CliConnection::from_args(&conn)?, &file, terminal).await
         }
@@ -106,10 +106,25 @@ fn version_not_found(version: u64, active: u64) -> CliError {
         .with_hint("antiphon routing show")
 }
 
-async fn check(conn: &CliConnection, file: &Path) -> Result<Exit, CliError> {
+/// Validates a file with the cluster, or on its own if no node responds.
+async fn check(conn: &ConnectionArgs, file: &Path) -> Result<Exit, CliError> {
     let toml = read(file)?;
-    let request = api::CheckRoutingConfigRequest { toml };
-    let checked = conn.client.operator().check_routing_config(request).await?;
+    let request = api::CheckRoutingConfigRequest { toml: toml.clone() };
+    let operator = connect_without_retries(&conn.nodes.addr)?.operator();
+    let (checked, is_online) = match operator.check_routing_config(request).await {
+        Ok(checked) => (checked, true),
+        Err(error) if error.is_retryable() => {
+            eprintln!(
+                "checking offline ({}); the file is not compared with the active version or \
+                 with the sites of the cells' voters",
+                error.message
+            );
+            let checked = server::check_routing_config_offline(&toml, SystemClock.now_ms());
+            let checked = checked.map_err(|refusal| CallError::from_refusal(&refusal))?;
+            (checked, false)
+        }
+        Err(error) => return Err(error.into()),
+    };
     if conn.output == OutputFormat::Json {
         json::print("CheckRoutingConfigResponse", &checked)?;
     }
@@ -120,14 +135,19 @@ async fn check(conn: &CliConnection, file: &Path) -> Result<Exit, CliError> {
             checked.current_version,
         ));
     }
-    if conn.output == OutputFormat::Table {
+    if conn.output == OutputFormat::Json {
+        return Ok(Exit::Ok);
+    }
+    print_warnings(&checked.warnings);
+    if is_online {
         print_changes(&checked.changes);
-        print_warnings(&checked.warnings);
         eprintln!(
             "try: antiphon routing apply {} --expect {}",
             file.display(),
             checked.current_version
         );
+    } else {
+        outln!("{} is valid", file.display());
     }
     Ok(Exit::Ok)
 }
@@ -258,8 +278,10 @@ fn validation_failure(file: &Path, faults: &[api::ValidationError], version: u64
         1 => "1 error".to_owned(),
         many => format!("{many} errors"),
     };
-    let message =
-        format!("the routing configuration has {count}; version {version} is still active");
+    let message = match version {
+        0 => format!("the routing configuration has {count}"),
+        _ => format!("the routing configuration has {count}; version {version} is still active"),
+    };
     let next = format!(
         "fix the errors above, then antiphon routing apply {}",
         file.display()
@@ -350,5 +372,21 @@ mod tests {
         let next = failure.hint.unwrap();
         assert!(next.starts_with("fix the errors"), "{next}");
         assert!(next.ends_with("antiphon routing apply f.toml"), "{next}");
+    }
+
+    #[tokio::test]
+    async fn check_works_without_a_cluster() {
+        let conn = ConnectionArgs {
+            nodes: crate::args::AddrArgs {
+                addr: vec!["127.0.0.1:1".to_owned()],
+            },
+            output: OutputFormat::Table,
+        };
+        let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../deploy/routing.toml");
+        assert_eq!(check(&conn, Path::new(sample)).await, Ok(Exit::Ok));
+        let invalid = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(invalid.path(), "[queu.sales]").unwrap();
+        let failure = check(&conn, invalid.path()).await.unwrap_err();
+        assert_eq!(failure.exit, Exit::Refused);
     }
 }

@@ -1,19 +1,20 @@
 //! `antiphon status`: shows the state of the whole cluster on one screen.
 //!
 //! The second line reports overall health, and the exit code is 3 if the cluster needs attention.
-//! `view` renders the sections.
+//! `view` renders the sections, and `wait` implements `--wait`.
 
 mod retention;
 mod view;
+mod wait;
 
 pub use view::sites;
 
 use std::time::Duration;
 
 use client::CallError;
-use client::api::{self, Health};
+use client::api::{self, Health, SiteState};
 
-use crate::args::{OutputFormat, StatusArgs};
+use crate::args::{OutputFormat, StatusArgs, WaitState};
 use crate::connection::CliConnection;
 use crate::error::{CliError, Exit};
 use crate::json;
@@ -31,21 +32,63 @@ pub async fn run(
     terminal: Terminal,
 ) -> Result<Exit, CliError> {
     let operator = conn.client.operator();
-    let fetch = || operator.get_status(api::GetStatusRequest {});
+    let fetch = async || {
+        let status = operator.get_status(api::GetStatusRequest {}).await;
+        status.map(with_transitions)
+    };
+    if let Some(WaitState::Healthy) = args.wait {
+        let (last, result) = wait::until_healthy(args.timeout, fetch).await;
+        if let Some(status) = last {
+            print(args, &status, terminal)?;
+        }
+        return result.map(|()| Exit::Ok);
+    }
     if !args.watch {
         let status = fetch().await?;
-        print(conn.output, &status, terminal)?;
+        print(args, &status, terminal)?;
         return Ok(exit_for_health(&status));
     }
     loop {
         let result = with_timeout(WATCH_TIMEOUT, fetch()).await;
         terminal.clear();
         match result {
-            Ok(status) => print(conn.output, &status, terminal)?,
-            Err(failure) => eprint!("{}", failure.render(terminal)),
+            Ok(status) => print(args, &status, terminal)?,
+            Err(failure) => eprint!("{}", failure.render(terminal.for_stderr())),
         }
         tokio::time::sleep(WATCH_INTERVAL).await;
     }
+}
+
+/// Marks an otherwise healthy cluster as degraded while a site is returning or voters are changing.
+/// The cluster serves normally in the meantime, but it is too early to stop another node.
+fn with_transitions(mut status: api::GetStatusResponse) -> api::GetStatusResponse {
+    if status.health() != Health::Ok {
+        return status;
+    }
+    let sites = status.stats.iter().flat_map(|stats| &stats.sites);
+    let returning = sites
+        .filter(|site| matches!(site.state(), SiteState::Down | SiteState::Degraded))
+        .map(|site| {
+            format!(
+                "site {} is recovering: it counts as up after all sites have reached it for 30 s",
+                site.site
+            )
+        });
+    let leaving = status.nodes.iter().filter(|node| node.decommissioning);
+    let leaving = leaving.map(|node| format!("node {} is being removed", node.node));
+    let joint = status
+        .groups
+        .iter()
+        .filter(|group| !group.joint_voters.is_empty());
+    let joint = joint.map(|group| format!("group {} is changing its voters", group.group));
+    let transitions: Vec<String> = returning.chain(leaving).chain(joint).collect();
+    if !transitions.is_empty() {
+        status.set_health(Health::Degraded);
+        status.problems.extend(transitions);
+        let next = "antiphon status --wait healthy    wait until the cluster has settled";
+        status.next_steps.insert(0, next.to_owned());
+    }
+    status
 }
 
 /// Awaits `call` and returns an `UNREACHABLE` error if it does not complete within `timeout`.
@@ -67,13 +110,13 @@ pub async fn with_timeout<T>(
 }
 
 fn print(
-    output: OutputFormat,
+    args: &StatusArgs,
     status: &api::GetStatusResponse,
     terminal: Terminal,
 ) -> Result<(), CliError> {
-    match output {
+    match args.conn.output {
         OutputFormat::Json => json::print("GetStatusResponse", status)?,
-        OutputFormat::Table => out!("{}", view::render(status, terminal)),
+        OutputFormat::Table => out!("{}", view::render(status, args.verbose, terminal)),
     }
     Ok(())
 }
@@ -95,5 +138,27 @@ mod tests {
         let failure = with_timeout(WATCH_TIMEOUT, never).await.unwrap_err();
         assert_eq!(failure.exit, Exit::Unreachable);
         assert_eq!(failure.message, "no response from any node for 3 s");
+    }
+
+    #[test]
+    fn cluster_is_not_healthy_while_a_site_is_returning() {
+        let exit = |state: SiteState| {
+            let site = api::SiteView {
+                state: state.into(),
+                ..Default::default()
+            };
+            exit_for_health(&with_transitions(api::GetStatusResponse {
+                health: Health::Ok.into(),
+                stats: Some(api::RealtimeStats {
+                    sites: vec![site],
+                    ..Default::default()
+                }),
+                ..Default::default()
+            }))
+        };
+        assert_eq!(
+            [SiteState::Up, SiteState::Degraded, SiteState::Down].map(exit),
+            [Exit::Ok, Exit::Degraded, Exit::Degraded]
+        );
     }
 }

@@ -18,6 +18,7 @@ mod drain;
 mod introspect;
 mod start;
 
+pub use api::edge::check_routing_config_offline;
 pub use bootstrap::recover::{
     RecoverError, Recovered, RecoveryPlan, SurvivingReplica, plan_recovery, recover,
 };

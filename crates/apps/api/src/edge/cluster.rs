@@ -9,6 +9,7 @@ use proto_api::v1::*;
 use proto_internal::raft::v1::ForwardCall;
 use requests::methods::Handlers;
 use requests::{CONTROL_GROUP, config_diff, limits, validate};
+use types::routing_config::RoutingConfig;
 
 use super::Edge;
 use super::calls::with_timeout_at_most;
@@ -25,6 +26,35 @@ pub(super) fn declare(handlers: &mut Handlers<Edge>) {
     handlers.add::<StartDrillRequest>(|edge, request, _| Box::pin(edge.start_drill(request)));
     handlers.add::<EndDrillRequest>(|edge, request, _| Box::pin(edge.end_drill(request)));
     handlers.add::<SkipEntryRequest>(|edge, request, _| Box::pin(edge.skip_entry(request)));
+}
+
+/// Validates a routing configuration without a cluster. It is not compared with an active version,
+/// and its data residency rules are not checked against the placement of voters.
+///
+/// # Errors
+/// Refuses a text that exceeds the API's size limit.
+pub fn check_routing_config_offline(
+    toml: &str,
+    now_ms: u64,
+) -> Result<CheckRoutingConfigResponse, Refusal> {
+    validate::max_bytes("toml", toml, limits::ROUTING_CONFIG_BYTES_MAX)?;
+    Ok(errors_and_warnings(&config_diff::parse(toml), None, now_ms))
+}
+
+fn errors_and_warnings(
+    parsed: &Result<RoutingConfig, Vec<ValidationError>>,
+    current: Option<&RoutingConfig>,
+    now_ms: u64,
+) -> CheckRoutingConfigResponse {
+    let mut checked = CheckRoutingConfigResponse::default();
+    match parsed {
+        Ok(plan) => {
+            checked.warnings = config_diff::warnings(current, plan);
+            checked.warnings.extend(shifts::warnings(plan, now_ms));
+        }
+        Err(errors) => checked.errors.clone_from(errors),
+    }
+    checked
 }
 
 impl Edge {
@@ -49,22 +79,16 @@ impl Edge {
                 None => (0, None),
             },
         };
+        let misplaced = |plan: &RoutingConfig| self.locator().placement_errors(plan);
+        let parsed = config_diff::parse_with_placement(&request.toml, misplaced);
         let mut checked = CheckRoutingConfigResponse {
             current_version,
-            ..CheckRoutingConfigResponse::default()
+            ..errors_and_warnings(&parsed, current.as_ref(), self.clock().now_ms())
         };
-        let misplaced =
-            |plan: &types::routing_config::RoutingConfig| self.locator().placement_errors(plan);
-        match config_diff::parse_with_placement(&request.toml, misplaced) {
-            Ok(plan) => {
-                checked.warnings = config_diff::warnings(current.as_ref(), &plan);
-                let shift_warnings = shifts::warnings(&plan, self.clock().now_ms());
-                checked.warnings.extend(shift_warnings);
-                checked.changes = config_diff::summarize(current.as_ref(), &plan);
-                (checked.differences, checked.differences_omitted) =
-                    config_diff::list_differences(current.as_ref(), &plan);
-            }
-            Err(faults) => checked.errors = faults,
+        if let Ok(plan) = &parsed {
+            checked.changes = config_diff::summarize(current.as_ref(), plan);
+            (checked.differences, checked.differences_omitted) =
+                config_diff::list_differences(current.as_ref(), plan);
         }
         Ok(checked)
     }

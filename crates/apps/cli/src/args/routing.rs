@@ -26,6 +26,8 @@ pub enum RoutingCommand {
         conn: ConnectionArgs,
     },
     /// Validate a routing configuration and summarize what it would change.
+    ///
+    /// If no node responds, validates the file on its own.
     Check {
         /// Routing configuration file, or `-` for standard input.
         file: PathBuf,

@@ -1,7 +1,8 @@
 //! Renders the output of `antiphon status`.
 //!
-//! Overall health comes first, and tables list the worst rows first. The NEXT STEPS section appears
-//! only if the cluster suggests an action.
+//! Overall health comes first, and tables list the worst rows first. Sites and queues are always
+//! shown, and the other sections only with `--verbose` or if they have a problem. The NEXT STEPS
+//! section appears only if the cluster suggests an action.
 
 use std::collections::BTreeMap;
 
@@ -9,6 +10,7 @@ use client::api::{self, Health};
 
 use super::retention;
 use crate::date;
+use crate::output::sanitize;
 use crate::queue;
 use crate::table::{
     format_clock, format_duration, format_number, format_percent, new_table, or_dash, pluralize,
@@ -18,9 +20,11 @@ use crate::terminal::Terminal;
 
 /// The number of leading characters of the cluster ID to show.
 const ID_CHARS: usize = 8;
+/// The replication lag, in log entries, above which the Raft groups are shown without `--verbose`.
+const LAG_SHOWN: u64 = 1_000;
 
-/// Renders the complete status output.
-pub fn render(status: &api::GetStatusResponse, terminal: Terminal) -> String {
+/// Renders the status output. `verbose` includes the sections that have no problem.
+pub fn render(status: &api::GetStatusResponse, verbose: bool, terminal: Terminal) -> String {
     let mut text = render_header(status, terminal);
     text.push_str(&sites(status, terminal));
     if let Some(stats) = status
@@ -35,18 +39,64 @@ pub fn render(status: &api::GetStatusResponse, terminal: Terminal) -> String {
         ));
         text.push_str(&queue::queue_table(&stats.queues, terminal));
     }
-    text.push_str(&nodes(status, terminal));
-    text.push_str(&raft_section(status, terminal));
-    text.push_str(&retention::archive_section(status, terminal));
-    text.push_str(&retention::journal_section(status, terminal));
+    if verbose
+        || status
+            .nodes
+            .iter()
+            .any(|node| node_has_problem(node, status))
+    {
+        text.push_str(&nodes(status, terminal));
+    }
+    if verbose || status.groups.iter().any(group_has_problem) {
+        text.push_str(&raft_section(status, terminal));
+    }
+    let mut archives = status.nodes.iter().filter_map(|node| node.archive.as_ref());
+    if verbose || archives.any(archive_has_problem) {
+        text.push_str(&retention::archive_section(status, terminal));
+    }
+    let mut journals = status.nodes.iter().filter_map(|node| node.journal.as_ref());
+    if verbose || journals.any(|journal| !journal.error.is_empty()) {
+        text.push_str(&retention::journal_section(status, terminal));
+    }
     if !status.next_steps.is_empty() {
         text.push_str(&format!("\n{}\n", terminal.heading("NEXT STEPS")));
         status
             .next_steps
             .iter()
-            .for_each(|next| text.push_str(&format!("  {next}\n")));
+            .for_each(|next| text.push_str(&format!("  {}\n", sanitize(next))));
     }
     text
+}
+
+fn node_has_problem(node: &api::NodeView, status: &api::GetStatusResponse) -> bool {
+    let is_named = |problem: &String| problem.contains(&format!("node {}", node.node));
+    !node.reachable || status.problems.iter().any(is_named)
+}
+
+fn group_has_problem(group: &api::GroupView) -> bool {
+    let is_failing = |member: &api::MemberView| {
+        let is_behind = !member.reachable || member.lag() > LAG_SHOWN;
+        member.halted.is_some() || (member.voter && is_behind)
+    };
+    group.leader.is_empty()
+        || group.tolerated_site_failures == 0
+        || !group.joint_voters.is_empty()
+        || group.members.iter().any(is_failing)
+}
+
+fn archive_has_problem(archive: &api::ArchiveView) -> bool {
+    !archive.complete || archive.indexing || archive.lost_count > 0 || archive.over_limit_bytes > 0
+}
+
+/// Describes a healthy cluster by the fault tolerance of its weakest Raft group.
+fn describe_healthy(groups: &[api::GroupView]) -> String {
+    let nodes = groups.iter().map(|group| group.tolerated_node_failures);
+    let sites = groups.iter().map(|group| group.tolerated_site_failures);
+    format!(
+        "OK - healthy; tolerates the loss of {} or {}",
+        pluralize(nodes.min().unwrap_or(0).into(), "node", "nodes"),
+        pluralize(sites.min().unwrap_or(0).into(), "site", "sites")
+    )
 }
 
 /// Describes which cells the queue statistics cover.
@@ -70,7 +120,7 @@ fn render_header(status: &api::GetStatusResponse, terminal: Terminal) -> String 
         or_dash(&status.answered_by)
     );
     let state = match status.health() {
-        Health::Ok => terminal.good("OK - healthy"),
+        Health::Ok => terminal.good(&describe_healthy(&status.groups)),
         Health::Degraded => terminal.warn(&problem("DEGRADED", status)),
         Health::Down => terminal.bad(&problem("DOWN", status)),
         Health::Unspecified => terminal.warn(&problem("UNKNOWN", status)),
@@ -331,7 +381,7 @@ mod tests {
 
     #[test]
     fn shows_health_first_and_worst_site_first() {
-        let text = render(&degraded(), Terminal::plain());
+        let text = render(&degraded(), false, Terminal::plain());
         let lines: Vec<&str> = text.lines().collect();
         assert!(
             lines[0]
@@ -357,8 +407,25 @@ mod tests {
             health: Health::Ok.into(),
             ..Default::default()
         };
-        let text = render(&status, Terminal::plain());
+        let text = render(&status, false, Terminal::plain());
         assert!(text.contains("STATE    OK - healthy"));
         assert!(!text.contains("NEXT STEPS"), "{text}");
+    }
+
+    #[test]
+    fn sections_without_a_problem_need_verbose() {
+        let mut status = degraded();
+        status.problems.clear();
+        status.nodes[1].reachable = true;
+        status.nodes[1].journal = Some(api::JournalView::default());
+        status.groups[0].members[1].reachable = true;
+        status.groups[0].tolerated_site_failures = 1;
+        let shown = |status: &_, verbose| {
+            let text = render(status, verbose, Terminal::plain());
+            ["SITES", "NODES", "RAFT", "JOURNAL"].map(|name| text.lines().any(|line| line == name))
+        };
+        assert_eq!(shown(&status, false), [true, false, false, false]);
+        assert_eq!(shown(&status, true), [true; 4]);
+        assert_eq!(shown(&degraded(), false), [true, true, true, false]);
     }
 }
