@@ -82,7 +82,7 @@ fn describe_filter(level: &api::LogLevelView) -> String {
         0 => format!("{node}: using the configured filter"),
         remaining_ms => format!(
             "{node}: temporary for {}, then reverts to {}",
-            format_duration(remaining_ms),
+            format_duration(remaining_ms.div_ceil(1_000).saturating_mul(1_000)),
             level.configured
         ),
     }
@@ -187,5 +187,14 @@ mod tests {
         response.restart_required.clear();
         assert_eq!(render_reload(&response), "fra-n1: no changes\n");
         assert_eq!(validation_failure(&response).exit, Exit::Refused);
+    }
+
+    #[test]
+    fn remaining_time_is_rounded_up() {
+        let level = api::LogLevelView {
+            reverts_in_ms: 990,
+            ..Default::default()
+        };
+        assert!(describe_filter(&level).contains("temporary for 1 s"));
     }
 }

@@ -183,9 +183,12 @@ fn directory_rows(reports: &[VerifyReport], terminal: Terminal) -> String {
         }
         if report.uncommitted > 0 {
             let name = group_name(report.group);
-            let count = format_number(report.uncommitted);
+            let last = match report.uncommitted {
+                1 => "entry is".to_owned(),
+                count => format!("{} entries are", format_number(count)),
+            };
             notes.push_str(&format!(
-                "{name}: the last {count} entries are not known to be committed\n"
+                "{name}: the last {last} not known to be committed\n"
             ));
         }
     }

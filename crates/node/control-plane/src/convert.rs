@@ -256,7 +256,8 @@ mod tests {
     #[test]
     fn operator_refusals_name_nodes_and_a_removed_node_is_not_found() {
         let cluster = TestCluster::with_three_sites();
-        let convert = |refused| operator_error(&ControlError::Refused(refused), STATE);
+        let convert =
+            |refused| operator_error(&ControlError::Refused(refused), cluster.control.state());
         let (node, successor) = (NodeId(1), NodeId(2));
         let removed = convert(ControlRefusal::NodeRemoved { node });
         assert_eq!(removed.reason(), R::NodeNotFound);

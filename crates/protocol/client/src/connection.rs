@@ -7,7 +7,7 @@
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -34,6 +34,8 @@ pub(crate) struct ConnectionActivity(Arc<ActivityState>);
 
 struct ActivityState {
     phase: AtomicU8,
+    /// Whether the endpoint has ever accepted this connection.
+    was_accepted: AtomicBool,
     /// When tracking started.
     since: Instant,
     /// When the peer last sent data, in microseconds after `since`.
@@ -46,6 +48,7 @@ impl Default for ConnectionActivity {
     fn default() -> Self {
         Self(Arc::new(ActivityState {
             phase: AtomicU8::new(ConnectionPhase::Connecting as u8),
+            was_accepted: AtomicBool::new(false),
             since: Instant::now(),
             last_received_us: AtomicU64::new(0),
             last_probed_us: AtomicU64::new(0),
@@ -66,6 +69,11 @@ impl ConnectionActivity {
     /// Returns when the peer last sent data, or when tracking started if it has sent none.
     pub(crate) fn last_received(&self) -> Instant {
         self.0.since + Duration::from_micros(self.0.last_received_us.load(Ordering::Relaxed))
+    }
+
+    /// Returns true if the endpoint has ever accepted this connection.
+    pub(crate) fn was_accepted(&self) -> bool {
+        self.0.was_accepted.load(Ordering::SeqCst)
     }
 
     fn set_phase(&self, phase: ConnectionPhase) {
@@ -105,6 +113,7 @@ impl ConnectionActivity {
 
     /// Records that the endpoint accepted the connection, and wraps `io` to track received data.
     pub(crate) fn record_accepted(self, io: BoxIo) -> TrackedIo {
+        self.0.was_accepted.store(true, Ordering::SeqCst);
         self.set_phase(ConnectionPhase::Accepted);
         TrackedIo { io, activity: self }
     }

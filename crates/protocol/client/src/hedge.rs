@@ -158,17 +158,22 @@ where
     F: Future<Output = Result<Response<A>, Status>>,
 {
     let time_limit = attempt.time_limit;
-    match timeout_at(attempt.started_at + time_limit, &mut attempt.answer).await {
-        Ok(Ok(answer)) => Ok(answer.into_inner()),
-        Ok(Err(status)) => Err(CallError::from_status(&status)),
-        Err(_) => Err(CallError::local(
+    let mut error = match timeout_at(attempt.started_at + time_limit, &mut attempt.answer).await {
+        Ok(Ok(answer)) => return Ok(answer.into_inner()),
+        Ok(Err(status)) => CallError::from_status(&status),
+        Err(_) => CallError::local(
             CallErrorKind::OutcomeUnknown,
             format!(
                 "{} did not respond within {time_limit:?}",
                 attempt.lease.address
             ),
-        )),
+        ),
+    };
+    // The time may run out while connecting, especially in a call's last attempt.
+    if error.kind == CallErrorKind::OutcomeUnknown && !attempt.lease.was_accepted() {
+        error.kind = CallErrorKind::Unreachable;
     }
+    Err(error)
 }
 
 #[cfg(test)]
@@ -187,5 +192,17 @@ mod tests {
         assert_eq!(each.filter(|allowed| *allowed).count(), 100);
         (0..1_000).for_each(|_| budget.record_call());
         assert_eq!(simultaneous_targets(), 10, "the burst size is capped");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn attempt_that_never_connected_has_a_known_outcome() {
+        use crate::pool::{EndpointPool, EndpointPreference};
+        let options = crate::Options::default();
+        let pool = EndpointPool::new(vec!["a:1".to_owned()], options, ClientDeps::default());
+        let lease = pool.unwrap().pick(&EndpointPreference::default());
+        let never = pending::<Result<Response<()>, Status>>();
+        let mut attempt = CallAttempt::new(lease, Duration::from_millis(1), never);
+        let error = answer(&mut attempt).await.unwrap_err();
+        assert_eq!(error.kind, CallErrorKind::Unreachable);
     }
 }

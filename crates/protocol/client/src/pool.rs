@@ -78,6 +78,11 @@ impl ConnectionLease {
         self.activity.phase()
     }
 
+    /// Returns true if the endpoint has ever accepted the connection. Until then, nothing is sent.
+    pub(crate) fn was_accepted(&self) -> bool {
+        self.activity.was_accepted()
+    }
+
     /// Returns when the endpoint last sent data on the connection.
     pub(crate) fn last_received(&self) -> Instant {
         self.activity.last_received()

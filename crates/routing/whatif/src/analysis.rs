@@ -22,6 +22,7 @@ use crate::new_agents::add_new_agents;
 use crate::progress::{ProgressCallback, ProgressTracker};
 use crate::recording::{CoverageError, HISTORY_WINDOW_MS, Recorder, Recording};
 use crate::simulator::{CellLatency, SimulationConfig, simulate_observed};
+use crate::workload::DutyStatus;
 
 /// The seed for sampling values that the recorded Raft logs (the journal) cannot show, such as a
 /// served customer's patience.
@@ -194,10 +195,12 @@ pub fn analyze_with_progress(
         let changed = replay(other, (&changed, latency), (objectives, &progress, 1));
         (join_thread(replayed), changed)
     });
-    let hours_ms = on_duty_ms(&baseline.workload);
+    let duties = baseline.workload.duty_changes.iter();
+    let on_duty = duties.filter(|duty| duty.status == DutyStatus::Ready);
+    let on_duty: BTreeSet<usize> = on_duty.map(|duty| duty.agent).collect();
     Ok(WhatIfReport {
         customers,
-        agents: hours_ms.iter().filter(|ms| **ms > 0).count(),
+        agents: on_duty.len(),
         actual,
         baseline: replayed,
         changed,

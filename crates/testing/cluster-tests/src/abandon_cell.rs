@@ -32,6 +32,13 @@ fn has_group(status: &GetStatusResponse, name: &str) -> bool {
     status.groups.iter().any(|group| group.group == name)
 }
 
+fn cell_with_home(node: &Node, site: &str) -> String {
+    let control = node.inspector().control();
+    let mut cells = control.cells.values();
+    let cell = cells.find(|cell| cell.home.as_str() == site);
+    cell.expect("the site has a cell").name.clone()
+}
+
 async fn abandon_cell(client: &Client, cell: &str) -> Result<(), ErrorReason> {
     let request = AbandonCellRequest {
         cell: cell.to_owned(),
@@ -131,11 +138,8 @@ async fn cell_without_quorum_is_abandoned_and_never_serves_again() {
         assert_conversation_lost(&env, node, &gone.conversation_id).await;
     }
     tokio::time::sleep(Duration::from_secs(60)).await;
-    let cells = sha.inspector().control().cells.clone();
-    let new = cells.values().find(|cell| cell.home.as_str() == "gru");
-    let new = &new.expect("the site gets a new cell").name;
-    let has_new_cell = |status: &GetStatusResponse| has_group(status, new);
-    let status = status_until(&env, sha, has_new_cell).await;
+    let new = &cell_with_home(sha, "gru");
+    let status = status_until(&env, sha, |status| has_group(status, new)).await;
     assert!(!has_group(&status, "c4"));
     assert_eq!(status.abandoned_cells[0].cell, "c4");
     assert!(
