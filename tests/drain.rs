@@ -10,7 +10,9 @@ use client::api::ErrorReason;
 use crate::support::raw::{self, RawConversationStream};
 use crate::support::{TIMEOUT, TestCluster, people};
 
-const SLOW_REPLAY_ARGS: [&str; 4] = ["--speed", "16", "--concurrency", "20"];
+///
+/// The traffic counts as real, because `wait_until_busy` reads the queue counters.
+const SLOW_REPLAY_ARGS: [&str; 5] = ["--speed", "16", "--concurrency", "20", "--count-as-real"];
 /// The guaranteed maximum time from SIGTERM to exit.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 

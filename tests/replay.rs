@@ -13,7 +13,9 @@ use crate::support::{TIMEOUT, TestCluster, binary};
 
 /// Arguments for eight times human typing speed, at which the replay lasts long enough to kill all
 /// three nodes in turn.
-const SLOW_REPLAY_ARGS: [&str; 4] = ["--speed", "8", "--concurrency", "20"];
+///
+/// The traffic counts as real, because `wait_until_busy` reads the queue counters.
+const SLOW_REPLAY_ARGS: [&str; 5] = ["--speed", "8", "--concurrency", "20", "--count-as-real"];
 /// Timeout for a killed node to restart and catch up.
 const RECOVERY_TIMEOUT: Duration = TIMEOUT;
 
@@ -23,6 +25,7 @@ async fn replayed_dialogues_read_back_exactly() -> anyhow::Result<()> {
     let summary = cluster.replay(&[])?.expect_exact_match().await?;
     let number = |key: &str| summary[key]["p50"].as_f64().unwrap_or_default();
     assert!(number("ack_ms") > 0.0 && number("delivery_ms") > 0.0 && number("wait_ms") > 0.0);
+    assert_eq!(cluster.answered().await, 0, "a replay is not counted");
     Ok(())
 }
 

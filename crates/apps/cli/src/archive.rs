@@ -34,6 +34,7 @@ pub async fn search(args: SearchArgs) -> Result<Exit, CliError> {
         to_ms: args.to.unwrap_or_default(),
         page_size: args.limit,
         page_token: args.page_token,
+        include_synthetic: args.include_synthetic,
     };
     let found = conn.client.supervisor().search_archive(request).await?;
     match conn.output {

@@ -377,7 +377,7 @@ pub enum StateArg {
 
 #[derive(Debug, Subcommand)]
 pub enum ConversationCommand {
-    /// List open conversations, longest wait first.
+    /// List open conversations, oldest first.
     List {
         /// Filter by queue (name or unique prefix).
         #[arg(long, default_value = "", hide_default_value = true)]
@@ -388,6 +388,9 @@ pub enum ConversationCommand {
         /// Filter by state. Closed and abandoned conversations are listed newest first.
         #[arg(long, value_enum)]
         state: Option<StateArg>,
+        /// Include test traffic that has ended, such as that of `antiphon replay`.
+        #[arg(long)]
+        include_synthetic: bool,
         /// Maximum number of results.
         #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
         limit: u32,
@@ -472,6 +475,9 @@ pub struct SearchArgs {
     /// Include only conversations that ended before this UTC time.
     #[arg(long, value_name = "TIME", value_parser = crate::date::parse_timestamp)]
     pub to: Option<u64>,
+    /// Include test traffic, such as that of `antiphon replay`.
+    #[arg(long)]
+    pub include_synthetic: bool,
     /// Maximum number of results.
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=256))]
     pub limit: u32,

@@ -31,6 +31,7 @@ pub async fn run(args: ConversationArgs, terminal: Terminal) -> Result<Exit, Cli
             queue,
             agent,
             state,
+            include_synthetic,
             limit,
             page_token,
             conn,
@@ -44,6 +45,7 @@ pub async fn run(args: ConversationArgs, terminal: Terminal) -> Result<Exit, Cli
                     .into(),
                 page_size: limit,
                 page_token,
+                include_synthetic,
             };
             list(&conn, request).await
         }
@@ -145,9 +147,11 @@ async fn list(
 
 pub fn state_with_flags(conversation: &api::ConversationSummary) -> String {
     let label = state_label(conversation.state());
-    match conversation.quarantined {
-        true => format!("{label} (quarantined)"),
-        false => label.to_owned(),
+    match (conversation.quarantined, conversation.synthetic) {
+        (true, true) => format!("{label} (quarantined, synthetic)"),
+        (true, false) => format!("{label} (quarantined)"),
+        (false, true) => format!("{label} (synthetic)"),
+        (false, false) => label.to_owned(),
     }
 }
 
@@ -242,6 +246,21 @@ fn print_summary(conversation: &api::ConversationSummary) {
     if conversation.score > 0 {
         outln!("  CSAT        {} of 5", conversation.score);
     }
+    for line in free_text_lines(conversation) {
+        outln!("  {line}");
+    }
+}
+
+/// Returns a labeled line for each free-text field of a summary that is set.
+fn free_text_lines(conversation: &api::ConversationSummary) -> Vec<String> {
+    let fields = [
+        ("comment", &conversation.rating_comment),
+        ("reason", &conversation.close_reason),
+        ("name", &conversation.customer_display_name),
+    ];
+    let set = fields.into_iter().filter(|(_, text)| !text.is_empty());
+    set.map(|(label, text)| format!("{label:<12}{}", sanitize(text)))
+        .collect()
 }
 
 /// Formats the customer's attributes, such as `level gold, tag vip`.
@@ -387,6 +406,18 @@ mod tests {
         });
         assert!(!text.contains(char::is_control), "{text:?}");
         assert!(text.contains("agent ana: refunded"));
+    }
+
+    #[test]
+    fn summary_shows_rating_comment_close_reason_and_customer_name() {
+        let summary = api::ConversationSummary {
+            rating_comment: "quick".into(),
+            close_reason: "solved".into(),
+            customer_display_name: "Li".into(),
+            ..Default::default()
+        };
+        let expected = ["comment     quick", "reason      solved", "name        Li"];
+        assert_eq!(free_text_lines(&summary), expected);
     }
 
     fn item(sequence: u64) -> ConversationEvent {

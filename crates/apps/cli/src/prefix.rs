@@ -5,7 +5,9 @@
 //! also never expand a complete conversation ID, because it may refer to a conversation that no
 //! longer exists.
 
-use client::api::{self, ConversationState, ErrorReason};
+use client::api::{self, ErrorReason};
+use platform::WallClock;
+use platform::real::SystemClock;
 
 use crate::connection::CliConnection;
 use crate::error::{CliError, Exit};
@@ -14,9 +16,12 @@ use crate::error::{CliError, Exit};
 const MAX_CANDIDATES_SHOWN: usize = 5;
 /// The number of conversations requested per page.
 const PAGE_SIZE: u32 = 1_000;
-/// The maximum number of result pages searched for an ID prefix, per conversation state. Beyond
+/// The maximum number of result pages searched for an ID prefix, per listing. Beyond
 /// that, the user must give the full ID.
 const MAX_PAGES: usize = 20;
+/// How long after a conversation ends its ID can be abbreviated, in milliseconds. Searching the whole
+/// archive for a prefix would take too long.
+const RECENT_MS: u64 = 600_000;
 
 /// Returns the one entry of `names` that equals or starts with `input`. `kind` is the command that
 /// lists such names.
@@ -145,13 +150,9 @@ pub async fn conversation(
     if !mode.allows_prefix(&input) {
         return Err(conversation_not_found(&input));
     }
-    let mut found = find_by_prefix(conn, &input, ConversationState::Unspecified).await?;
+    let mut found = find_open(conn, &input).await?;
     if found.ids.is_empty() && found.complete {
-        for state in [ConversationState::Closed, ConversationState::Abandoned] {
-            let ended = find_by_prefix(conn, &input, state).await?;
-            found.ids.extend(ended.ids);
-            found.complete &= ended.complete;
-        }
+        found = find_recently_ended(conn, &input).await?;
     }
     let id = found.resolve(&input)?;
     eprintln!("resolved {input} to {id}");
@@ -182,9 +183,8 @@ impl PrefixMatches {
     /// searched.
     fn resolve(&self, input: &str) -> Result<String, CliError> {
         if !self.complete && self.ids.len() < 2 {
-            let limit = PAGE_SIZE as usize * MAX_PAGES;
             let message = format!(
-                "cannot resolve prefix {input}: there are more than {limit} conversations to search"
+                "cannot resolve prefix {input}: there are too many conversations to search"
             );
             return Err(CliError::usage(message).with_hint("the same command with the full ID"));
         }
@@ -192,29 +192,50 @@ impl PrefixMatches {
     }
 }
 
-/// Finds the conversations in `state` whose IDs start with `input`. `Unspecified` selects all open
-/// conversations.
-async fn find_by_prefix(
-    conn: &CliConnection,
-    input: &str,
-    state: ConversationState,
-) -> Result<PrefixMatches, CliError> {
-    let mut ids = Vec::new();
-    let mut page_token = String::new();
-    for _ in 0..MAX_PAGES {
+/// Finds the open conversations whose IDs start with `input`.
+async fn find_open(conn: &CliConnection, input: &str) -> Result<PrefixMatches, CliError> {
+    find_by_prefix(input, async |page_token| {
         let request = api::ListConversationsRequest {
-            state: state.into(),
             page_size: PAGE_SIZE,
             page_token,
             ..Default::default()
         };
         let page = conn.client.supervisor().list_conversations(request).await?;
-        let found = page
-            .conversations
-            .into_iter()
-            .map(|one| one.conversation_id);
+        Ok((page.conversations, page.next_page_token))
+    })
+    .await
+}
+
+/// Finds the conversations whose IDs start with `input` and that ended within [`RECENT_MS`].
+async fn find_recently_ended(conn: &CliConnection, input: &str) -> Result<PrefixMatches, CliError> {
+    let from_ms = SystemClock.now_ms().saturating_sub(RECENT_MS);
+    find_by_prefix(input, async |page_token| {
+        let request = api::SearchArchiveRequest {
+            from_ms,
+            include_synthetic: true,
+            page_size: PAGE_SIZE,
+            page_token,
+            ..Default::default()
+        };
+        let page = conn.client.supervisor().search_archive(request).await?;
+        Ok((page.conversations, page.next_page_token))
+    })
+    .await
+}
+
+/// Collects the IDs that start with `input` from a paged list. `read_page` takes a page token and
+/// returns the rows and the next token.
+async fn find_by_prefix(
+    input: &str,
+    read_page: impl AsyncFn(String) -> Result<(Vec<api::ConversationSummary>, String), CliError>,
+) -> Result<PrefixMatches, CliError> {
+    let mut ids = Vec::new();
+    let mut page_token = String::new();
+    for _ in 0..MAX_PAGES {
+        let (rows, next) = read_page(page_token).await?;
+        let found = rows.into_iter().map(|one| one.conversation_id);
         ids.extend(found.filter(|id| id.starts_with(input)));
-        page_token = page.next_page_token;
+        page_token = next;
         if page_token.is_empty() {
             let complete = true;
             return Ok(PrefixMatches { ids, complete });

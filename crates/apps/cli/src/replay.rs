@@ -153,13 +153,16 @@ async fn set_up(
         );
     }
     let event_router = Arc::new(AgentEventRouter::default());
-    let replay_agents = ReplayAgents::open(&clients.agents, executor, &agents, &event_router);
+    let synthetic = !args.count_as_real;
+    let replay_agents =
+        ReplayAgents::open(&clients.agents, executor, &agents, &event_router, synthetic);
     let run = clients.customers.request_id();
     Ok(ReplayContext {
         accounts,
         replay_agents,
         event_router,
         speed: args.speed,
+        synthetic,
         run_id: run.chars().take(8).collect(),
         progress_bar: bar(dialogues, terminal)?,
         stats: std::sync::Mutex::new(ReplayStats::default()),

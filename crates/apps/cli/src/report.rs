@@ -47,6 +47,7 @@ pub async fn run(args: HistoricalReportArgs) -> Result<Exit, CliError> {
         name: resolve_name(&conn, &args).await,
         from_ms,
         to_ms: last_ms.saturating_add(1),
+        include_synthetic: args.include_synthetic,
     };
     let found = conn.client.supervisor().get_report(request).await?;
     match args.output {

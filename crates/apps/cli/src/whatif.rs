@@ -45,7 +45,7 @@ pub fn run(args: &WhatifArgs, terminal: Terminal) -> Result<Exit, CliError> {
     }
     let dirs = directories(args)?;
     let progress = ProgressLine::new(terminal.stderr_is_tty);
-    let recorder = read_history(&dirs, args.from..to_ms, &progress)?;
+    let recorder = read_history(&dirs, args.from..to_ms, args.include_synthetic, &progress)?;
     let round_trip_ms = args.round_trip_ms.into();
     let links = CellLatency {
         round_trip_ms,
@@ -151,6 +151,7 @@ fn directories(args: &WhatifArgs) -> Result<Vec<PathBuf>, CliError> {
 fn read_history(
     dirs: &[PathBuf],
     requested: Range<u64>,
+    include_synthetic: bool,
     progress: &ProgressLine,
 ) -> Result<Recorder, CliError> {
     let production = server::production(Threads::default())?;
@@ -166,7 +167,7 @@ fn read_history(
     for (((dir, directory), cells_present), wanted) in
         dirs.iter().zip(opened).zip(cells_present).zip(wanted)
     {
-        let mut recorder = Recorder::new(requested.clone());
+        let mut recorder = Recorder::new(requested.clone()).include_synthetic(include_synthetic);
         let newest_ms = directory.newest_wall_ms();
         let replayed =
             production.block_on(directory.replay(&wanted, &mut |cell, entry, applied| {
@@ -251,7 +252,8 @@ fn simulation_failure(args: &WhatifArgs, dirs: &[PathBuf], error: &WhatIfError) 
             CliError::usage(error.to_string())
         }
         WhatIfError::NoCustomers => CliError::new(error.to_string()).with_hint(
-            "an earlier --from; antiphon verify --data DIR shows what a directory contains",
+            "an earlier --from, or --include-synthetic for replayed traffic; antiphon verify \
+             --data DIR shows what a directory contains",
         ),
         WhatIfError::InvalidConfig { errors } => {
             let file = args.routing.display();
@@ -369,6 +371,7 @@ mod tests {
 
     fn args(config: &std::path::Path, data: &[&str]) -> WhatifArgs {
         WhatifArgs {
+            include_synthetic: false,
             routing: PathBuf::from("new.toml"),
             from: 0,
             to: None,

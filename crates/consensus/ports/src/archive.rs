@@ -75,6 +75,8 @@ pub struct ReportQuery {
     pub name: Option<String>,
     /// The UTC days to include, as days since 1970-01-01.
     pub days: RangeInclusive<u32>,
+    /// Whether to also count test traffic.
+    pub include_synthetic: bool,
 }
 
 /// An error reading from the archive.

@@ -793,16 +793,28 @@ impl RunningGroup {
     /// of one. Markers are retained only as long as that part of the log.
     #[must_use]
     pub fn skip_marker_index(&self, index: u64) -> Option<u64> {
-        self.shared.skipped.lock().get(&index).copied()
+        self.shared
+            .skipped
+            .lock()
+            .get(&index)
+            .map(|(marker_index, _)| *marker_index)
     }
 
-    /// Returns up to `max` pairs of skipped entry index and marker index, newest entry first.
+    /// Returns up to `max` skip markers with their own log indexes, newest skipped entry first.
     #[must_use]
-    pub fn skipped_entries(&self, max: usize) -> Vec<(u64, u64)> {
+    pub fn skipped_entries(&self, max: usize) -> Vec<(u64, SkipMarker)> {
         let skipped_entries = self.shared.skipped.lock();
         let newest = skipped_entries.iter().rev().take(max);
         newest
-            .map(|(index, marker_index)| (*index, *marker_index))
+            .map(|(_, (marker_index, marker))| {
+                let marker = SkipMarker {
+                    index: marker.index,
+                    by: marker.by.clone(),
+                    reason: marker.reason.clone(),
+                    wall_ms: marker.wall_ms,
+                };
+                (*marker_index, marker)
+            })
             .collect()
     }
 

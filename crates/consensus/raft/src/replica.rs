@@ -102,9 +102,9 @@ pub(crate) struct ReplicaShared {
     pub(crate) read_failures: Mutex<BTreeMap<ReadConsumer, ReadFailure>>,
     /// Whether the replica is shutting down.
     pub(crate) is_shutting_down: AtomicBool,
-    /// Maps the index of each entry that an operator skipped to the index of the marker entry that
-    /// ordered the skip.
-    pub(crate) skipped: Mutex<BTreeMap<u64, u64>>,
+    /// Maps the index of each entry that an operator skipped to the marker that ordered the skip,
+    /// with the marker's own log index.
+    pub(crate) skipped: Mutex<crate::skip::Skips>,
     /// The replica's metrics.
     pub(crate) metrics: Metrics,
 }

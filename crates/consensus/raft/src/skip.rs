@@ -16,12 +16,14 @@ use crate::log::{self, READ_BYTES_MAX};
 use crate::replica::{Replica, snapshot_header};
 use crate::types::Body;
 
-/// Scans the committed log for skip markers, and maps each skipped index to the index of its first
-/// marker.
+/// Maps the index of each skipped entry to its first marker, with the marker's own log index.
+pub(crate) type Skips = BTreeMap<u64, (u64, pb::SkipMarker)>;
+
+/// Scans the committed log for skip markers.
 ///
 /// Markers that are not known to be committed are ignored, because they could be truncated. In that
 /// case the replica halts at the entry again and resumes when it learns that the marker committed.
-pub(crate) async fn committed_skips(log: &GroupLog) -> io::Result<BTreeMap<u64, u64>> {
+pub(crate) async fn committed_skips(log: &GroupLog) -> io::Result<Skips> {
     let mut skips = BTreeMap::new();
     let Some(mark) = log::committed(log)? else {
         return Ok(skips);
@@ -34,7 +36,9 @@ pub(crate) async fn committed_skips(log: &GroupLog) -> io::Result<BTreeMap<u64, 
         for record in records {
             let marker_index = record.index;
             if let Some(skip) = record_body(record)?.skip() {
-                skips.entry(skip.index).or_insert(marker_index);
+                skips
+                    .entry(skip.index)
+                    .or_insert((marker_index, skip.clone()));
             }
         }
     }
@@ -73,7 +77,7 @@ impl Replica {
             .skipped
             .lock()
             .entry(index)
-            .or_insert(marker_index);
+            .or_insert((marker_index, skip.clone()));
         if known || reached < index {
             return;
         }

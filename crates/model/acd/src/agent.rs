@@ -20,6 +20,8 @@ use types::routing_config::AgentProfile;
 /// Maximum number of devices in one session: enough for a desktop, a phone, a spare and a few that
 /// never signed out. The oldest device is evicted first.
 pub const DEVICES_MAX: usize = 8;
+/// The prefix of the device IDs that simulated agents use.
+const SYNTHETIC_DEVICE_PREFIX: &str = "synthetic-";
 
 /// The stored state of one agent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -253,6 +255,13 @@ impl Agent {
         {
             status_override.chosen = next;
         }
+    }
+
+    /// Returns true if only simulated devices, such as those of a replay, are signed in as this
+    /// agent.
+    pub fn is_simulated(&self) -> bool {
+        let is_synthetic = |device: &DeviceId| device.as_str().starts_with(SYNTHETIC_DEVICE_PREFIX);
+        !self.devices.is_empty() && self.devices.iter().all(is_synthetic)
     }
 
     /// Returns true if offers are suspended on any channel because the agent missed too many.

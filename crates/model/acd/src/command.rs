@@ -586,6 +586,8 @@ pub struct Open {
     pub boost_ms: u64,
     /// Whether a bot handles the conversation first.
     pub bot_first: bool,
+    /// Whether the conversation is test traffic. Ignored if the customer has an open conversation.
+    pub synthetic: bool,
     /// The customer's first message, if any.
     pub body: Option<Body>,
     /// When the message was written according to the client, in Unix milliseconds, or 0 if unknown.
@@ -632,6 +634,7 @@ impl Open {
             attributes: Vec::new(),
             boost_ms: 0,
             bot_first: false,
+            synthetic: false,
             body: None,
             sent_ms: 0,
             instance: None,

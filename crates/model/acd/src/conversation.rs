@@ -11,7 +11,7 @@ use super::idempotency::IdempotencyRecord;
 use super::items::{self, Items};
 use super::refusal::Refusal;
 use super::routing_decisions::RoutingDecision;
-use super::transcript::{Author, HoldReason, Item, RemarkItem};
+use super::transcript::{Author, HoldReason, Item, ItemKind, RemarkItem};
 use types::ids::{
     AccountId, AgentId, CellTime, ChannelId, ConversationId, CustomerKey, LanguageId, LogIndex,
     OfferId, OwnerEpoch, QueueId, RequestId, RoutingConfigVersion, Sequence, Session, SiteId,
@@ -63,6 +63,9 @@ pub struct Conversation {
     /// Whether the customer's first message has yet to select the queue. True if the conversation
     /// was opened with neither a message nor a requested queue.
     pub unclassified: bool,
+    /// Whether the conversation is test traffic, which is routed normally but does not count toward
+    /// any queue's or agent's statistics.
+    pub synthetic: bool,
     /// The customer's previous conversation, if any.
     pub previous: Option<ConversationId>,
     /// The conversation that continues this one because this one became full.
@@ -533,6 +536,17 @@ impl Conversation {
     /// is the disconnect time if the client had disconnected earlier.
     pub fn abandoned_at(&self, ended_at: CellTime) -> CellTime {
         self.disconnect.map_or(ended_at, |gone| gone.at)
+    }
+
+    /// Returns the reason that was given for closing the conversation, if any.
+    pub fn close_reason(&self) -> Option<Box<str>> {
+        if !self.phase.is_over() {
+            return None;
+        }
+        match self.items.last()?.kind {
+            ItemKind::Closed { reason, .. } => reason,
+            _ => None,
+        }
     }
 
     /// Returns true if the conversation is sealed for archiving. A sealed record never changes.

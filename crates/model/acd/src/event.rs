@@ -185,6 +185,8 @@ pub enum Event {
         site: SiteId,
         /// The change to the counters.
         delta: CounterDelta,
+        /// Whether the conversation is test traffic, in which case the totals do not change.
+        synthetic: bool,
     },
     /// An agent finished a period of work on a conversation. Added to its handle time. Not
     /// published.

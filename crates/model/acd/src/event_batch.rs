@@ -167,7 +167,12 @@ impl<'a> EventBatch<'a> {
 
     pub(crate) fn count(&mut self, conversation: &Conversation, delta: CounterDelta) {
         let (queue, site) = (conversation.queue.clone(), conversation.site.clone());
-        self.push(Event::Counted { queue, site, delta });
+        self.push(Event::Counted {
+            queue,
+            site,
+            delta,
+            synthetic: conversation.synthetic,
+        });
     }
 
     pub(crate) fn set_phase(
@@ -277,13 +282,15 @@ impl<'a> EventBatch<'a> {
     }
 
     /// Frees an agent from a conversation, whether or not they handled it. If it was their last
-    /// conversation, their next status takes effect.
+    /// conversation, their next status takes effect. A synthetic conversation never counts as
+    /// handled.
     pub(crate) fn agent_done(
         &mut self,
         conversation: &Conversation,
         name: &AgentId,
         handled: bool,
     ) {
+        let handled = handled && !conversation.synthetic;
         if let Some(offer) = self.state.reserved_request(conversation) {
             // The agent's record is in another cell, so release the reservation instead.
             let end = match conversation.phase {

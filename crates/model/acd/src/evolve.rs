@@ -121,7 +121,7 @@ fn evolve_conversation(state: &mut State, event: &Event) {
             warning,
             ..
         } => state.record_warning(*conversation, *warning),
-        Event::Counted { queue, site, delta } => state.count(queue, site, *delta),
+        Event::Counted { .. } => state.count(event),
         Event::WorkEnded { conversation, ms } => state.add_handle_time(*conversation, *ms),
         Event::Continued { from, to } => state.link_continuation(*from, *to),
         Event::Rated {

@@ -73,6 +73,9 @@ pub(crate) fn hash_open(open: &Open) -> u64 {
     for topic in &open.topics {
         fingerprint = fingerprint.text(topic);
     }
+    if open.synthetic {
+        fingerprint = fingerprint.number(1);
+    }
     // No length prefix, so that a command without attributes keeps its hash. The state machine's
     // hash chain depends on it.
     for attribute in &open.attributes {

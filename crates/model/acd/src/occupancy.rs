@@ -28,13 +28,14 @@ pub struct OccupancyDay {
 
 impl State {
     /// Records each agent's current occupancy for the minutes that end between `before` and
-    /// `after`.
+    /// `after`. Simulated agents are omitted.
     pub(super) fn record_occupancy(&mut self, (before, after): (CellTime, CellTime), wall_ms: u64) {
         let minutes = (after.0 / MINUTE_MS).saturating_sub(before.0 / MINUTE_MS);
         if minutes == 0 {
             return;
         }
         let signed_in = self.agents.values().filter(|agent| agent.session.is_some());
+        let signed_in = signed_in.filter(|agent| !agent.is_simulated());
         let signed_in = signed_in.map(|agent| (agent.name.clone(), self.occupancy(agent)));
         let signed_in: Vec<(AgentId, Occupancy)> =
             signed_in.filter(|(_, busy)| busy.units > 0).collect();

@@ -620,6 +620,7 @@ fn opens() -> impl Strategy<Value = Open> {
         attributes: work.4,
         boost_ms: work.3,
         bot_first: message.0,
+        synthetic: !message.0,
         body: message.1,
         sent_ms: message.2,
         instance: message.3,

@@ -45,6 +45,7 @@ pub(super) fn record(conversation: &Conversation, blob: Bytes) -> Option<Archive
             abandoned_short: abandoned && is_short,
             wait_ms: wait_ms.unwrap_or(waited_ms),
             rating: conversation.rating.as_ref().map(|rating| rating.score),
+            synthetic: conversation.synthetic,
         },
         blob,
     })

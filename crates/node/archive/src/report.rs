@@ -33,6 +33,7 @@ impl CellArchive {
             to_day: *query.days.end(),
             upto,
             group_by: query.by.into(),
+            include_synthetic: query.include_synthetic,
         };
         let mut peer_query = self.call_peers(&request);
         while let Some(answer) = peer_query.next().await {
@@ -61,7 +62,9 @@ impl CellArchive {
             ReportDimension::Topic => Dimension::Topic,
             ReportDimension::Attribute => Dimension::Attribute,
         };
-        let figures = store.report_totals(cell, by, query.days.clone()).await?;
+        let figures = store
+            .report_totals_with(cell, by, query.days.clone(), query.include_synthetic)
+            .await?;
         Ok(ArchiveReportResponse {
             rows: rows(figures, query.name.as_deref()),
             complete: self.coverage(upto).and_earlier(before).complete,
@@ -84,6 +87,7 @@ pub(super) fn query(peer_query: &ArchiveReportRequest) -> ReportQuery {
         by: peer_query.group_by(),
         name: Some(peer_query.name.clone()).filter(|name| !name.is_empty()),
         days: peer_query.from_day..=peer_query.to_day,
+        include_synthetic: peer_query.include_synthetic,
     }
 }
 

@@ -4,6 +4,7 @@
 //! conflicting filters are refused. Reading a single conversation works the same way for open and
 //! archived ones, and is in `lists` and `calls`.
 
+use acd::conversation::Conversation;
 use actors::{archive_key, archive_position};
 use platform::day::day_from_unix_ms;
 use ports::{ArchiveCursor, ArchiveFilter, ArchiveQuery, ReportQuery};
@@ -17,7 +18,7 @@ use requests::methods::Handlers;
 use types::ids::{AccountId, CustomerKey};
 
 use super::LeaderHandler;
-use super::page_token::PageCursor;
+use super::page_token::{PageCursor, limit_page_bytes};
 use crate::convert;
 
 /// Declares the archive reads, which the edge sends to every cell.
@@ -32,18 +33,27 @@ impl LeaderHandler {
         &self,
         request: &SearchArchiveRequest,
     ) -> Result<SearchArchiveResponse, Refusal> {
-        let found = self.handle.list_ended(query(request)?).await;
+        let wanted = |found: &Conversation| request.include_synthetic || !found.synthetic;
+        self.list_ended(query(request)?, wanted).await
+    }
+
+    /// Returns a page of the ended conversations, archived or not, that match `query` and `wanted`.
+    pub(super) async fn list_ended(
+        &self,
+        query: ArchiveQuery,
+        wanted: impl Fn(&Conversation) -> bool + Send + Sync,
+    ) -> Result<SearchArchiveResponse, Refusal> {
+        let found = self.handle.list_ended(query, wanted).await;
         let found = found.map_err(|error| archive_unreachable(&error))?;
+        let rows = found.conversations.iter().map(|found| ConversationSummary {
+            cursor: token(archive_position(found)),
+            ..self.summary(found)
+        });
+        let next = found.next.map(token).unwrap_or_default();
+        let (conversations, next_page_token) = limit_page_bytes(rows.collect(), next);
         Ok(SearchArchiveResponse {
-            conversations: found
-                .conversations
-                .iter()
-                .map(|found| ConversationSummary {
-                    cursor: token(archive_position(found)),
-                    ..self.summary(found)
-                })
-                .collect(),
-            next_page_token: found.next.map(token).unwrap_or_default(),
+            conversations,
+            next_page_token,
             damaged: found.damaged,
             lost: found.lost.iter().map(ToString::to_string).collect(),
             missing_cells: Vec::new(),
@@ -88,7 +98,6 @@ impl LeaderHandler {
 /// Returns the page token that resumes after `position`.
 fn token(position: ArchiveCursor) -> String {
     let position = PageCursor {
-        group: 0,
         time: position.closed_ms,
         index: position.conversation,
     };
@@ -119,10 +128,7 @@ pub fn query(request: &SearchArchiveRequest) -> Result<ArchiveQuery, Refusal> {
         (true, false) => ArchiveFilter::Agent(convert::agent_name(&request.agent)?.to_string()),
         (true, true) => ArchiveFilter::Time,
     };
-    let after = PageCursor::parse(&request.page_token)?.map(|position| ArchiveCursor {
-        closed_ms: position.time,
-        conversation: position.index,
-    });
+    let after = PageCursor::parse(&request.page_token)?.map(ArchiveCursor::from);
     Ok(ArchiveQuery {
         by,
         from_ms: request.from_ms,
@@ -149,6 +155,7 @@ fn report_query(request: &GetReportRequest) -> Result<ReportQuery, Refusal> {
         by: request.group_by(),
         name: Some(request.name.clone()).filter(|name| !name.is_empty()),
         days: day(request.from_ms)..=to,
+        include_synthetic: request.include_synthetic,
     })
 }
 

@@ -267,8 +267,7 @@ impl LeaderHandler {
         let mut speakers = AuthorCache::for_conversation(&found);
         let mut conversation = self.summary(&found);
         if !request.with_notes {
-            // Like notes, customer attributes are only for agents and supervisors.
-            conversation.attributes.clear();
+            convert::redact_for_customer(&mut conversation);
         }
         let mut bytes = 0;
         let page = items.take_while(|item| {

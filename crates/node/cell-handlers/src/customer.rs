@@ -262,8 +262,7 @@ impl CustomerStream {
             let found = found.or(self.attachment.archived.as_ref())?;
             let mut summary = convert::conversation_summary(state, found);
             if !self.observe {
-                // Customer attributes are internal and are not shown to the customer.
-                summary.attributes.clear();
+                convert::redact_for_customer(&mut summary);
             }
             let wait_estimate = match summary.position {
                 0 => {

@@ -10,6 +10,7 @@ use acd::State;
 use acd::conversation::{Conversation, Phase};
 use acd::refusal::Refusal as Domain;
 use mutants::mutant;
+use ports::{ArchiveCursor, ArchiveFilter, ArchiveQuery};
 use proto_api::v1::*;
 use requests::errors::{acd_refusal as refused_by_domain, action_error, field_invalid};
 use requests::methods::{Handlers, Target};
@@ -17,7 +18,7 @@ use requests::{limits, validate};
 use types::ids::{AgentId, ConversationId, LogIndex, QueueId};
 
 use super::LeaderHandler;
-use super::page_token::PageCursor;
+use super::page_token::{PageCursor, limit_page_bytes};
 use crate::convert::{self, StateAt};
 
 /// Declares the reads. The edge sends those without a route to several cells and merges the results.
@@ -169,6 +170,12 @@ impl LeaderHandler {
         request: &ListConversationsRequest,
     ) -> Result<ListConversationsResponse, Refusal> {
         let criteria = ConversationFilter::from_request(request)?;
+        if matches!(
+            criteria.state,
+            ConversationState::Closed | ConversationState::Abandoned
+        ) {
+            return self.list_ended_conversations(&criteria).await;
+        }
         let mut scan = ListingScan::default();
         let begin = |state: StateAt<'_>| -> Result<(), Refusal> {
             criteria.check_names(&state)?;
@@ -187,6 +194,40 @@ impl LeaderHandler {
             view.with(|cell, _| criteria.scan(cell.state(), &mut scan));
         }
         Ok(self.read_local(|state| criteria.list(scan, state)))
+    }
+
+    /// Lists ended conversations from the state and the archive, so that one that is archived
+    /// between two pages keeps its position.
+    async fn list_ended_conversations(
+        &self,
+        criteria: &ConversationFilter,
+    ) -> Result<ListConversationsResponse, Refusal> {
+        let check = |state: StateAt<'_>| {
+            criteria
+                .check_names(&state)
+                .map(|()| state.meta().applied.0)
+        };
+        let applied_index = self.read_linearizable(check).await??;
+        let query = ArchiveQuery {
+            by: match &criteria.agent {
+                Some(agent) => ArchiveFilter::Agent(agent.to_string()),
+                None => ArchiveFilter::Time,
+            },
+            from_ms: 0,
+            to_ms: u64::MAX,
+            after: criteria.after.map(ArchiveCursor::from),
+            size: criteria.size,
+        };
+        let wanted = |found: &Conversation| {
+            criteria.is_match(found) && (criteria.include_synthetic || !found.synthetic)
+        };
+        let page = self.list_ended(query, wanted).await?;
+        Ok(ListConversationsResponse {
+            conversations: page.conversations,
+            next_page_token: page.next_page_token,
+            applied_index,
+            missing_cells: Vec::new(),
+        })
     }
 
     pub(super) async fn get_conversation(
@@ -275,6 +316,8 @@ struct ConversationFilter {
     queue: Option<QueueId>,
     agent: Option<AgentId>,
     state: ConversationState,
+    /// Whether synthetic conversations are listed after they have ended.
+    include_synthetic: bool,
     after: Option<PageCursor>,
     size: usize,
 }
@@ -295,6 +338,7 @@ impl ConversationFilter {
             queue,
             agent,
             state: request.state(),
+            include_synthetic: request.include_synthetic,
             after: PageCursor::parse(&request.page_token)?,
             size: limits::CONVERSATIONS_PAGE.size(request.page_size),
         })
@@ -384,7 +428,7 @@ impl ConversationFilter {
             let is_match = state
                 .conversation(id)
                 .is_some_and(|found| self.is_match(found));
-            if is_match && !ids.contains(&id) {
+            if is_match {
                 ids.push(id);
                 cursors.push(sort_key.token());
             }
@@ -393,13 +437,12 @@ impl ConversationFilter {
         for (summary, cursor) in conversations.iter_mut().zip(cursors) {
             summary.cursor = cursor;
         }
+        let next = shown.last().filter(|_| more).map(|last| last.token());
+        let (conversations, next_page_token) =
+            limit_page_bytes(conversations, next.unwrap_or_default());
         ListConversationsResponse {
             conversations,
-            next_page_token: shown
-                .last()
-                .filter(|_| more)
-                .map(|sort_key| sort_key.token())
-                .unwrap_or_default(),
+            next_page_token,
             applied_index: state.meta().applied.0,
             missing_cells: Vec::new(),
         }
@@ -415,25 +458,11 @@ struct ListingScan {
     finished: bool,
 }
 
-/// Returns a conversation's sort key: queued ones first (longest wait first), then other open ones
-/// (oldest first), then ended ones (most recent first).
+/// Returns an open conversation's sort key: oldest first. It does not depend on the state, queue or
+/// wait time, which can change between pages.
 fn sort_key(found: &Conversation) -> PageCursor {
-    let index = found.id.index.0;
-    match &found.phase {
-        Phase::Queued(_) => PageCursor {
-            group: 0,
-            time: found.entered_at.0,
-            index,
-        },
-        Phase::Closed(closed) => PageCursor {
-            group: 2,
-            time: u64::MAX - closed.at.0,
-            index,
-        },
-        _ => PageCursor {
-            group: 1,
-            time: found.created_at.0,
-            index,
-        },
+    PageCursor {
+        time: found.created_at.0,
+        index: found.id.index.0,
     }
 }

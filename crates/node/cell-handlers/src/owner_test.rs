@@ -249,7 +249,7 @@ async fn listing_resumes_from_page_token() {
         }
     }
     let expected: Vec<_> = (1..=5).map(|n| (format!("customer-{n}"), n)).collect();
-    assert_eq!(seen, expected, "longest waiting first, each once");
+    assert_eq!(seen, expected, "oldest first, each once");
 }
 
 #[tokio::test(start_paused = true)]

@@ -39,9 +39,11 @@ pub fn add_halt(
 pub(crate) fn add_skipped_entries<M: StateMachine>(view: &mut GroupView, group: &GroupHandle<M>) {
     let skipped = group.skipped_entries(MAX_SKIPPED_ENTRIES).into_iter();
     view.skipped_entries = skipped
-        .map(|(index, marker_index)| SkippedEntry {
-            index,
+        .map(|(marker_index, marker)| SkippedEntry {
+            index: marker.index,
             marker_index,
+            requested_by: marker.by,
+            reason: marker.reason,
         })
         .collect();
 }

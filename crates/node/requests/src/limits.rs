@@ -105,6 +105,9 @@ pub const ARCHIVE_PAGE: PageLimits = PageLimits {
     default: 50,
     max: ports::ARCHIVE_PAGE_MAX,
 };
+/// Number of encoded bytes after which a page of conversation summaries ends early. Clients accept
+/// responses of up to 4 MiB, and a summary can exceed 10 KiB.
+pub const LIST_PAGE_BYTES: usize = 2 * 1024 * 1024;
 /// Number of text bytes after which a transcript page ends early.
 pub const TRANSCRIPT_PAGE_BYTES: usize = 2 * 1024 * 1024;
 /// Number of conversations that a listing scans before it yields to other tasks. Takes about one

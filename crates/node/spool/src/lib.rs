@@ -430,6 +430,7 @@ fn opening(conversation: &Conversation) -> OpenRequest {
             .map(ToString::to_string)
             .collect(),
         attributes: attributes.collect(),
+        synthetic: conversation.synthetic,
         ..OpenRequest::default()
     }
 }

@@ -356,6 +356,7 @@ mod tests {
         resumed.skipped_entries.push(SkippedEntry {
             index: 40,
             marker_index: 57,
+            ..SkippedEntry::default()
         });
         let views = [resumed, replica(100, None)];
         assert_eq!(decision(40, &views), Ok(SkipDecision::Written(57)));

@@ -179,7 +179,7 @@ impl Customer {
                     conversation_id: id.to_owned(),
                     after_sequence,
                     page_size: PAGE_ITEMS,
-                    with_notes: with_notes && after_sequence == 0,
+                    with_notes,
                 })
                 .await?;
             let expected = after_sequence + 1..;

@@ -123,7 +123,7 @@ impl Supervisor {
         Ok(all)
     }
 
-    /// Returns all open conversations, longest waiting first, merged into one page.
+    /// Returns all open conversations, oldest first, merged into one page.
     pub async fn conversations(&self) -> Result<api::ListConversationsResponse, CallError> {
         let mut all = api::ListConversationsResponse::default();
         let page = |page_token| {

@@ -47,6 +47,9 @@ pub(crate) const HISTORY_LOOKUPS_MAX: usize = 256;
 const HISTORY_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum time to wait for earlier conversations when they are only used as a routing hint.
 const HINT_TIMEOUT: Duration = Duration::from_millis(250);
+/// Maximum number of archive pages that are read to fill one page of a filtered listing. They hold
+/// up to 4,096 conversations and about 16 MiB.
+const FILTERED_READS_MAX: usize = 16;
 /// Retry delay suggested when the archive is unavailable, in milliseconds.
 const ARCHIVE_RETRY_MS: u64 = 500;
 
@@ -310,36 +313,50 @@ impl CellHandle {
         found
     }
 
-    /// Returns a page of ended conversations from the state and the archive.
+    /// Returns a page of the ended conversations in the state and the archive that match `query`
+    /// and `wanted`. The search is bounded, so if few are wanted, the page can be short or empty
+    /// although another one follows.
     ///
     /// # Errors
     /// Fails if no archive is currently readable.
-    pub async fn list_ended(&self, query: ArchiveQuery) -> Result<EndedPage, ports::ArchiveError> {
+    pub async fn list_ended(
+        &self,
+        mut query: ArchiveQuery,
+        wanted: impl Fn(&Conversation) -> bool + Send + Sync,
+    ) -> Result<EndedPage, ports::ArchiveError> {
         self.archive_read_barrier().await?;
         // Read the state first, so that a conversation evicted in between is found in the archive.
-        let (cell, in_state) = self.view().with(|cell, _| {
+        let (cell, mut in_state) = self.view().with(|cell, _| {
             let state = cell.state();
             let ended: Vec<_> = state.ended_conversations().cloned().collect();
             (state.meta().cell, ended)
         });
+        in_state.retain(|found| wanted(found) && matches_query(found, &query));
         let size = query.size;
-        let in_state = in_state
-            .into_iter()
-            .filter(|found| matches_query(found, &query));
-        let in_state: Vec<_> = in_state.collect();
-        let page = self.core.archive.find(cell.0, query).await?;
-        let lost = page.lost.iter().map(|index| ConversationId {
-            cell,
-            index: LogIndex(*index),
-        });
-        let (conversations, next) =
-            merge_page(in_state, decode_all(&page.records)?, page.next, size);
-        Ok(EndedPage {
-            conversations,
-            damaged: page.damaged,
-            lost: lost.collect(),
-            next,
-        })
+        let mut ended = EndedPage::default();
+        for _ in 0..FILTERED_READS_MAX {
+            let page = self.core.archive.find(cell.0, query.clone()).await?;
+            let mut archived = decode_all(&page.records)?;
+            let read = archived.len();
+            archived.retain(|found| wanted(found));
+            let is_filtered = archived.len() < read;
+            ended.conversations.extend(archived);
+            ended.damaged += page.damaged;
+            ended
+                .lost
+                .extend(page.lost.iter().map(|index| ConversationId {
+                    cell,
+                    index: LogIndex(*index),
+                }));
+            ended.next = page.next;
+            if !is_filtered || page.next.is_none() || ended.conversations.len() >= size {
+                break;
+            }
+            (query.after, query.size) = (page.next, ports::ARCHIVE_PAGE_MAX);
+        }
+        (ended.conversations, ended.next) =
+            merge_page(in_state, ended.conversations, ended.next, size);
+        Ok(ended)
     }
 
     /// Returns a historical report, aggregated over the conversations that have been archived.

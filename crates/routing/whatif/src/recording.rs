@@ -68,6 +68,7 @@ pub struct Recorder {
     read_cells: BTreeSet<CellId>,
     /// The control group's state, as known to one of the nodes that were read.
     control: Option<ControlStateMachine>,
+    include_synthetic: bool,
 }
 
 impl Recorder {
@@ -80,6 +81,17 @@ impl Recorder {
             cells: BTreeMap::new(),
             read_cells: BTreeSet::new(),
             control: None,
+            include_synthetic: false,
+        }
+    }
+
+    /// Sets whether synthetic conversations and simulated agents are recorded. By default, they are
+    /// not.
+    #[must_use]
+    pub fn include_synthetic(self, include_synthetic: bool) -> Self {
+        Self {
+            include_synthetic,
+            ..self
         }
     }
 
@@ -149,8 +161,13 @@ impl Recorder {
     pub fn observe(&mut self, cell: &Cell, entry: &Entry, applied: &Applied) {
         let state = cell.state();
         let history = self.cells.entry(state.meta().cell);
-        let history = history
-            .or_insert_with(|| CellHistory::new(self.recorded_period.clone(), &self.requested));
+        let history = history.or_insert_with(|| {
+            CellHistory::new(
+                self.recorded_period.clone(),
+                &self.requested,
+                self.include_synthetic,
+            )
+        });
         history.observe(state, entry, applied);
     }
 

@@ -120,6 +120,7 @@ impl ConversationGenerator {
                 abandoned_short: false,
                 wait_ms: self.random.below(60_000),
                 rating: None,
+                synthetic: false,
             },
             blob: self.blob(conversation, closed_wall_ms, &customer, &agent),
             customer: customer.into(),

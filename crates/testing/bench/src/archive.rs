@@ -239,6 +239,7 @@ impl ArchiveLoad {
             account: self.account.clone(),
             customer: customer(number),
             text: text(0),
+            synthetic: true,
             ..Default::default()
         };
         let opened = self.call(&mut stub, open, async |stub, open| stub.open(open).await);
@@ -363,6 +364,7 @@ async fn look_up(
         }
         let began = Instant::now();
         let request = api::SearchArchiveRequest {
+            include_synthetic: true,
             customer: customer(*number),
             account: account.to_owned(),
             ..Default::default()

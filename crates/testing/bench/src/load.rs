@@ -73,6 +73,7 @@ pub async fn open(
             request_id: format!("open-{at:016x}"),
             account: account.to_owned(),
             customer: format!("bench-{at}"),
+            synthetic: true,
             ..Default::default()
         };
         async move {

@@ -135,6 +135,11 @@ async fn skipping_poison_entry_resumes_all_replicas() {
     }
     let served = status(&env, &dev.nodes()[2]).await;
     assert_eq!(served.problems, Vec::<String>::new());
+    let marker = &served.groups[1].skipped_entries[0];
+    assert_eq!(
+        (&*marker.requested_by, &*marker.reason),
+        ("mia", "it stops every replica")
+    );
     dev.shutdown().await;
 }
 

@@ -58,6 +58,7 @@ fn record(number: u64) -> ArchiveRecord {
             abandoned_short: false,
             wait_ms: number,
             rating: (number % 4 == 1).then_some(4),
+            synthetic: false,
         },
         blob: fixtures::blob(20 + number as usize),
     }

@@ -4,10 +4,12 @@
 //! row returned from it. `supervisor` queries the cells and `convert` merges counters.
 
 use std::cmp::Ordering;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
+use proto_api::rpc::encode;
 use proto_api::v1::{ConversationState, ConversationSummary, Refusal};
 use requests::errors::field_invalid;
+use requests::limits;
 use types::ids::CellId;
 
 /// The cursor at which a list resumes in each cell. A cell that is absent has no more rows.
@@ -56,8 +58,9 @@ pub(super) struct CellPage {
 
 /// Merges the cells' pages and returns the first `size` rows with the next page token.
 ///
-/// A cell that was queried but did not respond is queried again for the next page, as long as other
-/// cells still return rows.
+/// A cell that was queried but did not respond keeps its cursor, so the list does not end before all
+/// of its rows are returned. The page ends early at [`limits::LIST_PAGE_BYTES`], or when a cell
+/// with further pages runs out of rows, because its next row may come before the others.
 pub(super) fn merge(
     queried: &CellCursors,
     parts: Vec<CellPage>,
@@ -65,14 +68,20 @@ pub(super) fn merge(
     order: impl Fn(&ConversationSummary, &ConversationSummary) -> Ordering,
 ) -> (Vec<ConversationSummary>, String) {
     let mut cell_cursors = queried.clone();
-    let answered: BTreeSet<CellId> = parts.iter().map(|part| part.cell).collect();
     let mut heads = Vec::new();
     for part in parts {
         let mut rows = part.rows.into_iter();
         heads.push((part.cell, rows.next(), rows, part.next));
     }
     let mut page = Vec::new();
-    while page.len() < size {
+    let mut bytes = 0;
+    while page.len() < size && bytes <= limits::LIST_PAGE_BYTES {
+        if heads
+            .iter()
+            .any(|(_, head, _, next)| head.is_none() && !next.is_empty())
+        {
+            break;
+        }
         let with_more = heads.iter_mut().filter(|(_, head, ..)| head.is_some());
         let first = with_more.min_by(|(_, one, ..), (_, other, ..)| match (one, other) {
             (Some(one), Some(other)) => order(one, other),
@@ -83,6 +92,7 @@ pub(super) fn merge(
         };
         if let Some(row) = std::mem::replace(head, rows.next()) {
             cell_cursors.insert(*cell, row.cursor.clone());
+            bytes += encode(&row).len();
             page.push(row);
         }
     }
@@ -94,29 +104,16 @@ pub(super) fn merge(
             }
         }
     }
-    if page.is_empty() {
-        cell_cursors.retain(|cell, _| answered.contains(cell));
-    }
     (page, token(&cell_cursors))
 }
 
-/// Orders queued conversations first (longest wait first), then other open ones (oldest first),
-/// then ended ones (most recent first).
-pub(super) fn longest_waiting_first(
-    one: &ConversationSummary,
-    other: &ConversationSummary,
-) -> Ordering {
-    let group = |row: &ConversationSummary| match row.state() {
-        ConversationState::Queued => 0,
-        ConversationState::Closed | ConversationState::Abandoned => 2,
-        _ => 1,
-    };
-    let by_age = || match group(one) {
-        0 => other.waited_ms.cmp(&one.waited_ms),
-        1 => other.age_ms.cmp(&one.age_ms),
-        _ => newest_end_first(one, other),
-    };
-    group(one).cmp(&group(other)).then_with(by_age)
+/// Orders the rows of a conversation list, which are either all open (oldest first) or all ended
+/// (most recent first).
+pub(super) fn list_order(one: &ConversationSummary, other: &ConversationSummary) -> Ordering {
+    match one.state() {
+        ConversationState::Closed | ConversationState::Abandoned => newest_end_first(one, other),
+        _ => other.age_ms.cmp(&one.age_ms),
+    }
 }
 
 /// Orders conversations by end time, most recent first.
@@ -130,7 +127,7 @@ mod tests {
 
     const CELLS: [CellId; 2] = [CellId(1), CellId(2)];
 
-    /// Returns a cell's queued conversations, longest wait first.
+    /// Returns a cell's queued conversations, oldest first.
     fn list(cell: CellId) -> Vec<ConversationSummary> {
         let waited = match cell.0 {
             1 => vec![90, 70, 20],
@@ -141,6 +138,7 @@ mod tests {
             state: ConversationState::Queued.into(),
             cursor: format!("after-{waited_ms}"),
             waited_ms,
+            age_ms: waited_ms,
             ..ConversationSummary::default()
         };
         waited.into_iter().map(row).collect()
@@ -167,7 +165,7 @@ mod tests {
         loop {
             let places = cell_cursors(&CELLS, &token).expect("valid token");
             let parts = places.iter().map(|(cell, from)| queried(*cell, from));
-            let (rows, next) = merge(&places, parts.collect(), 2, longest_waiting_first);
+            let (rows, next) = merge(&places, parts.collect(), 2, list_order);
             assert!(rows.len() <= 2);
             waited.extend(rows.iter().map(|row| row.waited_ms));
             token = next;
@@ -184,7 +182,7 @@ mod tests {
         let first = |places: &CellCursors, silent: Option<CellId>| {
             let responding = places.iter().filter(|(cell, _)| Some(**cell) != silent);
             let parts = responding.map(|(cell, from)| queried(*cell, from));
-            merge(places, parts.collect(), 2, longest_waiting_first)
+            merge(places, parts.collect(), 2, list_order)
         };
         let mut waited = Vec::new();
         for silent in [None, Some(CELLS[0]), None, None, None] {
@@ -210,7 +208,19 @@ mod tests {
         let (rows, next) = merge(&queried, vec![part], 2, newest_end_first);
         assert!(rows.is_empty());
         let resumed = cell_cursors(&CELLS, &next).expect("valid token");
-        assert_eq!(resumed, BTreeMap::from([(CELLS[0], "further".to_owned())]));
+        let expected = [(CELLS[0], "further".to_owned()), (CELLS[1], String::new())];
+        assert_eq!(resumed, BTreeMap::from(expected), "the silent cell stays");
+    }
+
+    #[test]
+    fn short_page_of_one_cell_does_not_let_later_rows_overtake() {
+        let cursors = cell_cursors(&CELLS, "").expect("empty token is valid");
+        let mut short = queried(CELLS[0], "");
+        short.rows.truncate(1);
+        short.next = short.rows[0].cursor.clone();
+        let (rows, _) = merge(&cursors, vec![short, queried(CELLS[1], "")], 4, list_order);
+        let ages: Vec<u64> = rows.iter().map(|row| row.age_ms).collect();
+        assert_eq!(ages, [90], "60 must not come before the first cell's 70");
     }
 
     #[test]

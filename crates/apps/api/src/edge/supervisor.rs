@@ -347,12 +347,8 @@ impl Edge {
                 next: answer.next_page_token,
             });
         let size = limits::CONVERSATIONS_PAGE.size(request.page_size);
-        let (conversations, next_page_token) = merge_pages::merge(
-            &cursors,
-            parts.collect(),
-            size,
-            merge_pages::longest_waiting_first,
-        );
+        let (conversations, next_page_token) =
+            merge_pages::merge(&cursors, parts.collect(), size, merge_pages::list_order);
         Ok(ListConversationsResponse {
             conversations,
             next_page_token,

@@ -45,6 +45,10 @@ pub struct ReplayArgs {
     /// Playback speed: `max`, or a multiple of human typing speed.
     #[arg(long, default_value = "max", value_parser = speed, value_name = "X|max")]
     pub speed: ReplaySpeed,
+    /// Count the replay as real traffic in statistics and reports, for example to fill a test
+    /// cluster's dashboard. This cannot be undone.
+    #[arg(long)]
+    pub count_as_real: bool,
     /// Skip the confirmation prompt when the cluster has live customers.
     #[arg(long)]
     pub yes: bool,

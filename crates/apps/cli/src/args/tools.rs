@@ -141,6 +141,9 @@ pub struct HistoricalReportArgs {
     /// By default, each queue uses its own threshold and formula, and other dimensions use 20s.
     #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
     pub within: Option<Duration>,
+    /// Include test traffic, such as that of `antiphon replay`.
+    #[arg(long)]
+    pub include_synthetic: bool,
     #[command(flatten)]
     pub nodes: AddrArgs,
     /// Output format.
@@ -186,6 +189,9 @@ pub struct WhatifArgs {
     /// Simulated round-trip time between sites, from 1 to 1000 ms.
     #[arg(long, default_value_t = 100, value_name = "MS", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub round_trip_ms: u32,
+    /// Include test traffic, such as that of `antiphon replay`.
+    #[arg(long)]
+    pub include_synthetic: bool,
     /// Output format.
     #[arg(long, value_enum, default_value_t)]
     pub output: OutputFormat,

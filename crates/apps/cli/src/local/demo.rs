@@ -2,7 +2,8 @@
 //! activity.
 //!
 //! The demo uses only the public API and runs until the process exits. See `replay` for playing
-//! recorded dialogues.
+//! recorded dialogues. Unlike a replay, the demo does not mark its traffic as synthetic, because its
+//! purpose is to fill the statistics of a development cluster.
 
 mod sample;
 

@@ -51,13 +51,16 @@ struct ReplayAgent {
 type PendingActions = FuturesUnordered<BoxFuture<'static, ()>>;
 
 impl ReplayAgents {
-    /// Spawns a task for each of `agents` that signs in and handles offers.
+    /// Spawns a task for each of `agents` that signs in and handles offers. If `synthetic` is set,
+    /// their devices are marked as simulated, so that their time is left out of reports.
     pub fn open(
         client: &Client,
         executor: &Executor,
         agents: &[api::AgentSummary],
         event_router: &Arc<AgentEventRouter>,
+        synthetic: bool,
     ) -> Self {
+        let device_prefix = if synthetic { "synthetic-" } else { "" };
         let stop = CancellationToken::new().drop_guard();
         let mut members = Vec::new();
         let mut tasks = Vec::new();
@@ -66,7 +69,7 @@ impl ReplayAgents {
                 index,
                 agent: agent.agent.clone(),
                 was_signed_in: agent.session != 0,
-                device_id: client.request_id(),
+                device_id: format!("{device_prefix}{}", client.request_id()),
                 handle: watch::Sender::new(None),
                 event_router: event_router.clone(),
             });

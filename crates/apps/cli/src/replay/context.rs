@@ -102,6 +102,8 @@ pub struct ReplayContext {
     pub event_router: Arc<AgentEventRouter>,
     /// The playback speed.
     pub speed: ReplaySpeed,
+    /// Whether the conversations are marked as test traffic.
+    pub synthetic: bool,
     /// A run ID that distinguishes this replay's customers from those of other replays.
     pub run_id: String,
     /// The progress bar, which counts acknowledged messages.

@@ -119,6 +119,7 @@ impl DialoguePlayer {
             language: dialogue.language.clone(),
             topics: dialogue.topics.clone(),
             text: dialogue.opening().to_owned(),
+            synthetic: context.synthetic,
             ..Default::default()
         };
         let acked = |sequence| AckedTurn {

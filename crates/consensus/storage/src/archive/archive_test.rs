@@ -71,6 +71,7 @@ pub fn record(n: u64) -> ArchiveRecord {
             abandoned_short: false,
             wait_ms: n,
             rating: n.is_multiple_of(2).then_some(4),
+            synthetic: false,
         },
         blob: text.into(),
     }

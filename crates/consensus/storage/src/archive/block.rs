@@ -36,6 +36,7 @@ const ANSWERED: u8 = 1;
 const ABANDONED: u8 = 2;
 const RATED: u8 = 4;
 const SHORT: u8 = 8;
+const SYNTHETIC: u8 = 16;
 
 /// A record decoded from a block, with the verified hash of its serialized conversation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,10 +106,12 @@ fn put_record(out: &mut Vec<u8>, record: &ArchiveRecord) {
         abandoned_short,
         wait_ms,
         rating,
+        synthetic,
     } = record.facts;
     let flag = |set: bool, flag: u8| if set { flag } else { 0 };
     let abandon_flags = flag(abandoned, ABANDONED) | flag(abandoned_short, SHORT);
-    out.push(flag(answered, ANSWERED) | abandon_flags | flag(rating.is_some(), RATED));
+    let outcome_flags = flag(answered, ANSWERED) | abandon_flags | flag(rating.is_some(), RATED);
+    out.push(outcome_flags | flag(synthetic, SYNTHETIC));
     put_varint(out, record.sealed);
     put_varint(out, record.conversation);
     put_varint(out, record.opened_wall_ms);
@@ -160,6 +163,7 @@ fn get_record(cell: u32, from: &mut Bytes) -> Option<HashedRecord> {
         abandoned_short: flags & SHORT != 0,
         wait_ms,
         rating: (flags & RATED != 0).then_some(rating),
+        synthetic: flags & SYNTHETIC != 0,
     };
     let record = ArchiveRecord {
         cell,
@@ -247,6 +251,7 @@ mod tests {
                 abandoned_short: true,
                 wait_ms: 300,
                 rating: Some(5),
+                synthetic: false,
             },
             blob: blob.into(),
         }

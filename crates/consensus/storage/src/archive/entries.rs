@@ -161,11 +161,34 @@ pub fn key_before(key: &[u8]) -> Option<Vec<u8>> {
 /// reports aggregate by).
 pub type LabelTotals = BTreeMap<(Dimension, String), ReportTotals>;
 
+/// The report totals of one file. Test traffic is totaled separately and has its own limit on
+/// labels, so that it cannot push real labels into the overflow bucket.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FileTotals {
+    pub real: LabelTotals,
+    pub synthetic: LabelTotals,
+}
+
+/// Returns true if `totals` can track one more name in this dimension, such as one more queue.
+/// Clients choose topics and attributes, so those have lower limits that leave space for the other
+/// dimensions.
+fn can_add_label(totals: &LabelTotals, of: Dimension) -> bool {
+    let names = || {
+        let from_here = totals.range((of, String::new())..);
+        from_here.take_while(|((found, _), _)| *found == of).count()
+    };
+    match of {
+        Dimension::Topic => names() < LABELS_PER_FILE_MAX / 2,
+        Dimension::Attribute => names() < LABELS_PER_FILE_MAX / 8,
+        _ => totals.len() < LABELS_PER_FILE_MAX,
+    }
+}
+
 /// The in-memory index entries and report totals of one file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FileEntries {
     sets: [BTreeSet<EntryBuf>; 5],
-    pub totals: LabelTotals,
+    pub totals: FileTotals,
     pub records: u32,
 }
 
@@ -175,38 +198,24 @@ impl FileEntries {
         for (table, slot) in encode_entries(stored, location) {
             self.sets[table.ordinal()].insert(slot);
         }
+        let totals = match stored.record.facts.synthetic {
+            true => &mut self.totals.synthetic,
+            false => &mut self.totals.real,
+        };
         let mut others = BTreeSet::new();
         for label in &stored.record.labels {
             let of = (label.dimension, label.name.clone());
-            if self.totals.contains_key(&of) || self.can_add_label(label.dimension) {
-                let figures = self.totals.entry(of).or_default();
+            if totals.contains_key(&of) || can_add_label(totals, label.dimension) {
+                let figures = totals.entry(of).or_default();
                 figures.add(&stored.record.facts, label.handle_ms);
             } else if others.insert(label.dimension) {
                 // Count the conversation once in the overflow bucket, however many of its labels
                 // exceed the limit.
-                let figures = self
-                    .totals
-                    .entry((label.dimension, String::new()))
-                    .or_default();
+                let figures = totals.entry((label.dimension, String::new())).or_default();
                 figures.add(&stored.record.facts, label.handle_ms);
             }
         }
         self.records += 1;
-    }
-
-    /// Returns true if the file can track report totals for one more name in this dimension, such
-    /// as one more queue. Clients choose topics and attributes, so those have lower limits that
-    /// leave space for the other dimensions.
-    fn can_add_label(&self, of: Dimension) -> bool {
-        let names = || {
-            let from_here = self.totals.range((of, String::new())..);
-            from_here.take_while(|((found, _), _)| *found == of).count()
-        };
-        match of {
-            Dimension::Topic => names() < LABELS_PER_FILE_MAX / 2,
-            Dimension::Attribute => names() < LABELS_PER_FILE_MAX / 8,
-            _ => self.totals.len() < LABELS_PER_FILE_MAX,
-        }
     }
 
     /// Returns the lowest seal index (the log index at which a conversation became immutable) of

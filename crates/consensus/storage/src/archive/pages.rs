@@ -17,7 +17,7 @@ use bytes::{Buf, Bytes};
 use platform::index::{Index, IndexError};
 
 use super::block::{get_bytes, get_dimension, get_text, get_varint, put_bytes, put_varint};
-use super::entries::{FileEntries, IndexTable, LabelTotals, decode_entry};
+use super::entries::{FileEntries, FileTotals, IndexTable, decode_entry};
 use super::segment::SegmentId;
 use super::totals::ReportTotals;
 
@@ -42,7 +42,7 @@ pub struct FileSummary {
     pub sealed: ValueRange,
     pub closed: ValueRange,
     pub customers: CustomerFilter,
-    pub totals: LabelTotals,
+    pub totals: FileTotals,
 }
 
 /// The minimum and maximum of a set of values.
@@ -153,14 +153,16 @@ impl FileSummary {
             put_varint(&mut out, span.max);
         }
         put_bytes(&mut out, &self.customers.bits);
-        put_varint(&mut out, self.totals.len() as u64);
-        for ((of, name), figures) in &self.totals {
-            out.push(*of as u8);
-            put_bytes(&mut out, name.as_bytes());
-            let mut figures = *figures;
-            figures
-                .counters_mut()
-                .for_each(|part| put_varint(&mut out, *part));
+        for totals in [&self.totals.real, &self.totals.synthetic] {
+            put_varint(&mut out, totals.len() as u64);
+            for ((of, name), figures) in totals {
+                out.push(*of as u8);
+                put_bytes(&mut out, name.as_bytes());
+                let mut figures = *figures;
+                figures
+                    .counters_mut()
+                    .for_each(|part| put_varint(&mut out, *part));
+            }
         }
         write_checksum(key, &mut out);
         out
@@ -189,14 +191,16 @@ impl FileSummary {
         }
         // Copy the filter, so that the long-lived summary does not keep the whole value in memory.
         summary.customers.bits = Bytes::copy_from_slice(&get_bytes(&mut from)?);
-        for _ in 0..get_varint(&mut from)? {
-            let of = get_dimension(&mut from)?;
-            let name = get_text(&mut from)?;
-            let mut figures = ReportTotals::default();
-            for part in figures.counters_mut() {
-                *part = get_varint(&mut from)?;
+        for totals in [&mut summary.totals.real, &mut summary.totals.synthetic] {
+            for _ in 0..get_varint(&mut from)? {
+                let of = get_dimension(&mut from)?;
+                let name = get_text(&mut from)?;
+                let mut figures = ReportTotals::default();
+                for part in figures.counters_mut() {
+                    *part = get_varint(&mut from)?;
+                }
+                totals.insert((of, name), figures);
             }
-            summary.totals.insert((of, name), figures);
         }
         Some((file, summary))
     }

@@ -236,12 +236,23 @@ impl Archive {
     }
 
     /// Returns report totals for the conversations of `cell` that closed on the UTC days `days`
-    /// (days since 1970-01-01), keyed by day and label name.
+    /// (days since 1970-01-01), keyed by day and label name. Test traffic is omitted.
     pub async fn report_totals(
         &self,
         cell: u32,
         by: Dimension,
         days: RangeInclusive<u32>,
+    ) -> Result<BTreeMap<(u32, String), ReportTotals>, ArchiveError> {
+        self.report_totals_with(cell, by, days, false).await
+    }
+
+    /// Like [`Self::report_totals`], but also counts test traffic if `include_synthetic` is set.
+    pub async fn report_totals_with(
+        &self,
+        cell: u32,
+        by: Dimension,
+        days: RangeInclusive<u32>,
+        include_synthetic: bool,
     ) -> Result<BTreeMap<(u32, String), ReportTotals>, ArchiveError> {
         self.core.wait_for_index().await?;
         let mut totals: BTreeMap<(u32, String), ReportTotals> = BTreeMap::new();
@@ -258,7 +269,9 @@ impl Archive {
                     return Err(self.core.rebuilding_error());
                 }
             };
-            for ((_, name), report_totals) in labels.iter().filter(|((of, _), _)| *of == by) {
+            let synthetic = labels.synthetic.iter().filter(|_| include_synthetic);
+            let labels = labels.real.iter().chain(synthetic);
+            for ((_, name), report_totals) in labels.filter(|((of, _), _)| *of == by) {
                 totals
                     .entry((day, name.clone()))
                     .or_default()

@@ -16,6 +16,7 @@ async fn answered_and_abandoned_waits_are_totaled_separately() {
             abandoned_short: abandoned,
             wait_ms: 1_000 * n,
             rating: None,
+            synthetic: false,
         },
         labels: vec![queue("help", 0)],
         ..record(2 * n)
@@ -120,4 +121,27 @@ async fn labels_beyond_the_file_limit_share_one_bucket() {
         .report_totals(CELL, Dimension::Agent, DAY..=DAY)
         .await;
     assert_eq!(figures.unwrap()[&(DAY, "ana".to_owned())].closed, 1);
+}
+
+#[tokio::test]
+async fn synthetic_records_are_totaled_only_on_request() {
+    let disk = MemoryDisk::default();
+    let archive = open(&disk).await;
+    let rated = |n: u64, synthetic| ArchiveRecord {
+        facts: ReportFacts {
+            rating: Some(5),
+            synthetic,
+            ..ReportFacts::default()
+        },
+        labels: vec![queue("help", 0)],
+        ..record(2 * n)
+    };
+    let records = vec![rated(1, false), rated(2, true), rated(3, true)];
+    archive.append(records).await.unwrap();
+    for (include_synthetic, expected) in [(false, 1), (true, 3)] {
+        let totals =
+            archive.report_totals_with(CELL, Dimension::Queue, DAY..=DAY, include_synthetic);
+        let totals = totals.await.unwrap()[&(DAY, "help".to_owned())];
+        assert_eq!((totals.closed, totals.ratings), (expected, expected));
+    }
 }

@@ -85,6 +85,8 @@ pub struct ReportFacts {
     pub wait_ms: u64,
     /// The customer's satisfaction rating, if one was given.
     pub rating: Option<u32>,
+    /// True if the conversation is test traffic, which is totaled separately.
+    pub synthetic: bool,
 }
 
 /// The position of a record in seal order: by the log index at which the conversation was sealed

@@ -172,7 +172,9 @@ fn end_with_reason(
         // A conversation on hold has no reservation of its remote agent, so there is nothing to
         // report to that cell.
         Phase::OnHold(_) if batch.state.remote_agent_of(conversation).is_some() => {}
-        Phase::OnHold(hold) => count_handled_on_hold(batch, hold, by_owner),
+        Phase::OnHold(hold) if !conversation.synthetic => {
+            count_handled_on_hold(batch, hold, by_owner)
+        }
         _ => {}
     }
     batch.push(Event::Ended {

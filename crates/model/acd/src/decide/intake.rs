@@ -467,6 +467,7 @@ fn new_conversation(
             .collect(),
         attributes: attributes::declared_only(plan, open),
         unclassified: open.body.is_none() && open.queue.is_none(),
+        synthetic: open.synthetic,
         previous: record.and_then(|record| record.last).or(open.previous),
         continued_to: None,
         created_at: meta.now,

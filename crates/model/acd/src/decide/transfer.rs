@@ -178,6 +178,7 @@ pub(super) fn transfer_to_queue(
         queue: queue.clone(),
         site: conversation.site.clone(),
         delta: CounterDelta::Entered,
+        synthetic: conversation.synthetic,
     });
     batch.record_decision(conversation, found, None, ordered);
     Ok(())

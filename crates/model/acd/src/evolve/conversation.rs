@@ -217,7 +217,9 @@ impl State {
             let channel = channel.map(|found| found.channel.clone());
             self.record_agent_offered(&made.agent, (&made.queue, channel.as_ref()));
         }
-        self.update_queue_totals(&made.queue, &made.site, |totals| totals.offers += 1);
+        if !self.is_synthetic(made.conversation) {
+            self.update_queue_totals(&made.queue, &made.site, |totals| totals.offers += 1);
+        }
         self.add_routing_decision(made.conversation, &made.decision);
     }
 
@@ -312,7 +314,7 @@ impl State {
             return;
         };
         record.handled_ms = record.handled_ms.saturating_add(ms);
-        let owner = record.phase.owner().cloned();
+        let owner = record.phase.owner().filter(|_| !record.synthetic).cloned();
         if let Some(agent) = owner.and_then(|owner| self.agent_mut(&owner)) {
             agent.worked_ms = agent.worked_ms.saturating_add(ms);
         }

@@ -15,6 +15,11 @@ use crate::state::{OFFER_SHARDS, State, offer_key};
 use types::ids::{AgentId, CellTime, ConversationId, OfferId, QueueId, SiteId};
 
 impl State {
+    /// Returns true if the conversation is test traffic, which no counter includes.
+    pub(super) fn is_synthetic(&self, id: ConversationId) -> bool {
+        self.conversation(id).is_some_and(|found| found.synthetic)
+    }
+
     pub(super) fn update_queue_totals(
         &mut self,
         queue: &QueueId,
@@ -34,8 +39,17 @@ impl State {
         }
     }
 
-    pub(super) fn count(&mut self, queue: &QueueId, site: &SiteId, delta: CounterDelta) {
-        self.update_queue_totals(queue, site, |totals| match delta {
+    pub(super) fn count(&mut self, event: &Event) {
+        let Event::Counted {
+            queue,
+            site,
+            delta,
+            synthetic: false,
+        } = event
+        else {
+            return;
+        };
+        self.update_queue_totals(queue, site, |totals| match *delta {
             CounterDelta::Entered => totals.entered += 1,
             CounterDelta::Answered { wait_ms, within } => {
                 totals.answered += 1;
@@ -84,13 +98,15 @@ impl State {
         else {
             return;
         };
-        self.update_queue_totals(queue, site, |totals| match outcome {
-            OfferOutcome::Accepted => {}
-            OfferOutcome::Declined => totals.offers_declined += 1,
-            OfferOutcome::Expired => totals.offers_expired += 1,
-            OfferOutcome::Rescinded => totals.offers_rescinded += 1,
-            OfferOutcome::Cancelled => totals.offers_cancelled += 1,
-        });
+        if !self.is_synthetic(*conversation) {
+            self.update_queue_totals(queue, site, |totals| match outcome {
+                OfferOutcome::Accepted => {}
+                OfferOutcome::Declined => totals.offers_declined += 1,
+                OfferOutcome::Expired => totals.offers_expired += 1,
+                OfferOutcome::Rescinded => totals.offers_rescinded += 1,
+                OfferOutcome::Cancelled => totals.offers_cancelled += 1,
+            });
+        }
         self.add_to_window(queue, *outcome, *at);
         if let Some(record) = self.conversations.get_mut(&conversation.index) {
             record.answered |= *outcome == OfferOutcome::Accepted;

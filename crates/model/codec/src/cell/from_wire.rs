@@ -210,6 +210,7 @@ fn open(stored: &pb::Open) -> DecodeResult<Open> {
         attributes: attributes(&stored.attributes)?,
         boost_ms: stored.boost_ms,
         bot_first: stored.bot_first,
+        synthetic: stored.synthetic,
         body: stored.body.as_ref().map(body),
         sent_ms: stored.sent_ms,
         instance: instance(stored.instance.as_ref())?,

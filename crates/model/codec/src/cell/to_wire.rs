@@ -175,6 +175,7 @@ fn open(open: &Open) -> pb::Open {
         attributes: attributes_to_wire(&open.attributes),
         boost_ms: open.boost_ms,
         bot_first: open.bot_first,
+        synthetic: open.synthetic,
         body: open.body.as_ref().map(body_to_wire),
         sent_ms: open.sent_ms,
         instance: open.instance.as_ref().map(instance_to_wire),

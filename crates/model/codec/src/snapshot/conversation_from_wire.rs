@@ -45,6 +45,7 @@ pub(crate) fn conversation(stored: &pb::Conversation) -> DecodeResult<Conversati
             .collect(),
         attributes: attributes(&stored.attributes)?.into(),
         unclassified: stored.unclassified,
+        synthetic: stored.synthetic,
         previous: optional_conversation(stored.previous.as_ref()),
         continued_to: optional_conversation(stored.continued_to.as_ref()),
         created_at: CellTime(stored.created_at_ms),

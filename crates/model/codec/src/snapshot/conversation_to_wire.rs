@@ -42,6 +42,7 @@ pub(crate) fn conversation(value: &Conversation) -> pb::Conversation {
         topics: value.topics.iter().map(ToString::to_string).collect(),
         attributes: attributes_to_wire(&value.attributes),
         unclassified: value.unclassified,
+        synthetic: value.synthetic,
         previous: value.previous.map(conversation_to_wire),
         continued_to: value.continued_to.map(conversation_to_wire),
         created_at_ms: value.created_at.0,

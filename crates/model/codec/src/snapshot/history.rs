@@ -272,6 +272,7 @@ impl History {
             }],
             boost_ms: pick % 100_000,
             bot_first: pick % 11 == 3,
+            synthetic: pick % 13 == 5,
             body: (!pick.is_multiple_of(3)).then(|| Body::plaintext("你好")),
             sent_ms: pick,
             ..Open::new(

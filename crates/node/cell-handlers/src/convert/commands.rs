@@ -70,6 +70,7 @@ pub fn open(request: OpenRequest, site: &str) -> Result<Open, Refusal> {
         attributes,
         boost_ms: 0,
         bot_first: false,
+        synthetic: request.synthetic,
         body: if request.text.is_empty() {
             None
         } else {

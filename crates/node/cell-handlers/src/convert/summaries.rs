@@ -63,6 +63,7 @@ fn summary_at(state: StateAt<'_>, found: &Conversation, position: u64) -> Conver
         Phase::Closed(closed) => (closed.at, found.last_wall_ms()),
         _ => (now, 0),
     };
+    let rating = found.rating.as_deref();
     ConversationSummary {
         conversation_id: found.id.to_string(),
         state: conversation_state(&found.phase).into(),
@@ -90,14 +91,23 @@ fn summary_at(state: StateAt<'_>, found: &Conversation, position: u64) -> Conver
         position: u32::try_from(position).unwrap_or(u32::MAX),
         last_sequence: found.last_sequence().0,
         quarantined: found.quarantined.is_some(),
-        score: found.rating.as_ref().map_or(0, |rating| rating.score),
+        score: rating.map_or(0, |rating| rating.score),
         previous_conversation_id: found.previous.map(|id| id.to_string()).unwrap_or_default(),
         opened_wall_ms: found.created_wall_ms,
         ended_wall_ms,
         cursor: String::new(),
         wait_estimate: None,
         attributes: known.collect(),
+        synthetic: found.synthetic,
+        rating_comment: rating.map_or("", |rating| &rating.comment).to_owned(),
+        close_reason: found.close_reason().map(String::from).unwrap_or_default(),
     }
+}
+
+/// Removes the fields that only agents and supervisors may see.
+pub(crate) fn redact_for_customer(summary: &mut ConversationSummary) {
+    summary.attributes.clear();
+    summary.close_reason.clear();
 }
 
 /// Converts a conversation phase into its API state.

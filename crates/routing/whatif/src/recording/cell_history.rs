@@ -136,6 +136,8 @@ pub(super) struct CellHistory {
     recorded_period: Range<u64>,
     /// Routing configurations adopted after this time are ignored.
     configs_until_ms: u64,
+    /// Whether synthetic conversations and simulated agents are recorded.
+    include_synthetic: bool,
     is_started: bool,
     /// When the available log starts, in Unix milliseconds, or 0 if it starts at the cell's
     /// creation.
@@ -176,10 +178,15 @@ pub(super) struct CellHistory {
 }
 
 impl CellHistory {
-    pub(super) fn new(recorded_period: Range<u64>, requested: &Range<u64>) -> Self {
+    pub(super) fn new(
+        recorded_period: Range<u64>,
+        requested: &Range<u64>,
+        include_synthetic: bool,
+    ) -> Self {
         Self {
             recorded_period,
             configs_until_ms: requested.end,
+            include_synthetic,
             is_started: false,
             start_ms: 0,
             wall_ms: 0,
@@ -297,9 +304,15 @@ impl CellHistory {
         }
     }
 
+    /// Returns true if a conversation or session with this mark is left out of the history.
+    fn omits(&self, synthetic: bool) -> bool {
+        synthetic && !self.include_synthetic
+    }
+
     fn record_duty_change(&mut self, agent: &Record) {
         let status = match agent.session {
             None => DutyStatus::LogOut,
+            Some(_) if self.omits(agent.is_simulated()) => DutyStatus::LogOut,
             Some(_) if !agent.is_reachable() => DutyStatus::NotReadyNow,
             Some(_) if agent.wants_work() => DutyStatus::Ready,
             // The agent chose to become not ready after their current work.
@@ -383,7 +396,7 @@ impl CellHistory {
         else {
             return;
         };
-        if self.recorded_period.contains(&wall_ms) {
+        if self.recorded_period.contains(&wall_ms) && !self.omits(open.synthetic) {
             let inputs = RoutingInputs::from_open(state, open, queue.clone());
             let record = self.new_record(state, open, (inputs, Some(wall_ms)));
             let customer_key = (open.account.clone(), open.customer.clone());
@@ -500,6 +513,7 @@ impl CellHistory {
         let customer_key = (open.account.clone(), open.customer.clone());
         self.refused.remove(&customer_key);
         let arrived_ms = match conversation.phase {
+            _ if self.omits(conversation.synthetic) => return,
             Phase::Bot => None,
             Phase::Queued(_) if self.recorded_period.contains(&wall_ms) => Some(wall_ms),
             _ => return,

@@ -303,3 +303,58 @@ fn longest_wait_is_reported_per_site() {
     assert_eq!(longest[&site("fra")], first);
     assert_eq!(longest[&site("iad")], first.plus_ms(10_000));
 }
+
+#[test]
+fn synthetic_conversation_is_routed_but_not_counted() {
+    let mut acd = TestAcd::new();
+    acd.log_in("ana");
+    let open = Open {
+        synthetic: true,
+        ..acd.open_command("probe")
+    };
+    let id = acd.opened(open).conversation;
+    acd.accept(id);
+    assert_eq!(acd.queue_view("sales").gauges[&site("fra")].active, 1);
+    acd.now_ms += 5_000;
+    acd.agent_sends(id, "hello");
+    acd.close_by(id, Actor::Customer).unwrap();
+    acd.finish_wrap_up(id).unwrap();
+    let rate = Rate {
+        conversation: id,
+        request_id: acd.next_request_id(),
+        score: 5,
+        comment: String::new(),
+    };
+    acd.submit(Command::Rate(rate)).unwrap();
+    let view = acd.queue_view("sales");
+    assert!(view.totals.is_empty() && view.recent.is_empty(), "{view:?}");
+    let ana = acd.state().agent(&agent("ana")).unwrap();
+    assert_eq!((ana.handled, ana.worked_ms), (0, 0));
+}
+
+#[test]
+fn simulated_agent_has_no_occupancy_history() {
+    let mut acd = TestAcd::new();
+    let log_in = LogIn {
+        agent: agent("ana"),
+        request_id: acd.next_request_id(),
+        device: device("synthetic-1"),
+        session: None,
+        status: AgentStatus::Ready,
+        site: site("fra"),
+        placement: types::ids::LogIndex(0),
+    };
+    acd.submit(Command::LogIn(log_in)).unwrap();
+    let days_after_a_minute = |acd: &mut TestAcd| {
+        acd.now_ms += 60_000;
+        acd.apply(Command::tick());
+        acd.state()
+            .agent(&agent("ana"))
+            .unwrap()
+            .occupancy_days
+            .len()
+    };
+    assert_eq!(days_after_a_minute(&mut acd), 0);
+    acd.log_in("ana");
+    assert_eq!(days_after_a_minute(&mut acd), 1, "a real device joined");
+}

@@ -41,12 +41,19 @@ fn last_agent_routing_is_reproduced() {
 
 /// Records a workload after modifying each open command with `change`.
 fn record_modified(setup: &SimulationSetup, change: impl Fn(&mut Open)) -> Recorder {
+    record_modified_into(Recorder::new(HOUR_MS..48 * HOUR_MS), setup, change)
+}
+
+fn record_modified_into(
+    mut recorder: Recorder,
+    setup: &SimulationSetup,
+    change: impl Fn(&mut Open),
+) -> Recorder {
     let mut entries = Vec::new();
     simulate_observed(&setup.workload, &config(setup, 1), &mut |cell, entry, _| {
         entries.push((cell.applied(), entry.clone()));
     });
     let mut cell = Cell::new(CellId(1));
-    let mut recorder = Recorder::new(HOUR_MS..48 * HOUR_MS);
     for (index, mut entry) in entries {
         if let Command::Open(open) = &mut entry.command {
             change(open);
@@ -161,4 +168,16 @@ fn bot_only_conversations_are_counted_but_not_queued() {
         recorder.bot_only_count()
     );
     assert!(recorder.recording(None, SEED).workload.customers.is_empty());
+}
+
+#[test]
+fn synthetic_conversations_are_recorded_only_on_request() {
+    let setup = overloaded_queue(|_, _| {});
+    let customers = |include| {
+        let recorder = Recorder::new(HOUR_MS..48 * HOUR_MS).include_synthetic(include);
+        let recorder = record_modified_into(recorder, &setup, |open| open.synthetic = true);
+        recorder.recording(None, SEED).workload.customers.len()
+    };
+    assert_eq!(customers(false), 0);
+    assert!(customers(true) > 20);
 }

@@ -1,0 +1,95 @@
+//! Tests that synthetic conversations stay out of searches, lists and reports unless requested.
+
+use client::Client;
+use client::api::{
+    CloseRequest, ConversationState, GetReportRequest, ListConversationsRequest, OpenRequest,
+    RateRequest, SearchArchiveRequest,
+};
+use platform::memory;
+use tokio::time::sleep;
+
+use crate::archiving::{SEAL_WAIT, at, evicted};
+use crate::conversations::{client_of, formed_with, slow_heartbeat_options};
+
+/// Opens, abandons and rates a conversation, and returns its ID.
+async fn rated(client: &Client, customer: &str, synthetic: bool) -> String {
+    let open = OpenRequest {
+        account: "web-us".to_owned(),
+        customer: customer.to_owned(),
+        queue: "travel-en".to_owned(),
+        synthetic,
+        ..OpenRequest::default()
+    };
+    let id = client.customer().open(open).await.unwrap().conversation_id;
+    let close = CloseRequest {
+        conversation_id: id.clone(),
+        ..CloseRequest::default()
+    };
+    client.customer().close(close).await.unwrap();
+    let rate = RateRequest {
+        conversation_id: id.clone(),
+        score: 5,
+        ..RateRequest::default()
+    };
+    client.customer().rate(rate).await.unwrap();
+    id
+}
+
+/// Asserts that the newest result of a search and of a list is the real conversation by default,
+/// and the synthetic one on request.
+async fn assert_newest(client: &Client, real: &str, synthetic: &str) {
+    for (include_synthetic, expected) in [(false, real), (true, synthetic)] {
+        let search = SearchArchiveRequest {
+            include_synthetic,
+            page_size: 1,
+            ..SearchArchiveRequest::default()
+        };
+        let found = client.supervisor().search_archive(search).await.unwrap();
+        let list = ListConversationsRequest {
+            include_synthetic,
+            state: ConversationState::Abandoned.into(),
+            page_size: 1,
+            ..ListConversationsRequest::default()
+        };
+        let listed = client.supervisor().list_conversations(list).await.unwrap();
+        for rows in [found.conversations, listed.conversations] {
+            let rows: Vec<_> = rows
+                .iter()
+                .map(|row| (&*row.conversation_id, row.synthetic))
+                .collect();
+            assert_eq!(rows, [(expected, include_synthetic)]);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn history_includes_synthetic_conversations_only_on_request() {
+    let env = memory::env(61);
+    let dev = formed_with(&env, slow_heartbeat_options()).await;
+    let client = client_of(&env, &dev.api_addresses());
+    let real = rated(&client, "ann", false).await;
+    rated(&client, "probe-1", true).await;
+    let synthetic = rated(&client, "probe-2", true).await;
+    assert_newest(&client, &real, &synthetic).await;
+    sleep(SEAL_WAIT).await;
+    evicted(&dev, &synthetic).await;
+    assert_newest(&client, &real, &synthetic).await;
+    for (node, include_synthetic, expected) in [(0, false, 1), (1, true, 3)] {
+        let request = GetReportRequest {
+            include_synthetic,
+            ..GetReportRequest::default()
+        };
+        let report = at(&env, &dev, node)
+            .supervisor()
+            .get_report(request)
+            .await
+            .unwrap();
+        let rows: Vec<_> = report
+            .rows
+            .iter()
+            .map(|row| (row.ended, row.ratings))
+            .collect();
+        assert_eq!(rows, [(expected, expected)]);
+    }
+    dev.shutdown().await;
+}
