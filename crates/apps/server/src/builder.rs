@@ -34,7 +34,7 @@ use forward::route::IsCurrent;
 use forward::serve::ForwardHandler;
 use forward::{CELL_PROPAGATION_WAIT, Forwarder, ForwarderDeps};
 use listener::{
-    Health, ListenAddresses, ListenerLimits, ListenerRole, RuntimeLimits, Server, ServiceSet,
+    Health, ListenAddresses, ListenerLimits, ListenerRole, Port, RuntimeLimits, Server, ServiceSet,
 };
 use node_admin::drill::DrillRegistry;
 use node_admin::isolation::NetworkIsolation;
@@ -383,7 +383,8 @@ fn serve_peers(
             executor: env.edge.clone(),
         },
     };
-    Server::start(listener, callers, ListenerLimits::peers(), &env.random)
+    let limits = ListenerLimits::peers().within_open_file_limit(Port::Peer, env.usage.clone());
+    Server::start(listener, callers, limits, &env.random)
 }
 
 /// The client-facing API server and the components that it shares with the rest of the node.
@@ -451,7 +452,8 @@ async fn serve_clients(
         .map_err(|error| NodeError::Routes(error.into()))?,
         executor: env.edge.clone(),
     });
-    let bounds = ListenerLimits::api(connections, age);
+    let bounds =
+        ListenerLimits::api(connections, age).within_open_file_limit(Port::Api, env.usage.clone());
     let api = Server::start(listener, callers, bounds, &env.random);
     Ok(ClientServices {
         cluster,
@@ -493,7 +495,8 @@ fn serve_admin(
         routes: Routes::from(http_admin::router(state, render)).prepare(),
         executor: env.edge.clone(),
     });
-    listener.map(|listener| Server::start(listener, callers, ListenerLimits::admin(), &env.random))
+    let limits = ListenerLimits::admin().within_open_file_limit(Port::Admin, env.usage.clone());
+    listener.map(|listener| Server::start(listener, callers, limits, &env.random))
 }
 
 /// Starts all components of a node, given its bound listeners and opened storage.

@@ -18,7 +18,7 @@ use config::{Config, ConfigError, LayeredConfig, LiveConfig, RaftConfig, ReloadR
 use control_plane::watcher::AdvertisedAddresses;
 use control_state::{ControlMachine, ControlStateWatch};
 use forward::Forwarder;
-use listener::{Health, ListenAddresses, Server};
+use listener::{Health, ListenAddresses, OPEN_FILES_MIN, Port, Server};
 use node_admin::isolation::NetworkIsolation;
 use node_admin::{LocalNodeAdmin, ProcessHandles};
 use platform::real::{Production, Threads};
@@ -166,11 +166,12 @@ impl Node {
 }
 
 /// Creates the production environment, for a process that runs nodes on this machine or reads their
-/// data directories.
+/// data directories. Raises the open file limit as far as permitted.
 ///
 /// # Errors
 /// Fails if the operating system cannot create the threads.
 pub fn production(threads: Threads) -> std::io::Result<Production> {
+    platform::real::raise_open_file_limit();
     Env::production(threads, Arc::new(SledIndexes))
 }
 
@@ -271,6 +272,7 @@ async fn start(
     deps: NodeDeps,
     stop: DropGuard,
 ) -> Result<Node, NodeError> {
+    check_open_file_limit(config, env)?;
     let listeners = bind(config, env).await?;
     let storage = open(config, env, &listeners.advertised, archive).await?;
     let dir = storage.dir.clone();
@@ -284,6 +286,27 @@ async fn start(
         running.stop.token().clone(),
     );
     Ok(Node { running })
+}
+
+/// Fails if the open file limit is too low for a node, and warns if it is too low for
+/// `limits.connections`.
+fn check_open_file_limit(config: &Config, env: &Env) -> Result<(), NodeError> {
+    let Some(limit) = env.usage.open_files_max() else {
+        return Ok(());
+    };
+    if limit < OPEN_FILES_MIN {
+        let needed = OPEN_FILES_MIN;
+        return Err(NodeError::OpenFileLimit { limit, needed });
+    }
+    let connections = Port::Api.connections_max(limit);
+    if (connections as u64) < u64::from(config.limits.connections) {
+        tracing::warn!(
+            open_file_limit = limit,
+            connections,
+            "the open file limit allows fewer client connections than limits.connections"
+        );
+    }
+    Ok(())
 }
 
 async fn bind(config: &Config, env: &Env) -> Result<BoundListeners, NodeError> {

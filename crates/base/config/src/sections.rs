@@ -73,8 +73,9 @@ crate::keys::declare! {
 
     /// Resource limits.
     limits: LimitsConfig {
-        /// The maximum number of concurrent client connections. Additional connections are closed
-        /// immediately.
+        /// The maximum number of concurrent client connections. The node allows fewer if its open
+        /// file limit is too low. At the maximum, a new connection replaces one that has never made
+        /// a call, or else is closed immediately.
         connections: u32 = 4_096, range(1, 65_536), live();
         /// The connection age in seconds after which the node requests that the client reconnect.
         /// A change applies only to new connections.

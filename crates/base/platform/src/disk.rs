@@ -2,7 +2,8 @@
 //!
 //! Operations on files in the same [`DiskQueue`] take effect in the order in which they were first
 //! polled. Written data is not durable until a sync returns. Errors include the operation and the
-//! path. File formats and checksums are in `storage`.
+//! path. Operations on paths wait while the system is out of file descriptors or memory, so callers
+//! never see those errors. File formats and checksums are in `storage`.
 
 use std::any::Any;
 use std::fmt;

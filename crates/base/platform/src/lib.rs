@@ -63,7 +63,7 @@ pub struct Env {
     pub disk: Arc<dyn Disk>,
     /// Opens the indexes over the node's files.
     pub indexes: Arc<dyn index::IndexFactory>,
-    /// The process's resource usage, for reporting.
+    /// The process's resource usage and limits.
     pub usage: Arc<dyn ResourceUsage>,
     /// Creates spans for traced requests. Disabled unless the node exports traces.
     pub tracer: Tracer,

@@ -16,7 +16,7 @@ use tokio::runtime::{Builder, Runtime};
 
 pub use disk::RealDisk;
 pub use tcp::Tcp;
-pub use usage::ProcessUsage;
+pub use usage::{ProcessUsage, raise_open_file_limit};
 
 use crate::index::IndexFactory;
 use crate::{Compute, Env, Executor, Random, Tracer, WallClock};

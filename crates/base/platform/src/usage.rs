@@ -1,7 +1,6 @@
 //! The abstraction for a process's resource usage.
 //!
-//! The values are only reported and never affect behavior. A value is `None` if the operating
-//! system does not provide it.
+//! A value is `None` if the operating system does not provide it.
 
 /// Reports the resource usage of this process. Nodes that share a process report the same values.
 pub trait ResourceUsage: Send + Sync + 'static {
@@ -13,4 +12,8 @@ pub trait ResourceUsage: Send + Sync + 'static {
 
     /// Returns the number of open file descriptors.
     fn open_files(&self) -> Option<u64>;
+
+    /// Returns the current limit on open file descriptors. It is cheap enough to call for every
+    /// accepted connection.
+    fn open_files_max(&self) -> Option<u64>;
 }

@@ -18,6 +18,8 @@ const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 /// The node's current health.
 #[derive(Clone)]
 pub struct HealthState {
+    /// Why the node cannot work again until it is restarted, or `None` if it is live.
+    pub failure: watch::Receiver<Option<String>>,
     /// Whether the node is ready to serve clients.
     pub ready: watch::Receiver<bool>,
     /// One sentence for each current problem on the node.
@@ -25,6 +27,17 @@ pub struct HealthState {
 }
 
 impl HealthState {
+    /// Builds the `/healthz` response: `ok`, or `failed` and a line with the reason.
+    fn healthz_response(&self) -> (StatusCode, String) {
+        match &*self.failure.borrow() {
+            None => (StatusCode::OK, "ok\n".to_owned()),
+            Some(reason) => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                format!("failed\n{reason}\n"),
+            ),
+        }
+    }
+
     /// Builds the `/readyz` response. The first line is `ready` or `not ready`, and each further
     /// line describes a problem.
     fn readyz_response(&self) -> (StatusCode, String) {
@@ -52,10 +65,14 @@ where
         let page = render(*ready.borrow());
         ([(CONTENT_TYPE, METRICS_TYPE)], page.await)
     };
+    let liveness = health.clone();
     let not_found = "not found: try /metrics, /healthz or /readyz\n";
     Router::new()
         .route("/metrics", get(metrics))
-        .route("/healthz", get("ok\n"))
+        .route(
+            "/healthz",
+            get(move || async move { liveness.healthz_response() }),
+        )
         .route(
             "/readyz",
             get(move || async move { health.readyz_response() }),

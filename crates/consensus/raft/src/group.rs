@@ -411,6 +411,17 @@ impl RunningGroup {
         let _ = self.raft.shutdown().await;
     }
 
+    /// Returns the error that permanently stopped the replica, such as a failure to store a
+    /// snapshot. Returns `None` while it runs and after [`Self::shutdown`].
+    #[must_use]
+    pub fn fatal_error(&self) -> Option<String> {
+        self.with_metrics(|metrics| match &metrics.running_state {
+            Ok(()) | Err(Fatal::Stopped) => None,
+            Err(_) if self.shared.is_shutting_down.load(Ordering::Relaxed) => None,
+            Err(error) => Some(error.to_string()),
+        })
+    }
+
     fn raft_metrics(&self) -> RaftMetrics<Types> {
         self.with_metrics(RaftMetrics::clone)
     }

@@ -14,6 +14,17 @@ pub enum NodeError {
     /// The node configuration is invalid.
     #[error("invalid node configuration: {}", list(.0))]
     Config(Vec<ConfigProblem>),
+    /// The process may not open enough files to run a node.
+    #[error(
+        "the open file limit is {limit}, but a node needs at least {needed}; raise it with \
+         `ulimit -n` or with LimitNOFILE in the systemd unit"
+    )]
+    OpenFileLimit {
+        /// The process's limit.
+        limit: u64,
+        /// The lowest limit with which a node can run.
+        needed: u64,
+    },
     /// The data directory could not be opened or claimed.
     #[error(transparent)]
     DataDir(#[from] storage::DataDirError),

@@ -7,7 +7,7 @@ use grpc::api::v1::{
 use tonic_health::ServingStatus;
 use tonic_health::server::{HealthReporter, HealthService};
 
-/// The health check name that reports whether the process is running and responsive.
+/// The health check name that reports whether the process is responsive and does not need a restart.
 const LIVENESS: &str = "liveness";
 
 /// The health check name that reports whether the node accepts client calls.
@@ -46,6 +46,12 @@ impl Health {
     /// Returns the gRPC health service that reports this status.
     pub fn service(&self) -> HealthService {
         HealthService::from_health_reporter(self.reporter.clone())
+    }
+
+    /// Fails the liveness check from now on, because only a restart can help the node.
+    pub async fn set_failed(&self) {
+        let status = ServingStatus::NotServing;
+        self.reporter.set_service_status(LIVENESS, status).await;
     }
 
     /// Sets whether the node accepts calls. Set it to true when the node starts serving and to

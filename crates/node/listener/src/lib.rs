@@ -6,8 +6,13 @@
 //! its preamble and can reach only that executor's services. No connection outlives the drain
 //! deadline.
 //!
+//! Each listener stays within its share of the open file limit (`descriptors`). When it is full, an
+//! idle connection makes room for a new one (`eviction`).
+//!
 //! The services are defined in the `api`, `raft` and `forward` crates.
 
+mod descriptors;
+mod eviction;
 mod health;
 mod preface;
 
@@ -16,6 +21,7 @@ mod listener_test;
 
 use std::convert::Infallible;
 use std::future::Future;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,23 +34,31 @@ use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use platform::{BoxConn, ConnPurpose, Executor, Listener, PreambleError, Random, Throttle};
+use platform::{
+    BoxConn, ConnPurpose, Executor, Listener, PreambleError, Random, ResourceUsage, Throttle,
+};
 use requests::metrics::{RpcMetrics, StatusOverride};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::body::Body;
 use tonic::service::Routes;
 use tower::Service as _;
 
+use self::descriptors::DescriptorShare;
+use self::eviction::{Activity, EvictionPolicy, Evictor, Slot};
 use self::preface::{HttpProtocol, PrefacedConn};
 
+pub use descriptors::{OPEN_FILES_MIN, Port};
 pub use health::Health;
 
 /// Delay after a failed accept, for example when the process is out of file descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
-/// Minimum interval between warnings about peer connections with an invalid preamble (the first
-/// bytes, which state the connection's purpose). Such callers usually redial in a loop.
+/// How long a client connection has to make its first call before a full listener may evict it.
+/// Without this time, clients that reconnect together would evict each other.
+const FIRST_CALL_GRACE: Duration = Duration::from_secs(1);
+/// Minimum interval between warnings about connections that are refused or cannot be accepted. Such
+/// callers usually redial in a loop.
 const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Jitter applied to the maximum connection age, so that clients do not all reconnect together.
 const AGE_JITTER: f64 = 0.1;
@@ -82,6 +96,10 @@ pub struct ListenerLimits {
     /// Maximum connection age, after which the connection is closed gracefully so that the client
     /// reconnects.
     pub(crate) max_age: Option<Duration>,
+    /// Which connection is closed to make room when the listener is full.
+    pub(crate) eviction: EvictionPolicy,
+    /// A further limit on connections, which follows from the open file limit.
+    pub(crate) descriptors: Option<DescriptorShare>,
 }
 
 impl ListenerLimits {
@@ -99,19 +117,21 @@ impl ListenerLimits {
             keepalive_timeout: requests::limits::SERVER_KEEPALIVE_WAIT,
             handshake_timeout: requests::limits::SERVER_HANDSHAKE_WAIT,
             max_age: Some(age),
+            eviction: EvictionPolicy::UnusedFor(FIRST_CALL_GRACE),
+            descriptors: None,
         }
     }
 
     /// Returns the limits for the admin listener, which serves single pages to a few monitoring
-    /// systems and operators.
+    /// systems and operators. It never refuses a connection, so a health check always gets in.
     pub fn admin() -> Self {
         Self {
-            connections: 16,
             streams: 4,
             calls: 4,
             header_bytes: 8 * 1024,
             window_bytes: 64 * 1024,
-            ..Self::api(16, ADMIN_MAX_AGE)
+            eviction: EvictionPolicy::LeastRecentlyUsed,
+            ..Self::api(128, ADMIN_MAX_AGE)
         }
     }
 
@@ -130,6 +150,17 @@ impl ListenerLimits {
             keepalive_timeout: ports::KEEPALIVE_TIMEOUT,
             handshake_timeout: Duration::from_secs(5),
             max_age: None,
+            eviction: EvictionPolicy::UnusedFor(Duration::ZERO),
+            descriptors: None,
+        }
+    }
+
+    /// Also limits the connections to `port`'s share of the open file limit that `usage` reports.
+    #[must_use]
+    pub fn within_open_file_limit(self, port: Port, usage: Arc<dyn ResourceUsage>) -> Self {
+        Self {
+            descriptors: Some(DescriptorShare { port, usage }),
+            ..self
         }
     }
 }
@@ -292,7 +323,8 @@ async fn accept(
     open: Arc<Semaphore>,
     stop: CancellationToken,
 ) {
-    let mut full = false;
+    let evictor = Evictor::new(shared.limits.eviction);
+    let (failure_log, full_log) = (Throttle::default(), Throttle::default());
     loop {
         let accepted = tokio::select! {
             biased;
@@ -301,39 +333,40 @@ async fn accept(
         };
         let (connection, from) = match accepted {
             Ok(accepted) => accepted,
+            // Only that connection failed. A delay would let one caller slow down all others.
+            Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => continue,
             Err(error) => {
-                tracing::warn!(%error, "failed to accept a connection");
+                if failure_log.is_due(REFUSAL_LOG_INTERVAL) {
+                    tracing::warn!(%error, "failed to accept a connection");
+                }
                 tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 continue;
             }
         };
         // No other task acquires permits, so the count cannot rise between this check and the
         // acquire.
-        let limit = shared
-            .runtime_limits
-            .borrow()
-            .connections
-            .min(CONNECTIONS_MAX);
-        let has_capacity = CONNECTIONS_MAX - open.available_permits() < limit;
-        let permit = match has_capacity {
-            true => open.clone().try_acquire_owned().ok(),
-            false => None,
-        };
-        let Some(permit) = permit else {
-            if !full {
-                tracing::warn!(limit, "connection limit reached; closing new connections");
+        let limit = shared.connection_limit();
+        if CONNECTIONS_MAX - open.available_permits() >= limit {
+            if full_log.is_due(REFUSAL_LOG_INTERVAL) {
+                tracing::warn!(
+                    limit,
+                    "connection limit reached; closing idle or new connections"
+                );
             }
-            full = true;
+            if !evictor.evict().await {
+                continue;
+            }
+        }
+        let Ok(permit) = open.clone().try_acquire_owned() else {
             continue;
         };
-        full = false;
         let deadline = Instant::now() + shared.limits.handshake_timeout;
         let pending = AcceptedConn {
             connection,
             from,
             deadline,
             shared: shared.clone(),
-            permit,
+            slot: evictor.admit(permit, shared.aborting.child_token()),
         };
         let executor = shared.callers.accepting();
         match &shared.callers {
@@ -355,7 +388,7 @@ struct AcceptedConn {
     /// Deadline for identifying the protocol.
     deadline: Instant,
     shared: Arc<ListenerShared>,
-    permit: OwnedSemaphorePermit,
+    slot: Slot,
 }
 
 impl AcceptedConn {
@@ -370,7 +403,7 @@ impl AcceptedConn {
             return;
         };
         let (consensus, forwarding) = (consensus.clone(), forwarding.clone());
-        let aborting = self.shared.aborting.clone();
+        let aborting = self.slot.abort.clone();
         let purpose = tokio::select! {
             biased;
             () = aborting.cancelled() => return,
@@ -408,30 +441,39 @@ impl AcceptedConn {
             connection,
             deadline,
             shared,
-            permit,
+            slot,
             ..
         } = self;
         let protocol = timeout_at(deadline, preface::read(connection));
-        let aborting = shared.aborting.clone();
         tokio::select! {
             biased;
-            () = aborting.cancelled() => {}
+            () = slot.abort.cancelled() => {}
             protocol = protocol => match protocol {
                 Ok(Ok((HttpProtocol::Http2, connection))) => {
-                    serve_http2(connection, &shared, services).await;
+                    serve_http2(connection, &shared, &slot, services).await;
                 }
                 Ok(Ok((HttpProtocol::Http1, connection))) => {
-                    serve_http1(connection, &shared, services).await;
+                    serve_http1(connection, &shared, &slot, services).await;
                 }
                 Ok(Err(error)) => tracing::debug!(%error, "connection closed before its protocol was identified"),
                 Err(_) => tracing::debug!("closing a connection that did not identify its protocol in time"),
             },
         }
-        drop(permit);
+        drop(slot);
     }
 }
 
 impl ListenerShared {
+    /// Returns the maximum number of connections that currently applies.
+    fn connection_limit(&self) -> usize {
+        let configured = self.runtime_limits.borrow().connections;
+        let share = self.limits.descriptors.as_ref();
+        let share = share.and_then(DescriptorShare::connections_max);
+        configured
+            .min(share.unwrap_or(usize::MAX))
+            .min(CONNECTIONS_MAX)
+    }
+
     /// Logs why a connection to the peer port was refused. Warnings are throttled.
     fn log_refusal(&self, from: SocketAddr, reason: &PreambleError) {
         if self.refusal_log_throttle.is_due(REFUSAL_LOG_INTERVAL) {
@@ -455,8 +497,11 @@ enum CloseSignal {
 ///
 /// `FuturesUnordered` polls only the signals that have fired. Polling a signal takes a lock that
 /// all connections share, and a busy connection is polled for every frame.
-fn close_signals(shared: &ListenerShared) -> FuturesUnordered<BoxFuture<'_, CloseSignal>> {
-    let cut = shared.aborting.cancelled().map(|()| CloseSignal::Abort);
+fn close_signals<'a>(
+    shared: &'a ListenerShared,
+    slot: &'a Slot,
+) -> FuturesUnordered<BoxFuture<'a, CloseSignal>> {
+    let cut = slot.abort.cancelled().map(|()| CloseSignal::Abort);
     let leave = shared.draining.cancelled().map(|()| CloseSignal::Graceful);
     let old = age(shared).map(|()| CloseSignal::Graceful);
     [cut.boxed(), leave.boxed(), old.boxed()]
@@ -467,9 +512,9 @@ fn close_signals(shared: &ListenerShared) -> FuturesUnordered<BoxFuture<'_, Clos
 /// Drives a connection to completion. Starts a graceful shutdown when the node drains or the
 /// connection reaches its maximum age.
 macro_rules! drive {
-    ($connection:expr, $shared:expr) => {{
+    ($connection:expr, $shared:expr, $slot:expr) => {{
         let mut connection = std::pin::pin!($connection);
-        let mut asked = close_signals($shared);
+        let mut asked = close_signals($shared, $slot);
         let ended = loop {
             tokio::select! {
                 biased;
@@ -486,7 +531,12 @@ macro_rules! drive {
     }};
 }
 
-async fn serve_http2(connection: PrefacedConn, shared: &Arc<ListenerShared>, services: ServiceSet) {
+async fn serve_http2(
+    connection: PrefacedConn,
+    shared: &Arc<ListenerShared>,
+    slot: &Slot,
+    services: ServiceSet,
+) {
     let limits = &shared.limits;
     let mut builder = http2::Builder::new(HyperExecutor {
         executor: services.executor,
@@ -501,26 +551,33 @@ async fn serve_http2(connection: PrefacedConn, shared: &Arc<ListenerShared>, ser
         .keep_alive_interval(Some(limits.keepalive_interval))
         .keep_alive_timeout(limits.keepalive_timeout)
         .max_send_buf_size(SEND_BUFFER_BYTES);
-    let answering = CallHandler::new(services.routes, services.metrics, limits);
+    let answering = CallHandler::new(services.routes, services.metrics, limits, slot);
     let service = service_fn(move |request| answering.clone().handle_boxed(request));
     drive!(
         builder.serve_connection(TokioIo::new(connection), service),
-        shared
+        shared,
+        slot
     );
 }
 
-async fn serve_http1(connection: PrefacedConn, shared: &Arc<ListenerShared>, services: ServiceSet) {
+async fn serve_http1(
+    connection: PrefacedConn,
+    shared: &Arc<ListenerShared>,
+    slot: &Slot,
+    services: ServiceSet,
+) {
     let limits = &shared.limits;
     let mut builder = http1::Builder::new();
     builder
         .timer(TokioTimer::new())
         .header_read_timeout(limits.handshake_timeout)
         .max_buf_size(64 * 1024);
-    let answering = CallHandler::new(services.routes, services.metrics, limits);
+    let answering = CallHandler::new(services.routes, services.metrics, limits, slot);
     let service = service_fn(move |request| answering.clone().handle_boxed(request));
     drive!(
         builder.serve_connection(TokioIo::new(connection), service),
-        shared
+        shared,
+        slot
     );
 }
 
@@ -540,16 +597,23 @@ type HttpResult = Result<Response<Body>, Infallible>;
 struct CallHandler {
     routes: Routes,
     metrics: Option<Arc<RpcMetrics>>,
+    activity: Activity,
     calls: Arc<Semaphore>,
     limit: usize,
     timeout: Duration,
 }
 
 impl CallHandler {
-    fn new(routes: Routes, metrics: Option<Arc<RpcMetrics>>, limits: &ListenerLimits) -> Self {
+    fn new(
+        routes: Routes,
+        metrics: Option<Arc<RpcMetrics>>,
+        limits: &ListenerLimits,
+        slot: &Slot,
+    ) -> Self {
         Self {
             routes,
             metrics,
+            activity: slot.activity.clone(),
             calls: Arc::new(Semaphore::new(limits.calls)),
             limit: limits.calls,
             timeout: limits.call_timeout,
@@ -559,6 +623,7 @@ impl CallHandler {
     /// Handles one call. The future is boxed, because a stream's task would otherwise keep its
     /// memory for the lifetime of the stream.
     fn handle_boxed(self, request: Request<Incoming>) -> BoxFuture<'static, HttpResult> {
+        self.activity.record_call();
         self.handle(request).boxed()
     }
 

@@ -3,11 +3,12 @@
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use forward::link;
 use http::uri::PathAndQuery;
-use platform::{BoxConn, Env, memory};
+use platform::{BoxConn, ConnPurpose, Env, ResourceUsage, memory};
 use requests::metrics::RpcMetrics;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
@@ -18,7 +19,7 @@ use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 use tonic_prost::ProstCodec;
 use tonic_types::StatusExt;
 
-use super::{ListenerLimits, ListenerRole, RuntimeLimits, Server, ServiceSet};
+use super::{ListenerLimits, ListenerRole, Port, RuntimeLimits, Server, ServiceSet};
 
 async fn server(env: &Env, bounds: ListenerLimits) -> (Server, SocketAddr) {
     let (_, health) = tonic_health::server::health_reporter();
@@ -267,4 +268,106 @@ async fn call_over_the_connection_limit_is_counted_as_refused() {
     let answer = String::from_utf8_lossy(&answer).into_owned();
     assert!(answer.contains("grpc-status: 8"), "{answer}");
     assert_eq!(send_counts(&metrics), [("RESOURCE_EXHAUSTED", 1)]);
+}
+
+/// Connects and makes one call. Returns the client, or `None` if the call failed.
+async fn call(
+    env: &Env,
+    address: SocketAddr,
+    purpose: Option<ConnPurpose>,
+) -> Option<HealthClient<tonic::transport::Channel>> {
+    let channel = link::connect(env.network.clone(), address.to_string(), purpose).await;
+    let mut client = HealthClient::new(channel.ok()?);
+    client.check(HealthCheckRequest::default()).await.ok()?;
+    Some(client)
+}
+
+/// Opens `count` connections that send nothing.
+async fn idle_connections(env: &Env, address: SocketAddr, count: usize) -> Vec<BoxConn> {
+    let mut idle = Vec::new();
+    for _ in 0..count {
+        idle.push(env.network.dial(&address.to_string()).await.unwrap());
+    }
+    idle
+}
+
+#[tokio::test(start_paused = true)]
+async fn unused_client_connection_makes_room_but_a_used_one_does_not() {
+    let env = memory::env(1);
+    let (_server, address) = server(&env, bounds()).await;
+    let _used = call(&env, address, None).await.unwrap();
+    let _idle = idle_connections(&env, address, 1).await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    let _second = call(&env, address, None).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert!(call(&env, address, None).await.is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_number_of_admin_connections_locks_out_a_health_check() {
+    let env = memory::env(1);
+    let limits = ListenerLimits::admin();
+    let (server, address) = server(&env, limits.clone()).await;
+    let _idle = idle_connections(&env, address, 2 * limits.connections).await;
+    let mut used = Vec::new();
+    for _ in 0..2 * limits.connections {
+        used.push(call(&env, address, None).await.unwrap());
+    }
+    assert_eq!(server.open_connections(), limits.connections);
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_connections_do_not_lock_out_a_peer() {
+    let env = memory::env(1);
+    let listening = env.network.listen("127.0.0.1:0".parse().unwrap());
+    let listener = listening.await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let services = ServiceSet {
+        routes: Routes::new(tonic_health::server::health_reporter().1),
+        metrics: None,
+        executor: env.edge.clone(),
+    };
+    let callers = ListenerRole::Nodes {
+        consensus: services.clone(),
+        forwarding: services,
+    };
+    let _server = Server::start(listener, callers, ListenerLimits::peers(), &env.random);
+    let _idle = idle_connections(&env, address, 600).await;
+    let purpose = Some(ConnPurpose::Forwarding);
+    assert!(call(&env, address, purpose).await.is_some());
+}
+
+/// A process whose open file limit can change.
+struct OpenFileLimit(AtomicU64);
+
+impl ResourceUsage for OpenFileLimit {
+    fn cpu_seconds(&self) -> Option<f64> {
+        None
+    }
+
+    fn resident_bytes(&self) -> Option<u64> {
+        None
+    }
+
+    fn open_files(&self) -> Option<u64> {
+        None
+    }
+
+    fn open_files_max(&self) -> Option<u64> {
+        Some(self.0.load(Ordering::Relaxed))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn clients_stay_within_their_share_of_the_current_open_file_limit() {
+    let env = memory::env(1);
+    let usage = Arc::new(OpenFileLimit(AtomicU64::new(256)));
+    let limits = ListenerLimits::api(4_096, Duration::from_secs(60));
+    let limits = limits.within_open_file_limit(Port::Api, usage.clone());
+    let (server, address) = server(&env, limits).await;
+    let _idle = idle_connections(&env, address, 100).await;
+    assert!(call(&env, address, None).await.is_none());
+    assert_eq!(server.open_connections(), 64);
+    usage.0.store(1_024, Ordering::Relaxed);
+    assert!(call(&env, address, None).await.is_some());
 }

@@ -14,6 +14,7 @@ mod decommission;
 mod diagnostics;
 mod fault_tolerance;
 mod journal;
+mod liveness;
 pub mod metrics;
 pub mod readiness;
 mod residency;

@@ -50,6 +50,8 @@ const CONTROL_STALE: &str = "the local control group replica is halted and other
 /// The node's published readiness and problems.
 #[derive(Clone)]
 pub struct ReadinessState {
+    /// Why the node needs a restart, or `None` if it is live.
+    pub failure: watch::Sender<Option<String>>,
     /// True if the node accepts client requests.
     pub is_ready: watch::Sender<bool>,
     /// One message per current problem. A ready node can also have problems.
@@ -60,6 +62,7 @@ impl Default for ReadinessState {
     /// Creates the state of a starting node, which is not ready.
     fn default() -> Self {
         Self {
+            failure: watch::Sender::new(None),
             is_ready: watch::Sender::new(false),
             problems: watch::Sender::new(vec![STARTING.to_owned()]),
         }
@@ -70,6 +73,7 @@ impl ReadinessState {
     /// Returns receivers for the admin HTTP server.
     pub fn subscribe(&self) -> http_admin::HealthState {
         http_admin::HealthState {
+            failure: self.failure.subscribe(),
             ready: self.is_ready.subscribe(),
             problems: self.problems.subscribe(),
         }
@@ -103,9 +107,10 @@ pub struct ReadinessMonitor {
 }
 
 impl ReadinessMonitor {
-    /// Keeps the node's readiness up to date until `stop` is canceled.
+    /// Keeps the node's readiness and liveness up to date until `stop` is canceled.
     pub async fn run(self, stop: CancellationToken) {
-        stop.run_until_cancelled(self.monitor()).await;
+        let monitors = futures::future::join(self.monitor(), self.monitor_liveness());
+        stop.run_until_cancelled(monitors).await;
     }
 
     async fn monitor(&self) {

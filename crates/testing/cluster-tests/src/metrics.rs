@@ -1,10 +1,12 @@
 //! Tests for the admin HTTP endpoints.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use http_body_util::{BodyExt, Empty};
 use hyper_util::rt::TokioIo;
+use platform::memory::{MemoryDisk, SyncFault};
 use platform::{Env, memory};
 use status::metrics::table;
 use tokio::time::timeout;
@@ -155,6 +157,22 @@ async fn admin_port_serves_health_and_rejects_other_paths() {
         404
     );
     dev.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_with_a_failed_log_fails_its_liveness_check() {
+    let (mut env, disk) = (memory::env(45), MemoryDisk::default());
+    env.disk = Arc::new(disk.clone());
+    let node = crate::startup::bootstrapped(&env).await;
+    let address = node.addresses().admin.unwrap().to_string();
+    assert_eq!(http_get(&env, &address, "/healthz").await.0, 200);
+    // The node has yet to commit the entries that create its cluster.
+    disk.faults(|faults| faults.sync = Some(SyncFault::Forever));
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    let (status, body) = http_get(&env, &address, "/healthz").await;
+    assert_eq!(status, 503);
+    assert!(body.contains("the write-ahead log has failed"), "{body}");
+    node.kill().await;
 }
 
 /// Polls `/readyz` on a node until it returns `status`.

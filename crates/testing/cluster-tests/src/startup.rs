@@ -35,7 +35,7 @@ async fn startup_error(config: Config, env: &Env) -> NodeError {
     }
 }
 
-async fn bootstrapped(env: &Env) -> Node {
+pub(super) async fn bootstrapped(env: &Env) -> Node {
     init(&config("sha"), env, InitOptions::default())
         .await
         .unwrap();

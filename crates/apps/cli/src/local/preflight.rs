@@ -241,10 +241,11 @@ fn check_open_files() -> PreflightFinding {
     let line = limits
         .lines()
         .find_map(|line| line.strip_prefix("Max open files"));
-    let soft = line
-        .and_then(|line| line.split_whitespace().next())
+    // A node raises its soft limit to the hard limit, which is the second column.
+    let hard = line
+        .and_then(|line| line.split_whitespace().nth(1))
         .and_then(|word| word.parse::<u64>().ok());
-    match soft {
+    match hard {
         Some(files) if files < RECOMMENDED_OPEN_FILES => {
             let details = format!(
                 "the limit is {files}, but {RECOMMENDED_OPEN_FILES} is recommended: ulimit -n {RECOMMENDED_OPEN_FILES}"

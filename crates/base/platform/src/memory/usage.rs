@@ -6,6 +6,8 @@ use crate::ResourceUsage;
 const RESIDENT_BYTES: u64 = 64 << 20;
 /// The reported number of open files.
 const OPEN_FILES: u64 = 16;
+/// The reported limit on open files.
+const OPEN_FILES_MAX: u64 = 65_536;
 
 /// Reports constant resource usage, so that tests and the simulation do not depend on the host.
 #[derive(Clone, Copy, Debug, Default)]
@@ -22,5 +24,9 @@ impl ResourceUsage for ConstantUsage {
 
     fn open_files(&self) -> Option<u64> {
         Some(OPEN_FILES)
+    }
+
+    fn open_files_max(&self) -> Option<u64> {
+        Some(OPEN_FILES_MAX)
     }
 }

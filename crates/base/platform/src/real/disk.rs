@@ -2,6 +2,8 @@
 //!
 //! Each operation costs one handoff to a thread and one back. A slow bulk operation never delays a
 //! commit. A failed sync is never retried, because the kernel may have dropped the dirty pages.
+//! An operation that fails only because the system is short of file descriptors or memory is
+//! retried here, so that no caller mistakes a temporary shortage for a broken disk.
 
 use std::fs::{self, File, FileType, OpenOptions, TryLockError};
 use std::io;
@@ -9,12 +11,15 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use rustix::io::Errno;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::Throttle;
 use crate::disk::{
     Commit, CreateMode, Disk, DiskFile, DiskLock, DiskQueue, OpenFileOptions, with_path_context,
 };
@@ -22,6 +27,13 @@ use crate::disk::{
 /// Maximum number of operations queued for one thread. Each caller awaits its result, so reaching
 /// this takes 256 concurrent callers. Further callers wait.
 const QUEUED_OPERATIONS_MAX: usize = 256;
+/// Delay before retrying an operation that failed because of a resource shortage.
+const SHORTAGE_RETRY_DELAY: Duration = Duration::from_millis(50);
+/// Minimum interval between warnings about a resource shortage.
+const SHORTAGE_LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// Maximum number of retries of a write during a resource shortage: five seconds. The write keeps
+/// its disk thread meanwhile, because later operations must not overtake it.
+const WRITE_RETRIES_MAX: u32 = 100;
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -73,10 +85,35 @@ fn thread_gone() -> io::Error {
     io::Error::other("the disk thread has exited")
 }
 
+/// Returns true if `error` reports a temporary lack of file descriptors, memory or kernel buffers,
+/// or an interrupted call.
+fn is_shortage(error: &io::Error) -> bool {
+    matches!(
+        Errno::from_io_error(error),
+        Some(
+            Errno::MFILE | Errno::NFILE | Errno::NOMEM | Errno::NOBUFS | Errno::AGAIN | Errno::INTR
+        )
+    )
+}
+
+/// Writes all of `bytes` at `offset`, retrying during a resource shortage. Repeating a partial
+/// write is safe, because it puts the same bytes in the same place.
+#[allow(clippy::disallowed_methods, reason = "this runs on a disk thread")]
+fn write_all_at(file: &impl FileExt, bytes: &[u8], offset: u64) -> io::Result<()> {
+    for _ in 0..WRITE_RETRIES_MAX {
+        match file.write_all_at(bytes, offset) {
+            Err(error) if is_shortage(&error) => thread::sleep(SHORTAGE_RETRY_DELAY),
+            written => return written,
+        }
+    }
+    file.write_all_at(bytes, offset)
+}
+
 /// The host's file system.
 pub struct RealDisk {
     commit: Worker,
     bulk: Worker,
+    shortage_log_throttle: Throttle,
 }
 
 impl RealDisk {
@@ -85,27 +122,50 @@ impl RealDisk {
         Ok(Self {
             commit: Worker::start("disk-commit")?,
             bulk: Worker::start("disk-bulk")?,
+            shortage_log_throttle: Throttle::default(),
         })
     }
 
+    /// Runs `job` on the bulk thread, and again for as long as it fails because of a resource
+    /// shortage. The thread serves open files between the attempts.
     async fn run<T: Send + 'static>(
         &self,
         operation: &'static str,
         path: &Path,
-        job: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+        job: impl FnOnce(&Path) -> io::Result<T> + Clone + Send + 'static,
     ) -> io::Result<T> {
-        let path = path.to_owned();
-        self.bulk
-            .run(move || job(&path).map_err(|error| with_path_context(error, operation, &path)))
-            .await
+        loop {
+            let (attempt, target) = (job.clone(), path.to_owned());
+            let error = match self.bulk.run(move || attempt(&target)).await {
+                Err(error) if is_shortage(&error) => with_path_context(error, operation, path),
+                done => return done.map_err(|error| with_path_context(error, operation, path)),
+            };
+            if self.shortage_log_throttle.is_due(SHORTAGE_LOG_INTERVAL) {
+                tracing::warn!(%error, "a disk operation is waiting for system resources");
+            }
+            tokio::time::sleep(SHORTAGE_RETRY_DELAY).await;
+        }
     }
 }
 
 #[async_trait]
 impl Disk for RealDisk {
     async fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
-        self.run("create the directory", dir, create_dir_durably)
-            .await
+        let create = |dir: &Path| {
+            let missing = dir.ancestors().take_while(|ancestor| !ancestor.exists());
+            let missing = missing.count();
+            fs::create_dir_all(dir).map(|()| missing)
+        };
+        let created = self.run("create the directory", dir, create).await?;
+        // Sync the parent of each new directory. Otherwise a power loss could remove the directory
+        // and all synced files in it.
+        for parent in dir.ancestors().skip(1).take(created) {
+            match parent.as_os_str().is_empty() {
+                true => self.sync_dir(Path::new(".")).await?,
+                false => self.sync_dir(parent).await?,
+            }
+        }
+        Ok(())
     }
 
     async fn open(&self, path: &Path, open: OpenFileOptions) -> io::Result<Arc<dyn DiskFile>> {
@@ -145,8 +205,11 @@ impl Disk for RealDisk {
     }
 
     async fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.run("sync the directory", dir, |dir| File::open(dir)?.sync_all())
-            .await
+        let operation = "sync the directory";
+        // Only opening the directory is retried.
+        let sync = |dir: &Path| File::open(dir).map(|opened| opened.sync_all());
+        let synced = self.run(operation, dir, sync).await?;
+        synced.map_err(|error| with_path_context(error, operation, dir))
     }
 
     async fn free_space(&self, dir: &Path) -> io::Result<u64> {
@@ -168,23 +231,6 @@ impl Disk for RealDisk {
         })
         .await
     }
-}
-
-/// Creates `dir` and syncs the parent of each new directory. Otherwise a power loss could remove
-/// the directory and all synced files in it.
-fn create_dir_durably(dir: &Path) -> io::Result<()> {
-    let missing: Vec<&Path> = dir
-        .ancestors()
-        .take_while(|ancestor| !ancestor.exists())
-        .collect();
-    fs::create_dir_all(dir)?;
-    for created in missing.iter().rev() {
-        let parent = created
-            .parent()
-            .filter(|parent| !parent.as_os_str().is_empty());
-        File::open(parent.unwrap_or(Path::new(".")))?.sync_all()?;
-    }
-    Ok(())
 }
 
 fn options(create: CreateMode) -> OpenOptions {
@@ -247,7 +293,7 @@ impl OpenFile {
     }
 
     fn write_trailer(&self, offset: u64, trailer: &Bytes) {
-        if let Err(error) = self.file.write_all_at(trailer, offset) {
+        if let Err(error) = write_all_at(&self.file, trailer, offset) {
             *self.trailer_error.lock() = Some(error);
         }
     }
@@ -256,7 +302,7 @@ impl OpenFile {
 #[async_trait]
 impl DiskFile for RealFile {
     async fn write_at(&self, offset: u64, bytes: Bytes) -> io::Result<()> {
-        self.run("write", move |file| file.write_all_at(&bytes, offset))
+        self.run("write", move |file| write_all_at(file, &bytes, offset))
             .await
     }
 
@@ -270,7 +316,7 @@ impl DiskFile for RealFile {
                     trailer,
                 } = commit;
                 let synced = file
-                    .guarded("write", |file| file.write_all_at(&bytes, offset))
+                    .guarded("write", |file| write_all_at(file, &bytes, offset))
                     .and_then(|()| file.guarded("sync", File::sync_data));
                 let durable = synced.is_ok();
                 // The caller may have stopped waiting, but the commit still completes.
@@ -338,6 +384,38 @@ mod tests {
         assert_eq!(file.read_at(0, 100).await.unwrap(), &b"\0\0\0\0abc!"[..]);
         assert_eq!(disk.list(dir.path()).await.unwrap(), ["log"]);
         assert!(disk.free_space(dir.path()).await.unwrap() > 0);
+    }
+
+    #[tokio::test]
+    async fn operation_is_retried_until_a_resource_shortage_ends() {
+        let disk = RealDisk::start().unwrap();
+        let errors = vec![Errno::IO, Errno::NOMEM, Errno::NFILE, Errno::MFILE];
+        let errors = Arc::new(Mutex::new(errors));
+        let job = move |_: &Path| Err::<(), _>(errors.lock().pop().unwrap().into());
+        let error = disk.run("open", Path::new("file"), job).await.unwrap_err();
+        assert!(error.to_string().ends_with("(os error 5)"), "{error}");
+    }
+
+    /// A file whose writes fail with the given errors, last one first, and then succeed.
+    struct FailingFile(Mutex<Vec<Errno>>);
+
+    impl FileExt for FailingFile {
+        fn read_at(&self, _: &mut [u8], _: u64) -> io::Result<usize> {
+            Ok(0)
+        }
+
+        fn write_at(&self, bytes: &[u8], _: u64) -> io::Result<usize> {
+            let error = self.0.lock().pop();
+            error.map_or(Ok(bytes.len()), |error| Err(error.into()))
+        }
+    }
+
+    #[test]
+    fn write_is_retried_only_after_a_resource_shortage() {
+        let write = |error| write_all_at(&FailingFile(Mutex::new(vec![error])), b"abc", 0);
+        assert!(write(Errno::NOMEM).is_ok());
+        assert!(write(Errno::IO).is_err());
+        assert!(write(Errno::NOSPC).is_err());
     }
 
     #[tokio::test]

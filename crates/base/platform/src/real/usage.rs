@@ -1,11 +1,15 @@
-//! Reads a process's resource usage from Linux's `/proc`.
+//! Reads a process's resource usage from Linux's `/proc`, and raises its open file limit.
 //!
 //! Each query reads one small file, and returns `None` if the process has exited.
 
 use std::path::PathBuf;
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
 use crate::ResourceUsage;
 
+/// The highest open file limit to request, which is Linux's default for `fs.nr_open`.
+const OPEN_FILES_WANTED: u64 = 1 << 20;
 /// The memory page size in bytes, assumed to be the same on all supported machines.
 const PAGE_BYTES: u64 = 4_096;
 /// The clock ticks per second in which `/proc` reports CPU time, regardless of the kernel's
@@ -16,10 +20,24 @@ const TICKS_PER_SECOND: f64 = 100.0;
 /// field 2.
 const USER_TICKS_AT: usize = 11;
 
+/// Raises this process's soft limit on open files to the hard limit, if it is permitted to.
+///
+/// The usual soft limit of 1,024 exists only for programs that call `select`.
+pub fn raise_open_file_limit() {
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let wanted = maximum.unwrap_or(u64::MAX).min(OPEN_FILES_WANTED);
+    if current.is_some_and(|current| current < wanted) {
+        let current = Some(wanted);
+        // After a failure, the node works within the limit that it has.
+        let _ = setrlimit(Resource::Nofile, Rlimit { current, maximum });
+    }
+}
+
 /// Reports the resource usage of one process.
 #[derive(Clone, Debug)]
 pub struct ProcessUsage {
     dir: PathBuf,
+    is_current: bool,
 }
 
 impl ProcessUsage {
@@ -28,6 +46,7 @@ impl ProcessUsage {
     pub fn current() -> Self {
         Self {
             dir: PathBuf::from("/proc/self"),
+            is_current: true,
         }
     }
 
@@ -36,6 +55,7 @@ impl ProcessUsage {
     pub fn for_pid(pid: u32) -> Self {
         Self {
             dir: PathBuf::from(format!("/proc/{pid}")),
+            is_current: false,
         }
     }
 
@@ -62,6 +82,13 @@ impl ResourceUsage for ProcessUsage {
     fn open_files(&self) -> Option<u64> {
         let open = std::fs::read_dir(self.dir.join("fd")).ok()?;
         u64::try_from(open.count()).ok()
+    }
+
+    fn open_files_max(&self) -> Option<u64> {
+        // Reading the limit from `/proc` would itself need a file descriptor.
+        self.is_current
+            .then(|| getrlimit(Resource::Nofile).current)
+            .flatten()
     }
 }
 

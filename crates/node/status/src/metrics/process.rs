@@ -24,9 +24,15 @@ const OPEN_FDS: MetricDesc = MetricDesc {
     help: "Open file descriptors of the process.",
     labels: &[],
 };
+const MAX_FDS: MetricDesc = MetricDesc {
+    name: "process_max_fds",
+    kind: MetricKind::Gauge,
+    help: "Maximum number of open file descriptors of the process.",
+    labels: &[],
+};
 
 /// All process metrics, in output order.
-pub(super) const METRICS: &[MetricDesc] = &[CPU, RESIDENT, OPEN_FDS];
+pub(super) const METRICS: &[MetricDesc] = &[CPU, RESIDENT, OPEN_FDS, MAX_FDS];
 
 /// Writes the process metrics that the operating system provides.
 pub(super) fn write(page: &mut MetricsPage, usage: &dyn ResourceUsage) {
@@ -38,5 +44,8 @@ pub(super) fn write(page: &mut MetricsPage, usage: &dyn ResourceUsage) {
     }
     if let Some(open) = usage.open_files() {
         page.single(&OPEN_FDS, open);
+    }
+    if let Some(limit) = usage.open_files_max() {
+        page.single(&MAX_FDS, limit);
     }
 }
