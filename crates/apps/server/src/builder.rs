@@ -29,6 +29,7 @@ use control_state::{
     control_machine,
 };
 use forward::connected_edges::{ConnectedEdges, EdgeLocation};
+use forward::discovery::Discovery;
 use forward::link::LinkIdentity;
 use forward::route::IsCurrent;
 use forward::serve::ForwardHandler;
@@ -360,11 +361,12 @@ fn build_cells(
 
 fn serve_peers(
     env: &Env,
-    listener: Box<dyn Listener>,
+    (listener, advertised): (Box<dyn Listener>, &AdvertisedAddresses),
     control: &ControlPlane,
     services: &NodeServices,
 ) -> Server {
     let forwards = ForwardHandler {
+        peer_address: advertised.peer.clone(),
         forwarder: services.forwarder.clone(),
         connected_edges: services.connected_edges.clone(),
         control: control.state.clone(),
@@ -510,7 +512,12 @@ pub(crate) async fn build_node(
     let control = start_control(env, &storage, &listeners.addresses).await?;
     let node_info = (&deps, listeners.addresses);
     let inner = services(env, &storage, &control, stop.token(), node_info)?;
-    let peer = serve_peers(env, listeners.peer, &control, &inner);
+    let peer = serve_peers(
+        env,
+        (listeners.peer, &listeners.advertised),
+        &control,
+        &inner,
+    );
     let client_services =
         serve_clients((config, env), listeners.api, (&storage, &control, &inner)).await?;
     let readiness_state = ReadinessState::default();
@@ -595,6 +602,22 @@ fn spawn_site_monitor(
     env.raft.spawn("sites", watching).detach();
 }
 
+/// Spawns the tasks that find moved peers and announce this node's own addresses.
+fn spawn_discovery(env: &Env, running: &RunningNode, advertised: AdvertisedAddresses) {
+    let discovery = Discovery {
+        forwarder: running.forwarder.clone(),
+        control: running.cluster.watch_control(),
+        seeds: running.live.subscribe().borrow().cluster.join.clone(),
+        peer_address: advertised.peer.clone(),
+    };
+    env.edge
+        .spawn("discovery", discovery.clone().run())
+        .detach();
+    let (local_id, stop) = (running.identity.node_id, running.stop.token().clone());
+    let announce = watcher::announce(env.clone(), local_id, advertised, discovery, stop);
+    env.edge.spawn("announce", announce).detach();
+}
+
 /// Spawns the background tasks that react to changes in the control group's state.
 fn spawn_control_watchers(
     env: &Env,
@@ -613,15 +636,7 @@ fn spawn_control_watchers(
         stop.clone(),
     );
     env.edge.spawn("address watcher", addresses).detach();
-    let announce = watcher::announce(
-        env.clone(),
-        control.state.clone(),
-        local_id,
-        advertised,
-        forwarder.clone(),
-        stop.clone(),
-    );
-    env.edge.spawn("announce", announce).detach();
+    spawn_discovery(env, running, advertised);
     let (node, token) = (running.clone(), stop.clone());
     env.raft
         .spawn("cell watcher", async move {

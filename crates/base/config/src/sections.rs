@@ -13,7 +13,8 @@ crate::keys::declare! {
         /// The display name of the cluster, used by `antiphon init`.
         name: String = "default".to_owned();
         /// Peer addresses of the nodes to join through when the data directory is empty, for
-        /// example `["sha-1.example:7401"]`.
+        /// example `["sha-1.example:7401"]`. A member also uses them to find peers whose addresses
+        /// have changed.
         join: Vec<String> = Vec::new();
         /// The expected timing profile (set of Raft timeouts). If empty, the cluster's profile is
         /// used.

@@ -40,6 +40,12 @@ pub trait Network: Send + Sync + 'static {
 
     /// Connects to `addr`, given as `host:port`. The caller must apply its own timeout.
     async fn dial(&self, addr: &str) -> io::Result<BoxConn>;
+
+    /// Returns every address that the `host:port` in `addr` currently stands for. A network without
+    /// host names returns `addr` itself. The caller must apply its own timeout.
+    async fn resolve(&self, addr: &str) -> io::Result<Vec<String>> {
+        Ok(vec![addr.to_owned()])
+    }
 }
 
 /// A socket that accepts connections.

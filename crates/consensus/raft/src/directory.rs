@@ -15,6 +15,9 @@ use tokio::sync::watch;
 #[derive(Debug, Clone, Default)]
 pub struct Directory {
     entries: Arc<RwLock<BTreeMap<u64, String>>>,
+    /// Addresses at which nodes were found to be running. They take precedence over `entries`,
+    /// which cannot be updated while the control group has no quorum.
+    discovered: Arc<RwLock<BTreeMap<u64, String>>>,
     members: Arc<watch::Sender<Option<Members>>>,
 }
 
@@ -65,15 +68,31 @@ impl Directory {
         self.entries.write().insert(node, address.into());
     }
 
+    /// Records that `node` was found at `address`. This overrides earlier and later calls to
+    /// [`Self::set`], which may come from a stale replica of the control state.
+    pub fn set_discovered(&self, node: u64, address: String) {
+        self.discovered.write().insert(node, address);
+    }
+
+    /// Returns the current address of every known peer.
+    #[must_use]
+    pub fn addresses(&self) -> Vec<String> {
+        let mut addresses = self.entries.read().clone();
+        addresses.extend(self.discovered.read().clone());
+        addresses.into_values().collect()
+    }
+
     /// Removes the peer address of `node`.
     pub fn remove(&self, node: u64) {
         self.entries.write().remove(&node);
+        self.discovered.write().remove(&node);
     }
 
     /// Returns the peer address of `node`, if known.
     #[must_use]
     pub fn address(&self, node: u64) -> Option<String> {
-        self.entries.read().get(&node).cloned()
+        let discovered = self.discovered.read().get(&node).cloned();
+        discovered.or_else(|| self.entries.read().get(&node).cloned())
     }
 
     /// Sets the cluster membership. Until the first call, every node of the cluster is accepted.

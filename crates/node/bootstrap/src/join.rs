@@ -44,6 +44,17 @@ pub async fn join(
     dir: &Path,
     advertised: &AdvertisedAddresses,
 ) -> Result<(NodeIdentity, Vec<NodeView>), NodeError> {
+    join_cluster(config, env, dir, advertised, "").await
+}
+
+/// Joins like [`join`], but skips seeds that do not belong to `cluster_id`, unless it is empty.
+pub(crate) async fn join_cluster(
+    config: &Config,
+    env: &Env,
+    dir: &Path,
+    advertised: &AdvertisedAddresses,
+    cluster_id: &str,
+) -> Result<(NodeIdentity, Vec<NodeView>), NodeError> {
     // Remove any bootstrap file left by an `init` that was interrupted before it claimed the
     // directory.
     BootstrapSpec::remove(env, dir).await?;
@@ -54,7 +65,7 @@ pub async fn join(
         region: config.site.region.clone(),
         api_address: advertised.api.clone(),
         peer_address: advertised.peer.clone(),
-        cluster_id: String::new(),
+        cluster_id: cluster_id.to_owned(),
         profile: config.cluster.profile.clone(),
         version: control_state::VERSION.to_owned(),
         machine_version: NEWEST_VERSION.0,
@@ -71,11 +82,12 @@ pub async fn join(
     Ok((identity, joined.nodes))
 }
 
-/// Checks that the configured seeds belong to the same cluster as the data directory. Seeds that do
-/// not respond in time are ignored, because the first node to come up must be able to start.
+/// Checks that the configured seeds can belong to the same cluster as the data directory. A seed
+/// that does not respond in time may do so, because the first node to come up must be able to start.
 ///
 /// # Errors
-/// Fails if a seed belongs to a different cluster.
+/// Fails if every seed belongs to a different cluster. A single such seed may only be an address
+/// that was reassigned.
 pub async fn check_same_cluster(
     config: &Config,
     env: &Env,
@@ -88,17 +100,19 @@ pub async fn check_same_cluster(
         };
         timeout(SEED_CHECK_TIMEOUT, send_join(env, seed, request))
     });
+    let mut mismatch = Ok(());
     for answer in futures::future::join_all(pending_request).await {
-        if let Ok(Err(status)) = answer
-            && reason(&status) == WRONG_CLUSTER
-        {
-            return Err(NodeError::ClusterMismatch {
-                dir: config.node.data_dir.clone(),
-                message: status.message().to_owned(),
-            });
+        match answer {
+            Ok(Err(status)) if reason(&status) == WRONG_CLUSTER => {
+                mismatch = Err(NodeError::ClusterMismatch {
+                    dir: config.node.data_dir.clone(),
+                    message: status.message().to_owned(),
+                });
+            }
+            _ => return Ok(()),
         }
     }
-    Ok(())
+    mismatch
 }
 
 /// Returns the join request ID stored in a directory, if any.
@@ -161,15 +175,16 @@ async fn send_join(env: &Env, seed: &str, request: JoinRequest) -> Result<JoinRe
     Ok(joined.into_inner())
 }
 
-/// Returns true if the error is permanent, so that a retry would fail the same way.
+/// Returns true if the error is permanent, so that a retry would fail the same way at any seed.
 fn is_permanent(status: &Status) -> bool {
-    matches!(
-        status.code(),
-        Code::FailedPrecondition
-            | Code::AlreadyExists
-            | Code::InvalidArgument
-            | Code::PermissionDenied
-    )
+    reason(status) != WRONG_CLUSTER
+        && matches!(
+            status.code(),
+            Code::FailedPrecondition
+                | Code::AlreadyExists
+                | Code::InvalidArgument
+                | Code::PermissionDenied
+        )
 }
 
 /// Returns the refusal's reason code, or the gRPC code if there is none.

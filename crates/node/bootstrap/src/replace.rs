@@ -127,7 +127,9 @@ pub async fn rejoin_with_new_id(
     // cannot be started on that directory and vote twice.
     group_markers::write_marker(env, &aside, GroupId(CONTROL_GROUP)).await?;
     stored.claim(former.clone()).await?;
-    let (identity, members) = join::join(&join_attempt, env, &aside, advertised).await?;
+    // A saved peer address may have been reassigned to a node of another cluster.
+    let joining = join::join_cluster(&join_attempt, env, &aside, advertised, &former.cluster_id);
+    let (identity, members) = joining.await?;
     let former = FormerIdentity {
         id: former.node_id,
         name: former.node_name,

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use control_state::{CONTROL_GROUP, ControlStateWatch};
+use forward::discovery::Discovery;
 use forward::{Forwarder, millis};
 use platform::Env;
 use ports::LeaderClient;
@@ -20,6 +21,8 @@ use types::version::NEWEST_VERSION;
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before retrying a failed announcement.
 const ANNOUNCE_RETRY_DELAY: Duration = Duration::from_millis(500);
+/// Delay before checking again whether another process still runs under this node's ID.
+const DUPLICATE_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Keeps the peer address directory and the peer connections in sync with the control state.
 pub async fn sync_peer_addresses(
@@ -57,27 +60,37 @@ pub async fn sync_peer_addresses(
 }
 
 /// Announces this node's addresses and version to the control group whenever its record there is
-/// out of date.
+/// out of date, unless another process answers under this node's ID at the recorded address.
 pub async fn announce(
     env: Env,
-    mut control: ControlStateWatch,
     local_id: u64,
     advertised: AdvertisedAddresses,
-    forwarder: Forwarder,
+    discovery: Discovery,
     stop: CancellationToken,
 ) {
+    let (mut control, forwarder) = (discovery.control.clone(), &discovery.forwarder);
     let announce_loop = async {
         loop {
-            let differs = {
+            let outdated = {
                 let parts = control.latest_and_mark_seen();
-                parts.nodes.get(&NodeId(local_id)).is_some_and(|node| {
+                let node = parts.nodes.get(&NodeId(local_id)).filter(|node| {
                     node.addresses.api != advertised.api
                         || node.addresses.peer != advertised.peer
                         || node.software_version != control_state::VERSION
                         || node.machine_version != NEWEST_VERSION
-                })
+                });
+                node.map(|node| node.addresses.peer.clone())
             };
-            if differs && !announce_once(local_id, &advertised, &forwarder).await {
+            if let Some(recorded) = &outdated
+                && *recorded != advertised.peer
+                && discovery.finds_duplicate_at(recorded).await
+            {
+                tracing::error!(
+                    address = recorded,
+                    "another process is running with this node's ID; not taking over its address"
+                );
+                tokio::time::sleep(DUPLICATE_RETRY_DELAY).await;
+            } else if outdated.is_some() && !announce_once(local_id, &advertised, forwarder).await {
                 tokio::time::sleep(env.random.jitter(ANNOUNCE_RETRY_DELAY, 0.5)).await;
             } else if control.changed().await.is_err() {
                 return;

@@ -7,10 +7,12 @@
 //! The `route` module tracks leaders. The `link` and `conn` modules maintain one multiplexed
 //! connection per peer, with `flow_control` for each stream. The `serve` and `session` modules are
 //! the receiving side, and `relay` routes through a third node when a link is down. The leader
-//! handlers in `cell-handlers` and `control-plane` execute the calls.
+//! handlers in `cell-handlers` and `control-plane` execute the calls. The `discovery` module finds
+//! peers whose addresses have changed.
 
 mod conn;
 pub mod connected_edges;
+pub mod discovery;
 mod flow_control;
 mod forwarded;
 pub mod link;
@@ -34,7 +36,7 @@ mod members_test;
 #[cfg(test)]
 mod relay_test;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -97,6 +99,8 @@ struct ForwarderShared {
     routes: LeaderRoutes,
     handlers: RwLock<BTreeMap<u32, Arc<dyn LeaderClient>>>,
     links: Mutex<BTreeMap<u64, Arc<PeerLink>>>,
+    /// The addresses of nodes that have called `Discover` and are not in the directory.
+    unknown_callers: Mutex<BTreeSet<String>>,
 }
 
 /// Dependencies of a `Forwarder`.
@@ -127,6 +131,7 @@ impl Forwarder {
             routes,
             handlers: RwLock::default(),
             links: Mutex::default(),
+            unknown_callers: Mutex::default(),
         };
         Self {
             shared: Arc::new(shared),

@@ -17,11 +17,11 @@ use ports::{CallResult, LeaderClient, NodeAdmin};
 use proto_api::rpc::decode_response;
 use proto_api::v1::{RealtimeStats, Refusal, ReplicaVerification};
 use proto_internal::raft::v1::{
-    ForwardCall, ForwardHello, ForwardRequest, ForwardResponse, ForwardWindow, JoinRequest,
-    JoinResponse, NodeStatusRequest, NodeStatusResponse, RealtimeStatsRequest,
-    ReplicaHashesRequest, ReplicaHashesResponse, SkipMarkerRequest, SkipMarkerResponse,
-    SpoolRecord, SpoolResponse, VerifyReplicaRequest, WatchDrillRequest, WatchDrillResponse,
-    forward_request, forward_response,
+    DiscoverRequest, DiscoverResponse, ForwardCall, ForwardHello, ForwardRequest, ForwardResponse,
+    ForwardWindow, JoinRequest, JoinResponse, NodeStatusRequest, NodeStatusResponse,
+    RealtimeStatsRequest, ReplicaHashesRequest, ReplicaHashesResponse, SkipMarkerRequest,
+    SkipMarkerResponse, SpoolRecord, SpoolResponse, VerifyReplicaRequest, WatchDrillRequest,
+    WatchDrillResponse, forward_request, forward_response,
 };
 use requests::methods::Handlers;
 use requests::{StatsDetail, errors};
@@ -51,6 +51,8 @@ const JOIN_DEADLINE: Duration = Duration::from_secs(10);
 pub struct ForwardHandler {
     /// Sends calls to group leaders and to other nodes.
     pub forwarder: Forwarder,
+    /// The advertised address of this node's peer listener.
+    pub peer_address: String,
     /// The edges that are connected to this node.
     pub connected_edges: ConnectedEdges,
     /// The control state of the local replica.
@@ -250,6 +252,22 @@ impl ForwardService for ForwardHandler {
         };
         let joined = decode_response(self.forwarder.call(call).await);
         joined.map(Response::new).map_err(errors::status)
+    }
+
+    async fn discover(
+        &self,
+        request: Request<DiscoverRequest>,
+    ) -> Result<Response<DiscoverResponse>, Status> {
+        let caller = request.into_inner();
+        let ours = &self.forwarder.shared.identity.cluster_id;
+        if caller.cluster_id != *ours {
+            let refusal = errors::wrong_cluster(ours, &caller.cluster_id);
+            return Err(errors::status(refusal));
+        }
+        let response = self
+            .forwarder
+            .respond_to_discovery(&self.peer_address, caller.peer_address);
+        Ok(Response::new(response))
     }
 
     async fn watch_drill(

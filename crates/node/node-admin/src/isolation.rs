@@ -75,6 +75,11 @@ impl Network for IsolatableNetwork {
         let conn = self.inner.dial(addr).await?;
         Ok(IsolatableConn::wrap(conn, &self.is_isolated))
     }
+
+    async fn resolve(&self, addr: &str) -> io::Result<Vec<String>> {
+        wait_until_connected(self.is_isolated.clone()).await;
+        self.inner.resolve(addr).await
+    }
 }
 
 struct IsolatableListener {

@@ -8,6 +8,7 @@
 #![cfg(test)]
 
 mod abandon_cell;
+mod address_change;
 mod admin_rpcs;
 mod archive_limits;
 mod archive_lost;

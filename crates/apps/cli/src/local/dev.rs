@@ -4,8 +4,6 @@
 //! commands to try. The nodes are started by the server's `dev` module, and sample traffic comes
 //! from `demo`.
 
-use std::time::Duration;
-
 use config::Config;
 use platform::real::Threads;
 use platform::{Env, Executor};
@@ -18,9 +16,6 @@ use crate::error::{CliError, Exit};
 use crate::local::process::{self, ShutdownSignals};
 use crate::local::{demo, node_failure};
 use crate::terminal::Terminal;
-
-/// How long to wait for the cluster to form before printing a hint. Even a slow machine needs less.
-const STARTUP_HINT_DELAY: Duration = Duration::from_secs(30);
 
 pub fn dev(args: DevArgs, terminal: Terminal) -> Result<Exit, CliError> {
     let mut config = Config::default();
@@ -69,7 +64,6 @@ async fn run(
         biased;
         () = signals.next() => None,
         () = dev.all_cells_running() => Some(Ok(())),
-        () = hint_on_slow_start(&args) => None,
         error = dev.failure() => Some(Err(CliError::new(error.to_string()))),
     };
     let result = match ready {
@@ -84,19 +78,6 @@ async fn run(
     signals.exit_on_next(&env.edge);
     dev.shutdown().await;
     result
-}
-
-/// Prints a hint once if the cluster does not form in time. Never returns.
-async fn hint_on_slow_start(args: &DevArgs) {
-    tokio::time::sleep(STARTUP_HINT_DELAY).await;
-    if let Some(data) = &args.data {
-        eprintln!(
-            "the cluster has not formed yet; if {} was created with a different --port, restart \
-             with that port",
-            data.display()
-        );
-    }
-    std::future::pending::<()>().await;
 }
 
 /// Runs the demo, if enabled, until a signal arrives or a node fails.

@@ -44,6 +44,11 @@ impl Network for Tcp {
         stream.set_nodelay(true)?;
         Ok(Box::new(Coalesced::new(stream)))
     }
+
+    async fn resolve(&self, addr: &str) -> io::Result<Vec<String>> {
+        let found = tokio::net::lookup_host(addr).await?;
+        Ok(found.map(|found| found.to_string()).collect())
+    }
 }
 
 impl Conn for Coalesced<TcpStream> {
