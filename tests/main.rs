@@ -12,6 +12,7 @@ mod offers;
 mod operator;
 mod refusals;
 mod replay;
+mod resources;
 mod sites;
 mod storage;
 mod streams;

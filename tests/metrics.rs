@@ -19,7 +19,7 @@ use crate::support::{TestCluster, data, people, wait_until, with_timeout};
     clippy::disallowed_types,
     reason = "simulates a scraper, which does not use the network abstraction"
 )]
-async fn http_get(address: &str, path: &str) -> anyhow::Result<String> {
+pub async fn http_get(address: &str, path: &str) -> anyhow::Result<String> {
     let request_future = async {
         let mut stream = tokio::net::TcpStream::connect(address).await?;
         let request =

@@ -35,6 +35,7 @@ mod shift;
 mod site;
 mod spool;
 mod status;
+mod stdio;
 mod support_bundle;
 mod table;
 mod terminal;
@@ -63,6 +64,7 @@ const _: () = assert!(
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    let _flush = stdio::FlushOnDrop;
     let terminal = Terminal::detect();
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
@@ -98,6 +100,12 @@ fn handle_parse_error(error: clap::Error, terminal: Terminal) -> Exit {
 /// Dispatches a command. Commands that start a node build their own runtimes, and API clients run
 /// on `client_runtime`.
 fn run(cli: Cli, terminal: Terminal) -> Result<Exit, CliError> {
+    if matches!(
+        cli.command,
+        Command::Dev(_) | Command::Serve(_) | Command::Join(_)
+    ) {
+        stdio::detach()?;
+    }
     match cli.command {
         Command::Dev(args) => local::dev(args, terminal),
         Command::Init(args) => local::init(args),

@@ -10,12 +10,11 @@
 //! imitate them.
 
 use std::hash::{BuildHasher as _, RandomState};
-use std::io::Write as _;
 use std::sync::LazyLock;
 
 use telemetry::printable;
 
-use crate::error::Exit;
+use crate::stdio;
 
 /// Writes laid-out text to stdout.
 macro_rules! out {
@@ -75,32 +74,19 @@ pub fn encode(text: &str) -> String {
     parts.join("\x1b[")
 }
 
-/// Writes to stdout. Exits successfully if the reader has closed the pipe, as `| head` does.
+/// Escapes `text` and writes it to stdout.
 pub fn write_stdout(text: &str) {
-    write_raw_stdout(&encode(text));
+    stdio::write_stdout(&encode(text));
 }
 
-/// Writes to stderr. A failure is ignored, because there is nowhere to report it.
+/// Escapes `text` and writes it to stderr.
 pub fn write_stderr(text: &str) {
-    std::io::stderr().write_all(encode(text).as_bytes()).ok();
+    stdio::write_stderr(&encode(text));
 }
 
 /// Clears the terminal that stdout is connected to.
 pub fn clear_screen() {
-    write_raw_stdout("\x1b[H\x1b[2J");
-}
-
-fn write_raw_stdout(text: &str) {
-    let mut stdout = std::io::stdout().lock();
-    let written = stdout.write_all(text.as_bytes());
-    match written.and_then(|()| stdout.flush()) {
-        Ok(()) => {}
-        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),
-        Err(error) => {
-            write_stderr(&format!("error: cannot write to stdout: {error}\n"));
-            std::process::exit(Exit::Error as i32);
-        }
-    }
+    stdio::write_stdout("\x1b[H\x1b[2J");
 }
 
 #[cfg(test)]

@@ -472,7 +472,7 @@ fn serve_admin(
     (config, env): (&Config, &Env),
     listener: Option<Box<dyn Listener>>,
     (storage, node_status, quorum_probe): (&NodeStorage, &Arc<NodeStatus>, QuorumProbe),
-    (rpc, telemetry): (Arc<RpcMetrics>, Telemetry),
+    (rpc, telemetry, deps): (Arc<RpcMetrics>, Telemetry, &NodeDeps),
     state: http_admin::HealthState,
 ) -> Option<Server> {
     let identity = &storage.identity;
@@ -481,6 +481,7 @@ fn serve_admin(
         registry: status::metrics::registry(node_status, &rpc, &telemetry),
         quorum_probe,
         dir: storage.dir.clone(),
+        log_output: deps.logs.as_ref().and_then(|logs| logs.output.clone()),
         labels: NodeLabels {
             cluster: config.cluster.name.clone(),
             site: identity.site.clone(),
@@ -526,7 +527,7 @@ pub(crate) async fn build_node(
         (config, env),
         listeners.admin,
         (&storage, &inner.node_status, quorum_probe),
-        (client_services.rpc, telemetry.clone()),
+        (client_services.rpc, telemetry.clone(), &deps),
         readiness_state.subscribe(),
     );
     let running = Arc::new(RunningNode {

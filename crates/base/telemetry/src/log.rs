@@ -8,6 +8,7 @@
 //! which also holds the `trace_id` of a traced request.
 
 pub mod level;
+mod output;
 mod ring;
 
 use std::fmt;
@@ -24,6 +25,7 @@ use tracing_subscriber::{Layer, Registry};
 use crate::printable;
 
 pub use level::{LogFilter, LogFilterStatus};
+pub use output::NonBlockingOutput;
 pub use ring::LogRing;
 
 /// The filter for the in-memory buffer of recent lines, independent of the configured level.
@@ -58,6 +60,8 @@ pub struct LogHandles {
     pub levels: LogFilter,
     /// The most recent lines at `info` level and above.
     pub ring: LogRing,
+    /// The stream that the log is written to, if it is one that drops lines instead of blocking.
+    pub output: Option<NonBlockingOutput>,
 }
 
 /// The site and node names added to log lines. Both are empty if the process runs several nodes.
@@ -180,7 +184,12 @@ where
     let subscriber = Registry::default()
         .with(layer.with_filter(filter))
         .with(recent);
-    Ok((Box::new(subscriber), LogHandles { levels, ring }))
+    let handles = LogHandles {
+        levels,
+        ring,
+        output: None,
+    };
+    Ok((Box::new(subscriber), handles))
 }
 
 #[cfg(test)]

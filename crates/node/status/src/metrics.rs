@@ -29,6 +29,7 @@ use ports::{Group, GroupStatus, StateMachine};
 use proto_api::v1::SiteState;
 use raft::GroupHandle;
 use requests::metrics::RpcMetrics;
+use telemetry::log::NonBlockingOutput;
 use telemetry::metrics::{Histogram, MetricDesc, MetricKind, MetricsPage, Registry, register};
 use telemetry::traces::{self, Telemetry};
 use tokio::time::timeout;
@@ -59,6 +60,12 @@ const UPTIME_SECONDS: MetricDesc = MetricDesc {
     name: "antiphon_node_uptime_seconds",
     kind: MetricKind::Gauge,
     help: "Time since the node started.",
+    labels: &[],
+};
+const LOG_LINES_DROPPED: MetricDesc = MetricDesc {
+    name: "antiphon_log_lines_dropped_total",
+    kind: MetricKind::Counter,
+    help: "Log lines that were dropped because standard error was closed or not read fast enough.",
     labels: &[],
 };
 const CLOCK_OFFSET: MetricDesc = MetricDesc {
@@ -150,6 +157,7 @@ pub fn table() -> Vec<MetricDesc> {
         BUILD_INFO,
         READY,
         UPTIME_SECONDS,
+        LOG_LINES_DROPPED,
         CLOCK_OFFSET,
         DISK_FREE,
         REGION_MIGRATION_PENDING,
@@ -238,6 +246,8 @@ pub struct MetricsCollector {
     pub dir: PathBuf,
     /// The label values for `antiphon_build_info`.
     pub labels: NodeLabels,
+    /// The stream that the process logs to, if it can drop lines.
+    pub log_output: Option<NonBlockingOutput>,
 }
 
 /// The cluster, site and node names that identify a node.
@@ -268,6 +278,11 @@ impl MetricsCollector {
             .sample(&[control_state::VERSION, cluster, site, node], 1);
         page.single(&READY, u8::from(is_ready));
         page.single(&UPTIME_SECONDS, status.started.elapsed().as_secs());
+        let dropped = self
+            .log_output
+            .as_ref()
+            .map(NonBlockingOutput::dropped_lines);
+        page.single(&LOG_LINES_DROPPED, dropped.unwrap_or(0));
         let mut offset = page.metric(&CLOCK_OFFSET);
         if let Some(ms) = status.observations.clock_ahead_ms() {
             offset.sample(&[], ms as f64 / 1_000.0);

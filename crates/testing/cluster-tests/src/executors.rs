@@ -213,6 +213,13 @@ impl grpc::raft::v1::forward_service_server::ForwardService for StubServices {
         ))
     }
 
+    async fn discover(
+        &self,
+        _: Request<proto_internal::raft::v1::DiscoverRequest>,
+    ) -> Result<Response<proto_internal::raft::v1::DiscoverResponse>, Status> {
+        Err(Status::unimplemented("not used by these tests"))
+    }
+
     async fn watch_drill(
         &self,
         _: Request<proto_internal::raft::v1::WatchDrillRequest>,

@@ -22,6 +22,8 @@ use crate::local::settings::{self, ConfigLayers};
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 /// The conventional exit status of a process terminated by SIGINT.
 const SIGINT_EXIT_CODE: i32 = 130;
+/// The signal that ends a process when a file, such as its redirected log, exceeds `ulimit -f`.
+const SIGXFSZ: SignalKind = SignalKind::from_raw(25);
 
 /// Runs a node until it receives a termination signal or fails. SIGHUP reloads the configuration
 /// from `layers`.
@@ -54,8 +56,10 @@ pub fn init_logging(config: &Config, context: LogContext) -> Result<LogHandles, 
         color: terminal,
         context,
     };
-    let (subscriber, logs) = subscriber(options, std::io::stderr)
+    let stderr = crate::stdio::detach()?;
+    let (subscriber, mut logs) = subscriber(options, stderr.clone())
         .map_err(|error| settings::invalid(&error.to_string()))?;
+    logs.output = Some(stderr);
     tracing::subscriber::set_global_default(subscriber)
         .map_err(|error| CliError::new(error.to_string()))?;
     // A panic message may contain customer text, so only its source location is logged.
@@ -116,8 +120,10 @@ pub struct ShutdownSignals {
 }
 
 impl ShutdownSignals {
-    /// Installs handlers for both signals.
+    /// Installs handlers for both signals, and ignores SIGXFSZ.
     pub fn listen() -> Result<Self, CliError> {
+        // The handler stays installed, so such a write fails with an error instead.
+        drop(signal(SIGXFSZ)?);
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
