@@ -6,11 +6,12 @@
 use std::fmt;
 use std::net::SocketAddr;
 
+use crate::address::{dial_problem, ip_problem};
 use crate::{Config, keys, log_filter};
 
 /// The valid values of `cluster.profile`.
 pub(crate) const TIMING_PROFILES: &[&str] = &["", "lan", "regional", "global"];
-/// Maximum length of a site or node name in bytes, the same as for every other ID.
+/// Maximum length of a cluster, site, region or node name in bytes, the same as for every other ID.
 const NAME_BYTES_MAX: usize = 128;
 
 /// A configuration problem that prevents the node from starting.
@@ -32,6 +33,8 @@ pub(super) fn problems(config: &Config) -> Vec<ConfigProblem> {
     let mut found = Vec::new();
     check_names(config, &mut found);
     check_addresses(config, &mut found);
+    check_origins(config, &mut found);
+    check_port_conflicts(config, &mut found);
     check_services(config, &mut found);
     check_ranges(config, &mut found);
     if let Err(reason) = log_filter::directives(&config.log.level) {
@@ -61,6 +64,11 @@ fn check_names(config: &Config, found: &mut Vec<ConfigProblem>) {
     }
     if config.cluster.name.is_empty() {
         push(found, "cluster.name", "must not be empty");
+    } else if let Some(problem) = name_problem(&config.cluster.name) {
+        push(found, "cluster.name", problem);
+    }
+    if let Some(problem) = name_problem(&config.site.region) {
+        push(found, "site.region", problem);
     }
     if config.node.data_dir.is_empty() {
         push(found, "node.data_dir", "must not be empty");
@@ -74,17 +82,13 @@ fn check_names(config: &Config, found: &mut Vec<ConfigProblem>) {
         );
     }
     for address in &config.cluster.join {
-        if !is_host_and_port(address) {
-            push(
-                found,
-                "cluster.join",
-                format!("\"{address}\" is not of the form host:port"),
-            );
+        if let Some(problem) = dial_problem(address) {
+            push(found, "cluster.join", format!("\"{address}\" {problem}"));
         }
     }
 }
 
-/// Returns the reason why a non-empty site or node name is not a valid ID, if there is one.
+/// Returns the reason why a name cannot be stored, if there is one.
 fn name_problem(name: &str) -> Option<String> {
     if name.len() > NAME_BYTES_MAX {
         return Some(format!("is longer than {NAME_BYTES_MAX} bytes"));
@@ -109,23 +113,30 @@ fn check_addresses(config: &Config, found: &mut Vec<ConfigProblem>) {
             push(found, &format!("listen.{name}"), message);
         }
         let key = format!("listen.advertise_{name}");
-        if advertised.is_empty() && address.ip().is_unspecified() {
-            push(
-                found,
-                &key,
-                format!(
-                    "is required because other machines cannot connect to the wildcard address {address}"
-                ),
-            );
-        }
-        if !advertised.is_empty() && !is_host_and_port(advertised) {
-            push(
-                found,
-                &key,
-                format!("\"{advertised}\" is not of the form host:port"),
-            );
+        if advertised.is_empty() {
+            if let Some(problem) = ip_problem(address.ip()) {
+                push(
+                    found,
+                    &key,
+                    format!("is required because {address} {problem}"),
+                );
+            }
+        } else if let Some(problem) = dial_problem(advertised) {
+            push(found, &key, format!("\"{advertised}\" {problem}"));
         }
     }
+    let [api, peer] = each.map(|(_, address, advertised)| match advertised.is_empty() {
+        true => address.to_string(),
+        false => advertised.to_lowercase(),
+    });
+    let is_advertised = !listen.advertise_api.is_empty() || !listen.advertise_peer.is_empty();
+    if is_advertised && api == peer {
+        let message = format!("{peer} is also advertised as the API address; use separate ports");
+        push(found, "listen.advertise_peer", message);
+    }
+}
+
+fn check_origins(config: &Config, found: &mut Vec<ConfigProblem>) {
     for origin in &config.cors.allowed_origins {
         if !is_origin(origin) {
             let message = format!(
@@ -135,6 +146,10 @@ fn check_addresses(config: &Config, found: &mut Vec<ConfigProblem>) {
             push(found, "cors.allowed_origins", message);
         }
     }
+}
+
+fn check_port_conflicts(config: &Config, found: &mut Vec<ConfigProblem>) {
+    let listen = &config.listen;
     match listen.admin() {
         Ok(Some(admin)) => {
             for (name, other) in [("api", listen.api), ("peer", listen.peer)] {
@@ -209,7 +224,9 @@ fn check_ranges(config: &Config, found: &mut Vec<ConfigProblem>) {
 }
 
 fn same_port(a: SocketAddr, b: SocketAddr) -> bool {
-    a == b && a.port() != 0
+    let is_wildcard = a.ip().is_unspecified() || b.ip().is_unspecified();
+    let overlap = a.ip() == b.ip() || (is_wildcard && a.is_ipv4() == b.is_ipv4());
+    overlap && a.port() == b.port() && a.port() != 0
 }
 
 /// Returns true if `text` is an origin exactly as browsers serialize it. Any other spelling would

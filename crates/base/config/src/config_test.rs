@@ -378,3 +378,117 @@ fn ca_file_requires_https_collector() {
         assert_eq!(config.problems().len(), problems, "{otlp}");
     }
 }
+
+fn with_env(name: &str, value: &str) -> ConfigSources {
+    ConfigSources {
+        env: vec![(name.to_owned(), value.to_owned())],
+        ..ConfigSources::default()
+    }
+}
+
+#[test]
+fn variables_injected_by_kubernetes_and_docker_links_are_ignored() {
+    let mut services: Vec<String> = keys::sections().map(|s| format!("antiphon-{s}")).collect();
+    services.extend(["antiphon", "antiphon-site-fra", "antiphon-nodes"].map(str::to_owned));
+    for service in services {
+        let link = format!("/web/{service}");
+        for (suffix, value) in [
+            ("SERVICE_HOST", "10.0.0.1"),
+            ("SERVICE_PORT", "7400"),
+            ("SERVICE_PORT_GRPC_API", "7400"),
+            ("PORT", "tcp://10.0.0.1:7400"),
+            ("PORT_7400_TCP", "tcp://10.0.0.1:7400"),
+            ("PORT_7400_TCP_ADDR", "10.0.0.1"),
+            ("PORT_53_UDP_PROTO", "udp"),
+            ("PORT_7400_TCP_PORT_END", "7402"),
+            ("NAME", &link),
+            ("ENV_ANTIPHON_SITE_NAME", "fra"),
+        ] {
+            let name = format!("{}_{suffix}", service.replace('-', "_").to_uppercase());
+            let loaded = LayeredConfig::load(&with_env(&name, value));
+            assert_eq!(loaded.map(|l| l.config), Ok(Config::default()), "{name}");
+        }
+    }
+}
+
+#[test]
+fn keys_and_typos_are_not_mistaken_for_injected_variables() {
+    for key in keys::all() {
+        let name = env_name(key.section, key.name);
+        for value in ["fra", "/var/lib", "tcp://a:1"] {
+            assert!(!service_links::is_service_link(&name, value), "{name}");
+        }
+    }
+    for name in [
+        "ANTIPHON_LISTEN_PORT",
+        "ANTIPHON_LISTEN_API_PORT",
+        "ANTIPHON_CLUSTER_JION",
+        "ANTIPHON_CLUSTER_HOST",
+    ] {
+        assert_eq!(load_errors(&with_env(name, "7400")).len(), 1, "{name}");
+    }
+}
+
+fn problem_keys(change: impl FnOnce(&mut Config)) -> Vec<String> {
+    let mut config = Config::default();
+    config.site.name = "fra".to_owned();
+    config.listen.allow_non_loopback = true;
+    change(&mut config);
+    let problems = config.problems().into_iter();
+    problems.map(|problem| problem.key).collect()
+}
+
+#[test]
+fn addresses_that_cannot_be_dialed_are_refused() {
+    let long = format!("{}:1", "a.".repeat(130));
+    let bad = "0.0.0.0:1 [::]:1 [0:0::0]:1 [::ffff:0.0.0.0]:1 :::1 ::1:1 0:1 0.0:1 0x0:1 \
+               00.0.0.0:1 0.1.2.3:1 10.0.0.256:1 224.0.0.1:1 [ff02::1]:1 255.255.255.255:1 \
+               [fe80::1]:1 10.0.0.1:0 fra:0 fra fra:+1 fra:65536 a..b:1 [fra]:1 http://fra:1";
+    let good = "10.0.0.1:1 [fd00::1]:1 [::1]:1 localhost:1 fra_1.example.:1 0.fra.svc:1";
+    let bad = bad.split_whitespace().chain([long.as_str()]);
+    let good = good.split_whitespace();
+    for (address, count) in bad.map(|bad| (bad, 1)).chain(good.map(|good| (good, 0))) {
+        let found = [
+            problem_keys(|config| config.listen.advertise_api = address.to_owned()),
+            problem_keys(|config| config.listen.advertise_peer = address.to_owned()),
+            problem_keys(|config| config.cluster.join = vec![address.to_owned()]),
+        ];
+        assert_eq!(found.map(|keys| keys.len()), [count; 3], "{address}");
+    }
+    for bound in ["[::]:1", "[::ffff:0.0.0.0]:1", "224.0.0.1:1"] {
+        let found = problem_keys(|config| config.listen.peer = bound.parse().unwrap());
+        assert_eq!(found, ["listen.advertise_peer"], "{bound}");
+    }
+}
+
+#[test]
+fn listeners_cannot_share_a_port_through_a_wildcard_or_advertised_address() {
+    let found = problem_keys(|config| config.listen.admin = "0.0.0.0:7400".to_owned());
+    assert_eq!(found, ["listen.admin"]);
+    let found = problem_keys(|config| config.listen.advertise_peer = "127.0.0.1:7400".to_owned());
+    assert_eq!(found, ["listen.advertise_peer"]);
+}
+
+#[test]
+fn names_that_the_cluster_cannot_store_are_refused() {
+    for name in ["x".repeat(129), "a\nb".to_owned()] {
+        let found = problem_keys(|config| {
+            config.cluster.name = name.clone();
+            config.site.region = name.clone();
+        });
+        assert_eq!(found, ["cluster.name", "site.region"]);
+    }
+}
+
+#[test]
+fn node_recognizes_its_own_addresses() {
+    let mut listen = Config::default().listen;
+    listen.peer = "0.0.0.0:7401".parse().unwrap();
+    listen.advertise_peer = "fra.example:7401".to_owned();
+    for own in ["FRA.example:7401", "127.0.0.1:7401", "localhost:7402"] {
+        assert!(listen.is_own_address(own), "{own}");
+    }
+    for other in ["sha.example:7401", "10.0.0.2:7401", "127.0.0.2:7400"] {
+        assert!(!listen.is_own_address(other), "{other}");
+    }
+}

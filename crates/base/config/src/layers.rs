@@ -14,6 +14,7 @@ use toml::de::DeTable;
 use toml::{Table, Value};
 
 use super::keys::{self, Key, ValueType};
+use super::service_links::is_service_link;
 use super::{Config, ConfigProblem};
 
 /// The layer that supplied a configuration value.
@@ -53,7 +54,8 @@ impl fmt::Display for ConfigOrigin {
 pub struct ConfigSources {
     /// The path and contents of the configuration file, if there is one.
     pub file: Option<(String, String)>,
-    /// Environment variables as (name, value). Names without the `ANTIPHON_` prefix are ignored.
+    /// Environment variables as (name, value). Names without the `ANTIPHON_` prefix are ignored,
+    /// and so are the variables that Kubernetes and Docker inject for other services.
     pub env: Vec<(String, String)>,
     /// Flags as (`section.key`, value). List values are comma-separated.
     pub flags: Vec<(String, String)>,
@@ -309,6 +311,9 @@ impl LayerMerger {
             let Some(rest) = name.strip_prefix("ANTIPHON_") else {
                 continue;
             };
+            if is_service_link(name, text) {
+                continue;
+            }
             let lower = rest.to_lowercase();
             let Some((section, key)) = lower.split_once('_') else {
                 continue;

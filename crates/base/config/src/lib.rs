@@ -21,6 +21,7 @@
 //! assert!(config.problems().is_empty());
 //! ```
 
+mod address;
 mod check;
 mod keys;
 mod layers;
@@ -28,6 +29,7 @@ mod live;
 pub mod log_filter;
 mod schema;
 mod sections;
+mod service_links;
 mod text;
 
 #[cfg(test)]
@@ -37,6 +39,7 @@ use std::net::{AddrParseError, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
+pub use address::is_loopback_address;
 pub use check::ConfigProblem;
 pub use layers::{ConfigError, ConfigOrigin, ConfigSources, KeyChange, LayeredConfig};
 pub use live::{ConfigLoader, LiveConfig, ReloadResult};
@@ -129,6 +132,19 @@ impl ListenConfig {
             "" => Ok(None),
             address => address.parse().map(Some),
         }
+    }
+
+    /// Returns true if `target` is recognizably one of this node's own addresses. Host names are
+    /// not resolved.
+    #[must_use]
+    pub fn is_own_address(&self, target: &str) -> bool {
+        let bound = [Some(self.api), Some(self.peer), self.admin().ok().flatten()];
+        let mut bound = bound.into_iter().flatten();
+        let advertised = [&self.advertise_api, &self.advertise_peer];
+        advertised
+            .iter()
+            .any(|own| own.eq_ignore_ascii_case(target))
+            || bound.any(|own| address::reaches(target, own))
     }
 }
 

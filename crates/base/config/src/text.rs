@@ -23,6 +23,7 @@ const REFERENCE_HEADER: &str = "\
 
 A node reads one TOML file. Flags override environment variables, which override the file, which
 overrides the defaults. In an environment variable or a flag, separate list items with commas.
+The variables that Kubernetes and Docker links inject for other services are ignored.
 
 A running node reloads the file on SIGHUP or `antiphon config reload` and applies the keys marked
 (live). All other keys take effect after a restart.
