@@ -14,6 +14,7 @@ mod refusals;
 mod replay;
 mod resources;
 mod sites;
+mod startup;
 mod storage;
 mod streams;
 mod supervisors;

@@ -69,7 +69,8 @@ pub enum Command {
     Serve(ServeArgs),
     /// Join an existing cluster, then run this node.
     ///
-    /// Writes the configuration file, so later restarts only need `antiphon serve`.
+    /// Writes the configuration file once the node has joined, so later restarts only need
+    /// `antiphon serve`.
     Join(JoinArgs),
     /// Force a new single-node cluster after a majority of sites is permanently lost.
     ///
@@ -165,7 +166,7 @@ pub struct DevArgs {
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
     /// API port of the first site. The other sites use the following ports.
-    #[arg(long, default_value_t = 7400)]
+    #[arg(long, default_value_t = 7400, value_parser = clap::value_parser!(u16).range(..=i64::from(server::dev::PORT_MAX)))]
     pub port: u16,
     /// Print only addresses and errors.
     #[arg(long)]
@@ -185,10 +186,9 @@ pub struct DevArgs {
     pub origins: Vec<String>,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum ProfileArg {
     /// Raft timeouts for round-trip times between sites of up to 30 ms.
-    #[default]
     Lan,
     /// Raft timeouts for round-trip times between sites of up to 60 ms.
     Regional,
@@ -247,9 +247,11 @@ pub struct InitArgs {
     #[command(flatten)]
     pub node: NodeConfigArgs,
     /// Set of Raft timeouts, chosen by the network latency between sites. Cannot be changed later.
-    #[arg(long, value_enum, default_value_t)]
-    pub profile: ProfileArg,
-    /// Initial routing configuration. Defaults to the built-in sample.
+    ///
+    /// Defaults to `cluster.profile`, or to `lan` if that is not set.
+    #[arg(long, value_enum)]
+    pub profile: Option<ProfileArg>,
+    /// Initial routing configuration. Without it, the cluster starts with no queues or agents.
     #[arg(long, value_name = "FILE")]
     pub routing: Option<PathBuf>,
     /// Use one cell for all sites. Cannot be changed later.
@@ -614,6 +616,12 @@ mod tests {
         let Command::Init(init) = parse("antiphon init").unwrap().command else {
             panic!("expected the init command")
         };
-        assert_eq!(init.profile, ProfileArg::Lan);
+        assert_eq!((init.profile, init.routing), (None, None));
+    }
+
+    #[test]
+    fn dev_port_leaves_room_for_all_nodes() {
+        assert!(parse("antiphon dev --port 65513").is_ok());
+        assert!(parse("antiphon dev --port 65514").is_err());
     }
 }

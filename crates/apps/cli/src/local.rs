@@ -24,16 +24,21 @@ pub use recover::recover;
 
 use crate::args::{ConfigCommand, InitArgs, JoinArgs, NodeConfigArgs, OutputFormat, ServeArgs};
 use crate::error::{CliError, Exit};
-use crate::local::settings::ConfigLayers;
+use crate::local::settings::{ConfigLayers, PendingFile};
+use crate::permissions::restrict_data_dir;
 use crate::table::{new_table, render_table};
 
 /// Initializes an empty data directory as the first node of a new cluster.
 pub fn init(args: InitArgs) -> Result<Exit, CliError> {
     let file = settings::config_path(&args.node);
-    let layered = settings::load(&args.node, &[])?;
+    let layered = settings::load_new(&args.node, &[])?;
     let routing_config = args.routing.as_deref().map(read).transpose()?;
+    let routing_note = routing_note(routing_config.as_deref());
+    let pending = PendingFile::prepare(&file, &layered)?;
     let options = InitOptions {
-        profile: TimingProfile::from_name(args.profile.as_str()),
+        profile: args
+            .profile
+            .and_then(|profile| TimingProfile::from_name(profile.as_str())),
         routing_config,
         one_cell: args.one_cell,
     };
@@ -41,7 +46,10 @@ pub fn init(args: InitArgs) -> Result<Exit, CliError> {
     let initialized =
         production.block_on(server::init(&layered.config, &production.env(), options));
     let identity = initialized.map_err(node_failure)?;
-    settings::write(&file, &layered)?;
+    pending.as_ref().map(PendingFile::save).transpose()?;
+    if let Some(warning) = restrict_data_dir(Path::new(&layered.config.node.data_dir)) {
+        eprintln!("warning: {warning}");
+    }
     eprintln!(
         "initialized cluster {} ({})",
         layered.config.cluster.name, identity.cluster_id
@@ -58,7 +66,25 @@ pub fn init(args: InitArgs) -> Result<Exit, CliError> {
         "then, at each other site: antiphon join {} --site SITE",
         advertised_peer_address(&layered.config)
     );
+    if let Some(note) = routing_note {
+        eprintln!("{note}");
+    }
     Ok(Exit::Ok)
+}
+
+/// Returns what the operator must still do about the initial routing configuration, if anything.
+fn routing_note(routing_config: Option<&str>) -> Option<&'static str> {
+    let Some(text) = routing_config else {
+        return Some(
+            "finally, add queues and agents, because the cluster has none: antiphon routing apply FILE",
+        );
+    };
+    let table: toml::Table = text.parse().ok()?;
+    let limit = table.get("policy")?.get("customer_commands_max")?;
+    (limit.as_integer() == Some(0)).then_some(
+        "warning: policy.customer_commands_max is 0, so one customer can flood the cluster; remove \
+         the key before production use",
+    )
 }
 
 /// Returns the address at which peers reach this node.
@@ -71,32 +97,38 @@ fn advertised_peer_address(config: &Config) -> String {
 
 /// Runs a node until it receives a termination signal or fails.
 pub fn serve(args: ServeArgs) -> Result<Exit, CliError> {
-    run(args.node, Vec::new())
-}
-
-/// Runs a node with a reloadable configuration. `overrides` are keys set by the command itself.
-fn run(args: NodeConfigArgs, overrides: Vec<(String, String)>) -> Result<Exit, CliError> {
-    let layered = settings::load(&args, &overrides)?;
-    process::run(layered, ConfigLayers::new(args, overrides))
+    let layered = settings::load_to_run(&args.node)?;
+    process::run(layered, ConfigLayers::new(args.node, Vec::new()), || {})
 }
 
 /// Joins a cluster and then runs the node. Later restarts use `antiphon serve`.
 pub fn join(args: JoinArgs) -> Result<Exit, CliError> {
     let file = settings::config_path(&args.node);
     let overrides = vec![("cluster.join".to_owned(), args.members.join(","))];
-    let layered = settings::load(&args.node, &overrides)?;
-    let is_new = settings::write(&file, &layered)?;
+    let layered = settings::load_new(&args.node, &overrides)?;
+    let mut pending = PendingFile::prepare(&file, &layered)?;
     let data = PathBuf::from(&layered.config.node.data_dir);
+    let was_member = is_member(&data);
     let members = args.members.join(", ");
     eprintln!("joining through {members}; this process will then run the node");
     eprintln!(
         "to restart it later: antiphon serve --config {}",
         file.display()
     );
-    let result = run(args.node, overrides);
-    if result.is_err() && is_new && !is_member(&data) {
-        // The join failed, so remove the new file. A retry with other flags writes its own.
-        let _ = std::fs::remove_file(&file);
+    let mut save = || {
+        if let Some(Err(failure)) = pending.take().as_ref().map(PendingFile::save) {
+            let reason = failure.message;
+            tracing::error!(
+                reason,
+                "restart this node with the same `antiphon join` command"
+            );
+        }
+    };
+    let layers = ConfigLayers::new(args.node, overrides).with_file();
+    let result = process::run(layered, layers, &mut save);
+    // The node may have joined and then failed, or been stopped, before it finished starting.
+    if !was_member && is_member(&data) {
+        save();
     }
     result
 }
@@ -112,7 +144,7 @@ pub fn data_dir(config: Option<&Path>) -> Result<PathBuf, CliError> {
         config: config.map(Path::to_owned),
         ..NodeConfigArgs::default()
     };
-    let layered = settings::load(&args, &[])?;
+    let layered = settings::load(&args)?;
     Ok(PathBuf::from(layered.config.node.data_dir))
 }
 
@@ -128,13 +160,13 @@ pub fn config(command: ConfigCommand) -> Result<Exit, CliError> {
             check_config(&node)?;
             eprintln!("the configuration is valid");
         }
-        ConfigCommand::Show { node, output } => show(&settings::load(&node, &[])?, output),
+        ConfigCommand::Show { node, output } => show(&settings::load(&node)?, output),
     }
     Ok(Exit::Ok)
 }
 
 fn check_config(node: &NodeConfigArgs) -> Result<(), CliError> {
-    let layered = settings::load(node, &[])?;
+    let layered = settings::load_to_check(node)?;
     let problems = layered.config.problems();
     problems.iter().for_each(|problem| eprintln!("{problem}"));
     match problems.len() {
@@ -188,6 +220,10 @@ fn node_failure(error: NodeError) -> CliError {
         NodeError::JoinTimedOut { .. } => failure
             .with_exit(Exit::Unreachable)
             .with_hint("antiphon status --addr HOST:PORT, on a node of the cluster"),
+        NodeError::WrongSeeds(_) => failure
+            .with_reason("WRONG_PORT")
+            .with_exit(Exit::Refused)
+            .with_hint("antiphon join HOST:PORT with a member's listen.peer address (port 7401 by default)"),
         NodeError::AlreadyInitialized { .. } => failure
             .with_exit(Exit::Refused)
             .with_hint("antiphon serve, or antiphon init --data DIR with an empty directory"),
@@ -226,6 +262,14 @@ fn join_refusal_hint(reason: &str) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn init_warns_about_missing_queues_and_a_disabled_flood_limit() {
+        assert!(routing_note(None).unwrap().contains("routing apply"));
+        let unlimited = Some("[policy]\ncustomer_commands_max = 0\n");
+        assert!(routing_note(unlimited).unwrap().contains("flood"));
+        assert_eq!(routing_note(Some("[policy]\n")), None);
+    }
 
     #[test]
     fn startup_refusals_suggest_next_step() {

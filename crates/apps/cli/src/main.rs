@@ -24,6 +24,7 @@ mod local;
 mod log;
 mod man;
 mod node;
+mod permissions;
 mod prefix;
 mod queue;
 #[cfg(test)]
@@ -41,6 +42,7 @@ mod table;
 mod terminal;
 mod verify;
 mod whatif;
+mod wrong_port;
 
 use std::process::ExitCode;
 
@@ -70,6 +72,10 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return handle_parse_error(error, terminal).into(),
     };
+    // Man pages are meant for all users. Any other file may contain customer data.
+    if !matches!(cli.command, Command::Man(_)) {
+        permissions::restrict_new_files();
+    }
     let code = match run(cli, terminal) {
         Ok(exit) => exit,
         Err(failure) => {
@@ -98,7 +104,7 @@ fn handle_parse_error(error: clap::Error, terminal: Terminal) -> Exit {
 }
 
 /// Dispatches a command. Commands that start a node build their own runtimes, and API clients run
-/// on `client_runtime`.
+/// through `run_as_client`.
 fn run(cli: Cli, terminal: Terminal) -> Result<Exit, CliError> {
     if matches!(
         cli.command,
@@ -116,22 +122,24 @@ fn run(cli: Cli, terminal: Terminal) -> Result<Exit, CliError> {
         Command::Verify(args) if args.data.is_some() => verify::run_on_directory(&args, terminal),
         Command::Config(args) => match args.command {
             ConfigCommand::Reload { node, conn } => {
-                client_runtime()?.block_on(log::reload(&CliConnection::from_args(&conn)?, node))
+                run_as_client(log::reload(&CliConnection::from_args(&conn)?, node))
             }
             command => local::config(command),
         },
         Command::Whatif(args) => whatif::run(&args, terminal),
         Command::Completion(args) => Ok(man::completion(&args)),
         Command::Man(args) => man::man(&args),
-        command => client_runtime()?.block_on(run_client_command(command, terminal)),
+        command => run_as_client(run_client_command(command, terminal)),
     }
 }
 
-fn client_runtime() -> Result<tokio::runtime::Runtime, CliError> {
-    tokio::runtime::Builder::new_multi_thread()
+fn run_as_client(command: impl Future<Output = Result<Exit, CliError>>) -> Result<Exit, CliError> {
+    let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
-        .map_err(|error| CliError::new(format!("failed to start the async runtime: {error}")))
+        .map_err(|error| CliError::new(format!("failed to start the async runtime: {error}")))?;
+    let result = runtime.block_on(command);
+    result.map_err(|failure| runtime.block_on(wrong_port::explain(failure)))
 }
 
 async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit, CliError> {

@@ -33,6 +33,8 @@ pub const SITES: [(&str, &str); 3] = [
 ];
 /// Difference between the ports of consecutive nodes.
 const PORT_STEP: u16 = 10;
+/// The highest value of `DevOptions::port` that leaves room for the ports of all three nodes.
+pub const PORT_MAX: u16 = u16::MAX - 2 * PORT_STEP - 2;
 /// Log segment size in MiB when state is kept in memory.
 const MEMORY_SEGMENT_MIB: u32 = 1;
 /// Log segment size in MiB on disk. It is small because three nodes share the disk.
@@ -45,7 +47,8 @@ const DRAIN_MS: u64 = 2_000;
 #[derive(Debug, Clone)]
 pub struct DevOptions {
     /// The API port of the first node. Each further node adds 10, and a node's peer and metrics
-    /// ports are its API port plus 1 and 2. With 0, the operating system chooses all ports.
+    /// ports are its API port plus 1 and 2. With 0, the operating system chooses all ports. At
+    /// most [`PORT_MAX`].
     pub port: u16,
     /// The data directory, or `None` to keep all state in memory.
     pub data: Option<PathBuf>,
@@ -181,9 +184,10 @@ pub async fn dev_with(
         .iter()
         .map(|config| node_env(&env, &options, &links, config))
         .collect();
+    let sample = || codec::routing_toml::SAMPLE.to_owned();
     let init_options = InitOptions {
         profile: Some(options.profile()),
-        routing_config: options.routing_config.clone(),
+        routing_config: Some(options.routing_config.clone().unwrap_or_else(sample)),
         one_cell: options.one_cell,
     };
     match init(&configs[0], &envs[0], init_options)

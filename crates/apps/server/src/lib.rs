@@ -19,6 +19,7 @@ mod introspect;
 mod start;
 
 pub use api::edge::check_routing_config_offline;
+pub use bootstrap::probe::{PortKind, identify_port};
 pub use bootstrap::recover::{
     RecoverError, Recovered, RecoveryPlan, SurvivingReplica, plan_recovery, recover,
 };

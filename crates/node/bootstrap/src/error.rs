@@ -99,6 +99,9 @@ pub enum NodeError {
         /// The human-readable explanation.
         message: String,
     },
+    /// None of the seed addresses is the peer port of another node.
+    #[error("cannot join the cluster: {}", .0.join("; "))]
+    WrongSeeds(Vec<String>),
     /// No seed node accepted the join request before the timeout.
     #[error(
         "could not join the cluster through {seeds} within {waited_s} s (last error: {last}); check \

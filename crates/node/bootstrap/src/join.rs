@@ -1,19 +1,21 @@
 //! Joins an existing cluster through any of its nodes.
 //!
 //! Joining is idempotent: the same data directory always gets the same node ID. A permanent refusal
-//! is reported immediately, without retries. The `topology` crate allocates node IDs, and
-//! `control_plane::reconcile` adds the node to the control group.
+//! is reported immediately, without retries, and so are addresses that are not peer ports. The
+//! `topology` crate allocates node IDs, and `control_plane::reconcile` adds the node to the control group.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
-use config::Config;
+use config::{Config, is_loopback_address};
 use control_plane::BootstrapSpec;
 use control_plane::watcher::AdvertisedAddresses;
 use forward::link;
 use grpc::raft::v1::forward_service_client::ForwardServiceClient;
-use platform::Env;
+use platform::{Env, Network};
 use proto_api::v1::NodeView;
 use proto_internal::raft::v1::{JoinRequest, JoinResponse};
 use storage::{NodeIdentity, files};
@@ -23,6 +25,7 @@ use tonic_types::StatusExt;
 use types::version::NEWEST_VERSION;
 
 use crate::NodeError;
+use crate::probe::identify_port;
 
 /// The file that stores the join request ID, so that a retry after a crash gets the same node ID.
 const REQUEST_FILE: &str = "join-request";
@@ -33,7 +36,9 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(12);
 /// Timeout for checking a seed's cluster ID at startup. A running seed responds within this time.
 const SEED_CHECK_TIMEOUT: Duration = Duration::from_millis(400);
 /// The reason code returned by a node that belongs to a different cluster.
-const WRONG_CLUSTER: &str = "WRONG_CLUSTER";
+pub(crate) const WRONG_CLUSTER: &str = "WRONG_CLUSTER";
+/// The reason code returned if an earlier join request with the same ID had another name or site.
+const REQUEST_ID_REUSED: &str = "REQUEST_ID_REUSED";
 /// Delay between rounds of attempts over all seeds.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
@@ -58,7 +63,7 @@ pub(crate) async fn join_cluster(
     // Remove any bootstrap file left by an `init` that was interrupted before it claimed the
     // directory.
     BootstrapSpec::remove(env, dir).await?;
-    let request = JoinRequest {
+    let mut request = JoinRequest {
         request_id: request_id(env, dir).await?,
         node: config.node_name(),
         site: config.site.name.clone(),
@@ -70,7 +75,30 @@ pub(crate) async fn join_cluster(
         version: control_state::VERSION.to_owned(),
         machine_version: NEWEST_VERSION.0,
     };
-    let joined = join_with_retries(config, env, &request).await?;
+    let joined = match join_with_retries(config, env, &request).await {
+        // An interrupted join registered a node under another name or site, or that node has since
+        // been removed. This directory never ran as that node, so it can join as a new one.
+        Err(NodeError::JoinRefused { reason, .. })
+            if reason == REQUEST_ID_REUSED || reason == WRONG_CLUSTER =>
+        {
+            tracing::warn!(
+                "an earlier join from this directory did not finish; joining as a new node. If \
+                 `antiphon node list` still shows the earlier node, remove it"
+            );
+            clear_pending_request(env, dir).await?;
+            request.request_id = request_id(env, dir).await?;
+            join_with_retries(config, env, &request).await?
+        }
+        joined => joined?,
+    };
+    let is_remote = |node: &NodeView| !is_loopback_address(&node.peer_address);
+    if is_loopback_address(&advertised.peer) && joined.nodes.iter().any(is_remote) {
+        tracing::warn!(
+            address = advertised.peer,
+            "nodes on other machines cannot reach this node's loopback address; set listen.peer \
+             and restart the node"
+        );
+    }
     let identity = NodeIdentity {
         cluster_id: joined.cluster_id,
         node_id: joined.node_id,
@@ -98,7 +126,7 @@ pub async fn check_same_cluster(
             cluster_id: identity.cluster_id.clone(),
             ..JoinRequest::default()
         };
-        timeout(SEED_CHECK_TIMEOUT, send_join(env, seed, request))
+        timeout(SEED_CHECK_TIMEOUT, send_join(&env.network, seed, request))
     });
     let mut mismatch = Ok(());
     for answer in futures::future::join_all(pending_request).await {
@@ -142,19 +170,42 @@ async fn join_with_retries(
 ) -> Result<JoinResponse, NodeError> {
     let start = Instant::now();
     let mut last = String::new();
+    // The seeds that can never work, with the reason. A list that all nodes share includes this
+    // node, which does not answer until it has joined.
+    let mut wrong: BTreeMap<&String, String> = BTreeMap::new();
+    let seeds = &config.cluster.join;
+    for own in seeds
+        .iter()
+        .filter(|seed| config.listen.is_own_address(seed))
+    {
+        wrong.insert(own, format!("{own} is this node's own address"));
+    }
     while start.elapsed() < JOIN_TIMEOUT {
-        for seed in &config.cluster.join {
-            let failure =
-                match timeout(ATTEMPT_TIMEOUT, send_join(env, seed, request.clone())).await {
-                    Ok(Ok(joined)) => return Ok(joined),
-                    Ok(Err(status)) if is_permanent(&status) => return Err(refused(&status)),
-                    Ok(Err(status)) => format!("{seed}: {}", status.message()),
-                    Err(_) => format!("{seed}: timed out"),
-                };
+        for seed in seeds {
+            if wrong.contains_key(seed) {
+                continue;
+            }
+            let attempt = send_join(&env.network, seed, request.clone());
+            let failure = match timeout(ATTEMPT_TIMEOUT, attempt).await {
+                Ok(Ok(joined)) => return Ok(joined),
+                Ok(Err(status)) => match diagnose(env, seed, &status).await {
+                    Some(problem) => {
+                        tracing::warn!(reason = problem, "ignoring an address in cluster.join");
+                        wrong.insert(seed, problem);
+                        continue;
+                    }
+                    None if is_permanent(&status) => return Err(refused(&status)),
+                    None => format!("{seed}: {}", status.message()),
+                },
+                Err(_) => format!("{seed}: timed out"),
+            };
             if failure != last {
                 tracing::warn!(reason = failure, "cannot join the cluster yet; retrying");
                 last = failure;
             }
+        }
+        if seeds.iter().all(|seed| wrong.contains_key(seed)) {
+            return Err(NodeError::WrongSeeds(wrong.into_values().collect()));
         }
         tokio::time::sleep(env.random.jitter(RETRY_DELAY, 0.5)).await;
     }
@@ -166,8 +217,22 @@ async fn join_with_retries(
     })
 }
 
-async fn send_join(env: &Env, seed: &str, request: JoinRequest) -> Result<JoinResponse, Status> {
-    let channel = link::channel(env.network.clone(), seed.to_owned());
+/// Returns the reason why `seed` is not a peer port, if that is why a join request failed.
+async fn diagnose(env: &Env, seed: &str, failure: &Status) -> Option<String> {
+    // Only a node attaches a reason code.
+    if failure.get_details_error_info().is_some() {
+        return None;
+    }
+    identify_port(&env.network, seed).await?.join_problem(seed)
+}
+
+/// Sends one join request to `seed`. The caller must apply its own timeout.
+pub(crate) async fn send_join(
+    network: &Arc<dyn Network>,
+    seed: &str,
+    request: JoinRequest,
+) -> Result<JoinResponse, Status> {
+    let channel = link::channel(Arc::clone(network), seed.to_owned());
     let channel = channel
         .await
         .map_err(|error| Status::unavailable(link::root_cause(&error)))?;
@@ -188,7 +253,7 @@ fn is_permanent(status: &Status) -> bool {
 }
 
 /// Returns the refusal's reason code, or the gRPC code if there is none.
-fn reason(status: &Status) -> String {
+pub(crate) fn reason(status: &Status) -> String {
     let info = status.get_details_error_info();
     info.map_or_else(|| format!("{:?}", status.code()), |info| info.reason)
 }

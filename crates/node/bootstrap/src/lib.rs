@@ -11,14 +11,16 @@
 
 mod error;
 pub mod join;
+pub mod probe;
 pub mod recover;
 pub mod replace;
 
 pub use error::NodeError;
 
+use std::io::ErrorKind;
 use std::path::Path;
 
-use config::Config;
+use config::{Config, ConfigProblem};
 use control_plane::BootstrapSpec;
 use platform::Env;
 use storage::{DataDir, JournalOptions, NodeIdentity, WalOptions};
@@ -30,7 +32,8 @@ pub struct InitOptions {
     /// The cluster-wide timing profile (set of Raft timeouts). If `None`, the profile in the node
     /// configuration is used, which defaults to `lan`.
     pub profile: Option<TimingProfile>,
-    /// The initial routing configuration as TOML. If `None`, the sample configuration is used.
+    /// The initial routing configuration as TOML. If `None`, the cluster starts with the default
+    /// policy and no queues or agents.
     pub routing_config: Option<String>,
     /// If true, all sites share one cell, so each queue has a single global order. Otherwise each
     /// site gets its own cell, which operates independently. Cannot be changed later.
@@ -48,13 +51,20 @@ pub async fn init(
     env: &Env,
     options: InitOptions,
 ) -> Result<NodeIdentity, NodeError> {
-    let problems = config.problems();
+    let mut problems = config.problems();
+    let configured = TimingProfile::from_name(&config.cluster.profile);
+    if let (Some(requested), Some(configured)) = (options.profile, configured)
+        && requested != configured
+    {
+        problems.push(ConfigProblem {
+            key: "cluster.profile".to_owned(),
+            message: format!("is \"{configured}\", but --profile is \"{requested}\""),
+        });
+    }
     if !problems.is_empty() {
         return Err(NodeError::Config(problems));
     }
-    let floor = options
-        .routing_config
-        .unwrap_or_else(|| control_plane::sample_routing_config().to_owned());
+    let floor = options.routing_config.unwrap_or_default();
     control_plane::handler::validate_routing_config(&floor).map_err(NodeError::RoutingConfig)?;
     let dir = config.node.data_dir.clone();
     let mut data = DataDir::open(env, Path::new(&dir)).await?;
@@ -67,8 +77,12 @@ pub async fn init(
         floor,
         one_cell: options.one_cell,
     };
-    spec.store(env, data.path()).await?;
-    let configured = TimingProfile::from_name(&config.cluster.profile);
+    spec.store(env, data.path())
+        .await
+        .map_err(|error| match error.kind() {
+            ErrorKind::FileTooLarge => NodeError::RoutingConfig(vec![error.to_string()]),
+            _ => error.into(),
+        })?;
     let identity = NodeIdentity {
         cluster_id: env.random.uuid(),
         node_id: FIRST_NODE.0,

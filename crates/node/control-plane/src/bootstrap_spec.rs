@@ -42,9 +42,22 @@ impl BootstrapSpec {
     }
 
     /// Stores the settings in the data directory `dir`.
+    ///
+    /// # Errors
+    /// Fails with `FileTooLarge` if the settings are too large to be loaded again.
     pub async fn store(&self, env: &Env, dir: &Path) -> io::Result<()> {
         let text = toml::to_string(self).map_err(io::Error::other)?;
-        files::write(env, dir, BOOTSTRAP_FILE, text.into()).await
+        let bytes = text.len();
+        files::write(env, dir, BOOTSTRAP_FILE, text.into()).await?;
+        // Reads are bounded, and `load` cannot use a truncated file.
+        let readable = files::read(env, &dir.join(BOOTSTRAP_FILE)).await?;
+        let readable = readable.map_or(0, |content| content.len());
+        if readable < bytes {
+            Self::remove(env, dir).await?;
+            let message = format!("it takes {bytes} bytes to store; the limit is {readable}");
+            return Err(io::Error::new(io::ErrorKind::FileTooLarge, message));
+        }
+        Ok(())
     }
 
     /// Removes the bootstrap file once it is no longer needed.

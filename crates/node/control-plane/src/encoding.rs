@@ -28,8 +28,3 @@ pub(super) fn parse_with_placement(
 pub(super) fn render_routing_config(plan: &RoutingConfig) -> String {
     codec::routing_toml::render(plan)
 }
-
-/// Returns the sample routing configuration that ships with the binary.
-pub fn sample_routing_config() -> &'static str {
-    codec::routing_toml::SAMPLE
-}

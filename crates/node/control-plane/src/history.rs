@@ -140,7 +140,7 @@ mod tests {
     }
 
     fn sample() -> RoutingConfig {
-        encoding::parse_routing_config(encoding::sample_routing_config()).unwrap()
+        encoding::parse_routing_config(codec::routing_toml::SAMPLE).unwrap()
     }
 
     #[test]

@@ -32,5 +32,4 @@ pub mod testing;
 
 pub use bootstrap_spec::BootstrapSpec;
 pub use convert::node_view;
-pub use encoding::sample_routing_config;
 pub use propose::Proposer;

@@ -13,9 +13,10 @@ use grpc::api::v1::cluster_service_client::ClusterServiceClient;
 use platform::{Env, memory};
 use proto_api::v1::GetStatusRequest;
 use server::dev::{DevOptions, dev};
-use server::{Node, run};
+use server::{Node, TimingProfile, run};
 use storage::{GroupId, Wal, WalOptions, files};
-use tokio::time::timeout;
+use tokio::io::AsyncWriteExt as _;
+use tokio::time::{Instant, timeout};
 
 fn config(site: &str) -> Config {
     let mut config = Config::default();
@@ -285,4 +286,132 @@ async fn restarted_nodes_keep_their_cluster_identity() {
         }
     }
     assert_eq!(clusters[0], clusters[1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_cluster_has_no_queues_or_agents_and_limits_floods() {
+    let env = memory::env(1);
+    let node = bootstrapped(&env).await;
+    let mut control = node.control();
+    let applied = control.wait_for(|state| !state.routing_configs.is_empty());
+    drop(timeout(Duration::from_secs(20), applied).await.unwrap());
+    let state = control.latest();
+    let routing = &state.routing_configs.last().unwrap().plan;
+    assert!(routing.queues.is_empty() && routing.agents.is_empty());
+    assert!(routing.policy.customer_commands_max > 0);
+    node.kill().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn init_refuses_settings_with_which_the_node_could_not_start() {
+    let env = memory::env(1);
+    let mut global = config("sha");
+    global.cluster.profile = "global".to_owned();
+    let other_profile = InitOptions {
+        profile: Some(TimingProfile::Lan),
+        ..InitOptions::default()
+    };
+    let error = init(&global, &env, other_profile).await.unwrap_err();
+    assert!(matches!(error, NodeError::Config(_)), "{error}");
+    let oversized = InitOptions {
+        routing_config: Some(format!("# {}\n", "x".repeat(2 << 20))),
+        ..InitOptions::default()
+    };
+    let error = init(&global, &env, oversized).await.unwrap_err();
+    assert!(matches!(error, NodeError::RoutingConfig(_)), "{error}");
+    let identity = init(&global, &env, InitOptions::default()).await.unwrap();
+    assert_eq!(identity.profile, "global");
+}
+
+/// Starts a server that sends `reply` on every connection and then closes it. Returns its address.
+async fn foreign_server(env: &Env, reply: &'static str) -> String {
+    let listening = env.network.listen(([127, 0, 0, 1], 0).into());
+    let mut listener = listening.await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let serve = async move {
+        while let Ok((mut conn, _)) = listener.accept().await {
+            drop(conn.write_all(reply.as_bytes()).await);
+            // The simulated processing time lets the client finish sending its request.
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    env.edge.spawn("foreign server", serve).detach();
+    address
+}
+
+#[tokio::test(start_paused = true)]
+async fn join_names_addresses_that_are_not_peer_ports_and_skips_them() {
+    let env = memory::env(1);
+    let node = bootstrapped(&env).await;
+    let mut control = node.control();
+    drop(control.wait_for(|state| state.cluster.is_some()).await);
+    let addresses = node.addresses();
+    let peer = addresses.peer.to_string();
+    let mut joining = config("fra");
+    joining.listen.peer.set_port(7_777);
+    let wrong = [
+        (addresses.api.to_string(), peer.as_str()),
+        (addresses.admin.unwrap().to_string(), "admin port"),
+        (foreign_server(&env, "SSH-2.0\r\n").await, "not an Antiphon"),
+        ("localhost:7777".to_owned(), "own address"),
+    ];
+    let started = Instant::now();
+    for (seed, expected) in &wrong {
+        joining.cluster.join = vec![seed.clone()];
+        let error = startup_error(joining.clone(), &env).await;
+        assert!(matches!(error, NodeError::WrongSeeds(_)), "{error}");
+        assert!(error.to_string().contains(expected), "{error}");
+    }
+    joining.cluster.join = wrong.iter().map(|(seed, _)| seed.clone()).collect();
+    joining.cluster.join.push(peer.clone());
+    let joined = run(joining, env.clone()).await.unwrap();
+    assert!(started.elapsed() < Duration::from_secs(10));
+    joined.kill().await;
+    node.kill().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn join_keeps_retrying_a_proxy_whose_node_is_not_running() {
+    let env = memory::env(1);
+    for reply in ["", "HTTP/1.1 503 Service Unavailable\r\n\r\n"] {
+        let mut joining = config("fra");
+        joining.cluster.join = vec![foreign_server(&env, reply).await];
+        let error = startup_error(joining, &env).await;
+        assert!(matches!(error, NodeError::JoinTimedOut { .. }), "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn interrupted_join_can_be_repeated_with_another_site() {
+    let env = memory::env(1);
+    let node = bootstrapped(&env).await;
+    let advertised = control_plane::watcher::AdvertisedAddresses {
+        api: "127.0.0.1:1".to_owned(),
+        peer: "127.0.0.1:2".to_owned(),
+    };
+    let mut joining = config("fra");
+    joining.cluster.join = vec![node.addresses().peer.to_string()];
+    let mut mistyped = joining.clone();
+    mistyped.site.name = "far".to_owned();
+    let dir = Path::new("/fra");
+    env.disk.create_dir_all(dir).await.unwrap();
+    // The cluster accepts the node, which stops before it stores its identity.
+    let interrupted = bootstrap::join::join(&mistyped, &env, dir, &advertised);
+    interrupted.await.unwrap();
+    let joined = run(joining, env.clone()).await.unwrap();
+    assert_eq!(joined.identity().node_name, "fra-n1");
+    joined.kill().await;
+    node.kill().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn minimal_example_is_a_valid_initial_routing_config() {
+    let example = include_str!("../../../../deploy/routing-minimal.toml");
+    let options = InitOptions {
+        routing_config: Some(example.to_owned()),
+        ..InitOptions::default()
+    };
+    init(&config("sha"), &memory::env(1), options)
+        .await
+        .unwrap();
 }

@@ -130,9 +130,12 @@ impl LocalCluster {
         if setup.one_cell {
             command.arg("--one-cell");
         }
-        if let Some(routing_config) = &setup.routing_config {
-            command.arg("--routing").arg(routing_config);
+        let sample = self.nodes[0].config.with_file_name("sample-routing.toml");
+        if setup.routing_config.is_none() {
+            std::fs::write(&sample, codec::routing_toml::SAMPLE)?;
         }
+        let routing_config = setup.routing_config.as_ref().unwrap_or(&sample);
+        command.arg("--routing").arg(routing_config);
         let status = command.status().await?;
         if !status.success() {
             bail!("`antiphon init` failed with {status}\n{}", self.logs());

@@ -15,6 +15,7 @@ use crate::args::DevArgs;
 use crate::error::{CliError, Exit};
 use crate::local::process::{self, ShutdownSignals};
 use crate::local::{demo, node_failure};
+use crate::permissions::restrict_data_dir;
 use crate::terminal::Terminal;
 
 pub fn dev(args: DevArgs, terminal: Terminal) -> Result<Exit, CliError> {
@@ -60,6 +61,12 @@ async fn run(
         () = signals.next() => return Ok(Exit::Ok),
         started = server::dev::dev(env.clone(), options) => started.map_err(node_failure)?,
     };
+    for (site, _) in SITES {
+        let dir = args.data.as_ref().map(|data| data.join(site));
+        if let Some(warning) = dir.and_then(|dir| restrict_data_dir(&dir)) {
+            eprintln!("warning: {warning}");
+        }
+    }
     let ready = tokio::select! {
         biased;
         () = signals.next() => None,

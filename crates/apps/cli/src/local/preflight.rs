@@ -57,7 +57,7 @@ impl PreflightFinding {
 }
 
 pub fn check(args: PreflightArgs, terminal: Terminal) -> Result<Exit, CliError> {
-    let layered = settings::load(&args.node, &[])?;
+    let layered = settings::load_to_check(&args.node)?;
     let production = server::production(Threads::default())?;
     let findings = production.block_on(run_checks(&layered.config, &production.env()));
     process::shutdown_executors(production);
@@ -109,14 +109,17 @@ async fn check_port(env: &Env, key: &str, address: SocketAddr) -> PreflightFindi
     }
 }
 
-/// Checks that the members in `cluster.join` are reachable and that their latency suits the Raft
-/// timeouts (timing profile). An unreachable member is only a warning if another member responds or
-/// this node has already joined.
+/// Checks that the addresses in `cluster.join` are peer ports of other nodes and that their latency
+/// suits the Raft timeouts (timing profile). A bad address is only a warning if another member
+/// responds or this node has already joined.
 async fn check_peers(env: &Env, config: &Config) -> Vec<PreflightFinding> {
     let mut findings = Vec::new();
     let mut farthest = None;
     for member in &config.cluster.join {
-        let (finding, rtt) = check_peer(env, member).await;
+        let (finding, rtt) = match config.listen.is_own_address(member) {
+            true => peer_failure(format!("{member} is this node's own address")),
+            false => check_peer(env, member).await,
+        };
         findings.push(finding);
         farthest = farthest.max(rtt.map(|took| (took, member.as_str())));
     }
@@ -131,7 +134,12 @@ async fn check_peers(env: &Env, config: &Config) -> Vec<PreflightFinding> {
     findings
 }
 
-/// Checks that a member is reachable and measures the round-trip time to it. A TCP handshake takes
+fn peer_failure(details: String) -> (PreflightFinding, Option<Duration>) {
+    let finding = PreflightFinding::new("cluster.join", CheckOutcome::Failed, details);
+    (finding, None)
+}
+
+/// Checks that `member` is a peer port and measures the round-trip time to it. A TCP handshake takes
 /// one round trip.
 async fn check_peer(env: &Env, member: &str) -> (PreflightFinding, Option<Duration>) {
     let mut fastest: Option<Duration> = None;
@@ -146,10 +154,16 @@ async fn check_peer(env: &Env, member: &str) -> (PreflightFinding, Option<Durati
             Ok(Err(error)) => format!("{member}: {error}"),
             Err(_) => format!("{member} did not respond within {DIAL_TIMEOUT:?}"),
         };
-        return (
-            PreflightFinding::new("cluster.join", CheckOutcome::Failed, details),
-            None,
-        );
+        return peer_failure(details);
+    }
+    let problem = match server::identify_port(&env.network, member).await {
+        Some(kind) => kind.join_problem(member),
+        None => Some(format!(
+            "{member} accepts connections but does not respond as a node"
+        )),
+    };
+    if let Some(problem) = problem {
+        return peer_failure(problem);
     }
     let ms = fastest.unwrap_or_default().as_millis();
     let details = format!("{member} responded in {ms} ms");
@@ -354,8 +368,8 @@ mod tests {
             CheckOutcome::Failed
         );
         let (finding, rtt) = check_peer(&env, &address.to_string()).await;
-        assert_eq!(finding.verdict, CheckOutcome::Ok);
-        assert!(rtt.is_some());
+        assert_eq!((finding.verdict, rtt), (CheckOutcome::Failed, None));
+        assert!(finding.details.ends_with("does not respond as a node"));
         let (finding, rtt) = check_peer(&env, "127.0.0.1:1").await;
         assert_eq!((finding.verdict, rtt), (CheckOutcome::Failed, None));
         // A runtime must not be dropped inside another one.

@@ -4,6 +4,7 @@
 //! immediately. SIGHUP reloads the configuration. Draining is implemented in the `server` crate.
 
 use std::io::IsTerminal as _;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use crate::error::{CliError, Exit};
 use crate::local::node_failure;
 use crate::local::settings::{self, ConfigLayers};
+use crate::permissions::restrict_data_dir;
 
 /// How long to wait for remaining tasks after a node shuts down.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
@@ -26,8 +28,12 @@ const SIGINT_EXIT_CODE: i32 = 130;
 const SIGXFSZ: SignalKind = SignalKind::from_raw(25);
 
 /// Runs a node until it receives a termination signal or fails. SIGHUP reloads the configuration
-/// from `layers`.
-pub fn run(layered: LayeredConfig, layers: ConfigLayers) -> Result<Exit, CliError> {
+/// from `layers`. `on_started` runs once the node has started.
+pub fn run(
+    layered: LayeredConfig,
+    layers: ConfigLayers,
+    on_started: impl FnOnce(),
+) -> Result<Exit, CliError> {
     let config = &layered.config;
     let context = LogContext {
         site: config.site.name.clone(),
@@ -38,7 +44,7 @@ pub fn run(layered: LayeredConfig, layers: ConfigLayers) -> Result<Exit, CliErro
         settings: Some(Arc::new(layers)),
     };
     let production = server::production(Threads::default())?;
-    let result = production.block_on(serve(layered, production.env(), process));
+    let result = production.block_on(serve(layered, production.env(), process, on_started));
     production.shutdown(SHUTDOWN_GRACE);
     result
 }
@@ -76,7 +82,9 @@ async fn serve(
     layered: LayeredConfig,
     env: Env,
     process: ProcessHandles,
+    on_started: impl FnOnce(),
 ) -> Result<Exit, CliError> {
+    let data_dir = PathBuf::from(&layered.config.node.data_dir);
     let mut signals = ShutdownSignals::listen()?;
     let mut hangup = signal(SignalKind::hangup())?;
     let starting = server::run_in_process(layered, env.clone(), process);
@@ -85,6 +93,10 @@ async fn serve(
         () = signals.next() => return Ok(Exit::Ok),
         started = starting => started.map_err(node_failure)?,
     };
+    if let Some(warning) = restrict_data_dir(&data_dir) {
+        tracing::warn!("{warning}");
+    }
+    on_started();
     print_ready(&node);
     let result = loop {
         tokio::select! {

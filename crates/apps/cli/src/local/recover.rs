@@ -15,7 +15,7 @@ use crate::table::{new_table, render_table};
 /// Turns this node into a new single-node cluster. Without `--accept-data-loss`, only prints what would
 /// be lost and returns a refusal.
 pub fn recover(args: &RecoverArgs) -> Result<Exit, CliError> {
-    let layered = settings::load(&args.node, &[])?;
+    let layered = settings::load_to_run(&args.node)?;
     let config = &layered.config;
     let production = server::production(Threads::default())?;
     let env = production.env();

@@ -4,9 +4,11 @@
 //! layers are printed together. An existing file is never overwritten. The keys are defined in the
 //! server's `config` module.
 
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use config::{ConfigError, ConfigLoader, ConfigOrigin, ConfigSources, LayeredConfig};
+use tempfile::NamedTempFile;
 
 use crate::args::NodeConfigArgs;
 use crate::error::{CliError, Exit};
@@ -43,6 +45,14 @@ impl ConfigLayers {
         }
     }
 
+    /// Requires the file on every reload, for a command that writes it during startup.
+    pub fn with_file(self) -> Self {
+        Self {
+            had_file: true,
+            ..self
+        }
+    }
+
     fn fault(&self, message: impl Into<String>) -> Vec<ConfigError> {
         vec![ConfigError {
             location: config_path(&self.args).display().to_string(),
@@ -74,9 +84,49 @@ fn sources(
     })
 }
 
-/// Loads the effective configuration and prints any errors. `overrides` are keys set by the command
-/// itself.
-pub fn load(
+/// Loads the effective configuration for a command that only inspects it, and prints any errors. A
+/// file named by `--config` may be missing if the site is set, as it is before `init` or `join`.
+pub fn load(args: &NodeConfigArgs) -> Result<LayeredConfig, CliError> {
+    let layered = load_new(args, &[])?;
+    if args.config.is_some() && layered.config.site.name.is_empty() {
+        require_file(args)?;
+    }
+    Ok(layered)
+}
+
+/// Like `load`, but fails if nothing describes a node: there is no file, and the site is not set.
+pub fn load_to_check(args: &NodeConfigArgs) -> Result<LayeredConfig, CliError> {
+    let layered = load(args)?;
+    if layered.config.site.name.is_empty() {
+        require_file(args)?;
+    }
+    Ok(layered)
+}
+
+/// Like `load_to_check`, but a file named by `--config` must exist. Otherwise a mistyped path would
+/// run the node with default settings.
+pub fn load_to_run(args: &NodeConfigArgs) -> Result<LayeredConfig, CliError> {
+    if args.config.is_some() {
+        require_file(args)?;
+    }
+    load_to_check(args)
+}
+
+fn require_file(args: &NodeConfigArgs) -> Result<(), CliError> {
+    if file(args)?.is_some() {
+        return Ok(());
+    }
+    let path = std::path::absolute(config_path(args))?;
+    let message = format!("the configuration file {} does not exist", path.display());
+    Err(CliError::new(message).with_reason("FILE_UNREADABLE").with_hint(
+        "--config FILE for an existing node; for a new one, antiphon init --site SITE or antiphon \
+         join HOST:PORT --site SITE; or antiphon dev for a local demo",
+    ))
+}
+
+/// Loads the effective configuration for a command that creates the file if it is missing, and
+/// prints any errors. `overrides` are keys set by the command itself.
+pub fn load_new(
     args: &NodeConfigArgs,
     overrides: &[(String, String)],
 ) -> Result<LayeredConfig, CliError> {
@@ -108,23 +158,13 @@ fn environment() -> Vec<(String, String)> {
         .collect()
 }
 
-/// Returns the path and contents of the configuration file, if it exists. A file named by
-/// `--config` may be missing only if `--site` is given, as it is for the commands that create the
-/// file.
+/// Returns the path and contents of the configuration file, if it exists.
 fn file(args: &NodeConfigArgs) -> Result<Option<(String, String)>, CliError> {
     let path = config_path(args);
     let shown = path.display().to_string();
     match std::fs::read_to_string(&path) {
         Ok(text) => Ok(Some((shown, text))),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => match &args.config {
-            Some(_) if args.site.is_none() => {
-                let failure = CliError::new(format!("{shown} does not exist"));
-                Err(failure
-                    .with_reason("FILE_UNREADABLE")
-                    .with_hint(format!("antiphon config default > {shown}")))
-            }
-            _ => Ok(None),
-        },
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(CliError::unreadable(&path, &error)),
     }
 }
@@ -146,12 +186,6 @@ fn flags(
         .into_iter()
         .filter_map(|(key, value)| value.clone().map(|value| (key.to_owned(), value)))
         .collect();
-    // Make the path absolute so that the written file works from any working directory.
-    for (key, value) in &mut flags {
-        if key == "node.data_dir" {
-            *value = std::path::absolute(&*value)?.display().to_string();
-        }
-    }
     for set in &args.set {
         let Some((key, value)) = set.split_once('=') else {
             let failure = CliError::usage(format!(
@@ -161,30 +195,81 @@ fn flags(
         };
         flags.push((key.trim().to_owned(), value.trim().to_owned()));
     }
+    // Make the path absolute so that the written file works from any working directory.
+    for (key, value) in &mut flags {
+        if key == "node.data_dir" && !value.is_empty() {
+            *value = std::path::absolute(&*value)?.display().to_string();
+        }
+    }
     flags.extend_from_slice(overrides);
     Ok(flags)
 }
 
-/// Writes the non-default values to a new file. Returns false if the file already exists.
-pub fn write(path: &Path, layered: &LayeredConfig) -> Result<bool, CliError> {
-    use std::io::Write as _;
-    let opened = std::fs::File::options()
-        .write(true)
-        .create_new(true)
-        .open(path);
-    let mut file = match opened {
-        Ok(file) => file,
-        Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
+/// A configuration file that `init` or `join` writes once the node belongs to a cluster.
+///
+/// Becoming a member cannot be undone, so the command first checks that it can write the file. A
+/// command that fails or is killed before then leaves no file with its wrong values.
+pub struct PendingFile {
+    path: PathBuf,
+    text: String,
+}
+
+impl PendingFile {
+    /// Checks that the non-default values can be written to `path`. Returns `None` if the file
+    /// already exists.
+    pub fn prepare(path: &Path, layered: &LayeredConfig) -> Result<Option<Self>, CliError> {
+        if path.exists() {
             warn_unsaved_flags(path, layered);
-            return Ok(false);
+            return Ok(None);
         }
-        Err(error) => {
-            return Err(CliError::unwritable(path, &error));
+        let pending = Self {
+            path: path.to_owned(),
+            text: text(layered),
+        };
+        let checked = pending.check(Path::new(&layered.config.node.data_dir));
+        checked.map_err(|error| CliError::unwritable(path, &error))?;
+        Ok(Some(pending))
+    }
+
+    fn check(&self, data_dir: &Path) -> io::Result<()> {
+        if self.path.is_symlink() {
+            return Err(io::Error::other("it is a link to a missing file"));
         }
-    };
-    file.write_all(text(layered).as_bytes())?;
-    eprintln!("wrote {}", path.display());
-    Ok(true)
+        if self.path.to_string_lossy().ends_with('/') {
+            return Err(io::ErrorKind::IsADirectory.into());
+        }
+        let dir = self.dir()?;
+        // The command creates the data directory and its parents in any case.
+        if std::path::absolute(data_dir).is_ok_and(|data_dir| data_dir.starts_with(&dir)) {
+            std::fs::create_dir_all(&dir)?;
+        }
+        self.write_temporary().map(drop)
+    }
+
+    /// Creates the file atomically and durably.
+    pub fn save(&self) -> Result<(), CliError> {
+        let save = || {
+            self.write_temporary()?.persist_noclobber(&self.path)?;
+            std::fs::File::open(self.dir()?)?.sync_all()
+        };
+        save().map_err(|error| CliError::unwritable(&self.path, &error))?;
+        eprintln!("wrote {}", self.path.display());
+        Ok(())
+    }
+
+    fn dir(&self) -> io::Result<PathBuf> {
+        let mut dir = std::path::absolute(&self.path)?;
+        dir.pop();
+        Ok(dir)
+    }
+
+    fn write_temporary(&self) -> io::Result<NamedTempFile> {
+        // The library's message would name the temporary file, which means nothing to the user.
+        let mut file = NamedTempFile::new_in(self.dir()?).map_err(|error| error.kind())?;
+        file.write_all(self.text.as_bytes())?;
+        file.as_file().sync_all()?;
+        Ok(file)
+    }
 }
 
 /// Warns about each value set by a flag, because it is not saved and will not apply at the next
@@ -238,7 +323,7 @@ mod tests {
     #[test]
     fn written_file_loads_as_same_configuration() {
         let members = [("cluster.join".to_owned(), "a:1,b:2".to_owned())];
-        let layered = load(&args("fra", &["limits.connections = 7"]), &members).unwrap();
+        let layered = load_new(&args("fra", &["limits.connections = 7"]), &members).unwrap();
         let sources = ConfigSources {
             file: Some(("antiphon.toml".to_owned(), text(&layered))),
             ..ConfigSources::default()
@@ -272,7 +357,7 @@ mod tests {
 
     #[test]
     fn set_flag_without_value_is_usage_error() {
-        let failure = load(&args("fra", &["limits.connections"]), &[]).unwrap_err();
+        let failure = load_new(&args("fra", &["limits.connections"]), &[]).unwrap_err();
         assert_eq!(failure.exit, Exit::Usage);
     }
 
@@ -281,8 +366,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("antiphon.toml");
         std::fs::write(&path, "# mine\n").unwrap();
-        let layered = load(&args("fra", &[]), &[]).unwrap();
-        write(&path, &layered).unwrap();
+        let layered = load_new(&args("fra", &[]), &[]).unwrap();
+        assert!(PendingFile::prepare(&path, &layered).unwrap().is_none());
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "# mine\n");
     }
 }

@@ -23,7 +23,11 @@ pub(super) async fn trigger_reasons() -> ObservedReasons {
         ..DevOptions::default()
     };
     let config = config(&options, 0);
-    init(&config, &env, InitOptions::default()).await.unwrap();
+    let sample = InitOptions {
+        routing_config: Some(codec::routing_toml::SAMPLE.to_owned()),
+        ..InitOptions::default()
+    };
+    init(&config, &env, sample).await.unwrap();
     let node = run(config, env.clone()).await.unwrap();
     let mut observed = ObservedReasons::default();
     let mut stubs = Stubs::at(&env, &node).await;
