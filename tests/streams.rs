@@ -24,7 +24,7 @@ const MAX_IDLE_MIB: u64 = 10_000 * 24 / 1_024;
 /// buffers 1,024 events on the leader and 256 on another node's edge. Two rounds of 3,600 messages
 /// overflow both, plus the connection's buffers.
 const UNREAD_ROUNDS: usize = 2;
-/// Messages per round, split across two conversations. Each conversation allows up to 2,000.
+/// Messages per round, split across two conversations.
 const UNREAD_MESSAGES: usize = 3_600;
 /// Number of concurrent sends. A conversation allows 32 proposals in flight.
 const SEND_CONCURRENCY: usize = 32;

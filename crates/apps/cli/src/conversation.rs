@@ -170,6 +170,7 @@ async fn show(conn: &CliConnection, conversation_id: String) -> Result<Exit, Cli
             items: transcript.items,
             has_more: false,
             notes: transcript.notes,
+            has_more_notes: false,
         };
         output["transcript"] = json::to_value("GetTranscriptResponse", &read)?;
         out!("{output:#}\n");
@@ -304,8 +305,7 @@ async fn tail(conn: &CliConnection, id: &str) -> Result<Exit, CliError> {
             | ConversationEvent::Refused(_)
             | ConversationEvent::Spooled { .. }
             | ConversationEvent::Indicator(_)
-            | ConversationEvent::Summary(_)
-            | ConversationEvent::Continued { .. } => {}
+            | ConversationEvent::Summary(_) => {}
         }
         if finished {
             eprintln!("the conversation has ended");
@@ -329,9 +329,6 @@ impl TailProgress {
     /// Records `event` and returns true if no more transcript items will follow.
     fn is_finished_after(&mut self, event: &ConversationEvent) -> bool {
         match event {
-            // The stream switches to a new conversation, which has its own sequence numbers and
-            // end.
-            ConversationEvent::Item(item) if is_continuation(item) => *self = Self::default(),
             ConversationEvent::Item(item) => self.last_received = item.sequence,
             ConversationEvent::Summary(summary) => {
                 let ended = matches!(
@@ -345,15 +342,6 @@ impl TailProgress {
         self.final_sequence
             .is_some_and(|last| self.last_received >= last)
     }
-}
-
-/// Returns true if `item` continues the conversation under a new ID, which the client then follows.
-fn is_continuation(item: &api::TranscriptItem) -> bool {
-    matches!(
-        &item.content,
-        Some(api::transcript_item::Content::Change(change))
-            if change.kind() == api::conversation_change::Kind::Continued && !change.conversation_id.is_empty()
-    )
 }
 
 fn format_item(item: &api::TranscriptItem) -> String {
@@ -462,28 +450,6 @@ mod tests {
             summary(ConversationState::Abandoned, 2),
         ];
         assert_eq!(finished_flags(&events), [false, false, false, true]);
-    }
-
-    #[test]
-    fn tail_follows_continued_conversation() {
-        let change = api::ConversationChange {
-            kind: api::conversation_change::Kind::Continued.into(),
-            conversation_id: "c1-9".into(),
-            ..Default::default()
-        };
-        let continued = ConversationEvent::Item(api::TranscriptItem {
-            sequence: 2,
-            content: Some(api::transcript_item::Content::Change(change)),
-            ..Default::default()
-        });
-        let events = [
-            summary(ConversationState::Closed, 2),
-            item(1),
-            continued,
-            summary(ConversationState::Closed, 1),
-            item(1),
-        ];
-        assert_eq!(finished_flags(&events), [false, false, false, false, true]);
     }
 
     #[test]

@@ -4,8 +4,8 @@
 //! An ended conversation lingers for ten minutes of cell time, during which it can be rated and
 //! retried requests get their original reply. A deadline then seals it. If very many conversations
 //! end, the oldest are sealed early; an archive can still answer retries, but cannot accept a
-//! rating. A conversation that became full and was continued in another is never sealed early,
-//! because a retry of one of its messages may refer to the later conversation.
+//! rating. Large conversations are sealed first once they use half of the memory allowed, so that a
+//! few of them cannot cut short the time for rating all the others.
 //!
 //! Invariants: a sealed conversation never changes, and only `ArchivedUpto` removes conversations
 //! from the state. The backlog is bounded: when it is full, new conversations are refused.
@@ -16,7 +16,7 @@
 use serde::Serialize;
 
 use super::checkpoint::Digest;
-use super::conversation::{Conversation, Ending, Phase};
+use super::conversation::{Conversation, Phase};
 use super::event::Event;
 use super::idempotency::IDEMPOTENCY_TTL_MS;
 use super::queue_stats::CustomerRecord;
@@ -37,12 +37,14 @@ pub const LINGERING_MAX: usize = 5_000;
 /// Estimated size in bytes of the ended but still modifiable conversations above which the oldest
 /// are sealed (made immutable for archiving) early.
 pub const LINGERING_BYTES_MAX: u64 = 32 << 20;
+/// Estimated size in bytes from which an ended conversation counts as large.
+const LARGE_BYTES: u64 = 256 << 10;
 /// Maximum number of ended conversations that one log entry seals (makes immutable for archiving)
 /// early. It exceeds the number that one entry can end, so sealing keeps up.
 pub const SEALS_MAX: usize = 512;
 /// Maximum number of expired customer records that one `ArchivedUpto` command removes.
 pub const CUSTOMER_EVICTIONS_MAX: usize = 16_384;
-/// Approximate memory used by a transcript item, excluding its text, in bytes.
+/// Approximate memory used by a transcript item or note, excluding its text, in bytes.
 const ITEM_BYTES: u64 = 160;
 /// Approximate memory used by a conversation, excluding its items, in bytes.
 const CONVERSATION_BYTES: u64 = 1_024;
@@ -142,9 +144,6 @@ impl ArchiveRecord {
 pub(crate) struct BacklogEntry {
     /// When the conversation ended.
     ended_at: CellTime,
-    /// Whether the conversation may be sealed (made immutable for archiving) ahead of its usual
-    /// time when too many have ended.
-    may_seal_early: bool,
     /// The log index at which the conversation was sealed (made immutable for archiving), if it has
     /// been.
     sealed: Option<LogIndex>,
@@ -157,16 +156,12 @@ impl BacklogEntry {
         let Phase::Closed(closed) = &conversation.phase else {
             return None;
         };
-        let remarks = conversation.remarks.iter();
-        let remark_bytes: u64 = remarks.map(|remark| remark.body.bytes.len() as u64).sum();
-        let text_bytes = conversation.message_bytes.saturating_sub(remark_bytes);
         Some(Self {
             ended_at: closed.at,
-            may_seal_early: closed.how != Ending::Continued,
             sealed: closed.sealed,
             size_bytes: CONVERSATION_BYTES
-                + ITEM_BYTES * conversation.items.len() as u64
-                + text_bytes,
+                + ITEM_BYTES * conversation.entries() as u64
+                + conversation.message_bytes,
         })
     }
 }
@@ -174,13 +169,13 @@ impl BacklogEntry {
 /// An index of all ended conversations that are still in the state.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ArchiveBacklog {
-    /// Ended conversations that are not yet sealed (made immutable for archiving) and may be sealed
-    /// early, ordered by end time, with their size in bytes.
-    lingering: std::collections::BTreeMap<(CellTime, LogIndex), u64>,
+    /// Ended conversations that are not yet sealed (made immutable for archiving), ordered by end
+    /// time.
+    lingering: std::collections::BTreeSet<(CellTime, LogIndex)>,
     lingering_bytes: u64,
-    /// Ended conversations that must not be sealed (made immutable for archiving) early, because
-    /// they became full and were continued in another.
-    continued: std::collections::BTreeSet<LogIndex>,
+    /// The conversations in `lingering` that have at least `LARGE_BYTES`.
+    large: std::collections::BTreeSet<(CellTime, LogIndex)>,
+    large_bytes: u64,
     /// Sealed (immutable, ready to archive) conversations, ordered by the log index of sealing and
     /// then by the index at which they were opened.
     sealed: std::collections::BTreeSet<(LogIndex, LogIndex)>,
@@ -211,12 +206,14 @@ impl ArchiveBacklog {
         self.bytes += leaving.size_bytes;
         match leaving.sealed {
             Some(sealed) => drop(self.sealed.insert((sealed, index))),
-            None if leaving.may_seal_early => {
+            None => {
                 self.lingering_bytes += leaving.size_bytes;
-                self.lingering
-                    .insert((leaving.ended_at, index), leaving.size_bytes);
+                self.lingering.insert((leaving.ended_at, index));
+                if leaving.size_bytes >= LARGE_BYTES {
+                    self.large_bytes += leaving.size_bytes;
+                    self.large.insert((leaving.ended_at, index));
+                }
             }
-            None => drop(self.continued.insert(index)),
         }
     }
 
@@ -225,30 +222,35 @@ impl ArchiveBacklog {
         self.bytes -= leaving.size_bytes;
         match leaving.sealed {
             Some(sealed) => drop(self.sealed.remove(&(sealed, index))),
-            None if leaving.may_seal_early => {
+            None => {
                 self.lingering_bytes -= leaving.size_bytes;
                 self.lingering.remove(&(leaving.ended_at, index));
+                if self.large.remove(&(leaving.ended_at, index)) {
+                    self.large_bytes -= leaving.size_bytes;
+                }
             }
-            None => drop(self.continued.remove(&index)),
         }
     }
 
     /// Returns the next ended conversation to seal (make immutable for archiving) early, if too
     /// many are still unsealed.
     pub(crate) fn next_to_seal_early(&self) -> Option<LogIndex> {
-        let over =
-            self.lingering.len() > LINGERING_MAX || self.lingering_bytes > LINGERING_BYTES_MAX;
-        let ((_, oldest), _) = self.lingering.first_key_value().filter(|_| over)?;
-        Some(*oldest)
+        let too_large = self.lingering_bytes > LINGERING_BYTES_MAX;
+        let oldest = if too_large && self.large_bytes > LINGERING_BYTES_MAX / 2 {
+            self.large.first()
+        } else if too_large || self.lingering.len() > LINGERING_MAX {
+            self.lingering.first()
+        } else {
+            None
+        };
+        oldest.map(|(_, index)| *index)
     }
 
     /// Returns the log index of every ended conversation.
     fn all(&self) -> impl Iterator<Item = LogIndex> + '_ {
-        let lingering = self.lingering.keys().map(|(_, index)| *index);
+        let lingering = self.lingering.iter().map(|(_, index)| *index);
         let sealed = self.sealed.iter().map(|(_, index)| *index);
-        lingering
-            .chain(sealed)
-            .chain(self.continued.iter().copied())
+        lingering.chain(sealed)
     }
 
     /// Returns the conversations sealed (made immutable for archiving) up to log index `upto`, in

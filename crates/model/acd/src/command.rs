@@ -168,26 +168,24 @@ pub struct LeaderStarted {
     pub after_restart_of_all: bool,
 }
 
-/// Borrows the conversation ID of a command, either shared or mutably. The match has no wildcard,
-/// so adding a command causes a compile error here.
-macro_rules! named {
-    ($command:expr, $($how:tt)+) => {
-        match $command {
-            Self::Send(act) => Some($($how)+ act.conversation),
-            Self::Classify(act) => Some($($how)+ act.conversation),
-            Self::CustomerPresence(act) => Some($($how)+ act.conversation),
-            Self::Close(act) => Some($($how)+ act.conversation),
-            Self::Rate(act) => Some($($how)+ act.conversation),
-            Self::HandOff(act) => Some($($how)+ act.conversation),
-            Self::Note(act) => Some($($how)+ act.conversation),
-            Self::Hold(act) | Self::Resume(act) | Self::FinishWrapUp(act) => {
-                Some($($how)+ act.conversation)
-            }
-            Self::Transfer(act) => Some($($how)+ act.conversation),
-            Self::Unquarantine(act) => Some($($how)+ act.conversation),
-            Self::Requeue(act) => Some($($how)+ act.conversation),
-            Self::Assign(act) => Some($($how)+ act.conversation),
-            Self::RequestRemoteAgent(act) => Some($($how)+ act.conversation),
+impl Command {
+    /// Returns the ID of the conversation that the command targets. Returns `None` for other
+    /// commands, including responses to offers.
+    pub fn conversation(&self) -> Option<ConversationId> {
+        match self {
+            Self::Send(act) => Some(act.conversation),
+            Self::Classify(act) => Some(act.conversation),
+            Self::CustomerPresence(act) => Some(act.conversation),
+            Self::Close(act) => Some(act.conversation),
+            Self::Rate(act) => Some(act.conversation),
+            Self::HandOff(act) => Some(act.conversation),
+            Self::Note(act) => Some(act.conversation),
+            Self::Hold(act) | Self::Resume(act) | Self::FinishWrapUp(act) => Some(act.conversation),
+            Self::Transfer(act) => Some(act.conversation),
+            Self::Unquarantine(act) => Some(act.conversation),
+            Self::Requeue(act) => Some(act.conversation),
+            Self::Assign(act) => Some(act.conversation),
+            Self::RequestRemoteAgent(act) => Some(act.conversation),
             Self::LeaderStarted(_)
             | Self::Tick(_)
             | Self::MatchMore
@@ -220,22 +218,6 @@ macro_rules! named {
             | Self::TakeRegion(_)
             | Self::GiveAgents(_) => None,
         }
-    };
-}
-
-impl Command {
-    /// Returns the ID of the conversation that the command targets. Returns `None` for other
-    /// commands, including responses to offers.
-    pub fn conversation(&self) -> Option<ConversationId> {
-        named!(self, &).copied()
-    }
-
-    /// Redirects the command to `next`, the conversation that continues a full one. Returns `None`
-    /// if the command does not target a conversation.
-    #[must_use]
-    pub fn for_continuation(mut self, next: ConversationId) -> Option<Self> {
-        *named!(&mut self, &mut)? = next;
-        Some(self)
     }
 
     /// Returns a `Tick` command, which fires due timers, that treats every agent as reachable.

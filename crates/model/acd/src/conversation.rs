@@ -19,23 +19,37 @@ use types::ids::{
 };
 use types::routing_config::{CustomerAttribute, Priority, QueueConfig, Requirement, WrapUpMode};
 
-/// Maximum number of transcript items and internal notes in one conversation.
+/// A limit on the size of a conversation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SizeLimit {
+    /// The number of transcript items and internal notes.
+    pub entries: usize,
+    /// The total size of the messages and notes, in bytes.
+    pub bytes: u64,
+}
+
+/// The size up to which a conversation accepts messages from the customer.
 ///
-/// At the limit, a message or an owner action opens a linked continuation conversation in the same
-/// log entry, and a note is refused.
-pub const ITEMS_MAX: usize = 2_000;
-/// Extra items allowed beyond `ITEMS_MAX` for changes that cannot open a continuation, such as an
-/// accept, a deadline or a lost agent.
+/// A conversation is one record in memory and in the archive, so its size must be bounded. Closing
+/// is never refused because of size.
+pub const CUSTOMER_LIMIT: SizeLimit = SizeLimit {
+    entries: 15_000,
+    bytes: 8 << 20,
+};
+/// The size up to which a conversation accepts notes, and messages from agents and bots. It exceeds
+/// [`CUSTOMER_LIMIT`], so a customer cannot prevent an agent from replying.
+pub const STAFF_LIMIT: SizeLimit = SizeLimit {
+    entries: CUSTOMER_LIMIT.entries + 500,
+    bytes: CUSTOMER_LIMIT.bytes + (512 << 10),
+};
+/// The number of transcript items and notes up to which state changes are recorded.
 ///
-/// Once these are used up, such changes still happen but add no item. The closing item is always
-/// written.
-pub const ITEMS_RESERVE: usize = 64;
-/// Maximum total size in bytes of one conversation's messages and notes. Exceeding it opens a
-/// linked continuation conversation in the same log entry.
-pub const MESSAGE_BYTES_MAX: u64 = 1 << 20;
+/// At this limit, a request to hold, resume, transfer, requeue or assign is refused. Accepts and
+/// timeouts still take effect but add no item. The closing item is always written.
+pub const ENTRIES_MAX: usize = STAFF_LIMIT.entries + 500;
 /// Maximum number of agents who are temporarily not offered one conversation because they declined
 /// it. The oldest entry is evicted first.
-pub const SKIPPED_AGENTS_MAX: usize = 16;
+pub const SKIPPED_AGENTS_MAX: usize = 256;
 
 /// The stored state of one conversation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -68,8 +82,6 @@ pub struct Conversation {
     pub synthetic: bool,
     /// The customer's previous conversation, if any.
     pub previous: Option<ConversationId>,
-    /// The conversation that continues this one because this one became full.
-    pub continued_to: Option<ConversationId>,
     /// When the conversation was opened.
     pub created_at: CellTime,
     /// The leader's wall clock when the conversation was opened, in Unix milliseconds, for display.
@@ -138,7 +150,7 @@ pub struct Conversation {
     pub messages: u32,
     /// The total size of the messages and notes, in bytes.
     pub message_bytes: u64,
-    /// Idempotency records for the requests of the last ten minutes, except messages.
+    /// Idempotency records for the requests of the last ten minutes, except messages and notes.
     pub requests: Vec<IdempotencyRecord>,
     /// The most recent routing decisions, oldest first.
     pub routing_decisions: Vec<Arc<RoutingDecision>>,
@@ -339,8 +351,6 @@ pub enum Ending {
     },
     /// The conversation was on hold for too long.
     HoldTimedOut,
-    /// The conversation reached its size limit and was continued in a new one.
-    Continued,
 }
 
 /// Records that a customer's client is disconnected.
@@ -526,10 +536,28 @@ impl Conversation {
         self.items.len() + self.remarks.len()
     }
 
-    /// Returns true if the conversation has reached its size limit, so that further items belong in
-    /// a new, linked conversation.
-    pub fn is_full(&self) -> bool {
-        self.entries() >= ITEMS_MAX
+    /// Checks that a message or note of `bytes` bytes fits within `limit`.
+    ///
+    /// # Errors
+    /// Returns `Refusal::ConversationFull` if it does not.
+    pub fn check_room(&self, limit: SizeLimit, bytes: usize) -> Result<(), Refusal> {
+        if self.entries() < limit.entries && self.message_bytes + bytes as u64 <= limit.bytes {
+            return Ok(());
+        }
+        Err(Refusal::ConversationFull {
+            conversation: self.id,
+            limit_entries: limit.entries as u64,
+            limit_bytes: limit.bytes,
+        })
+    }
+
+    /// Checks that the transcript can record a state change, such as a hold or a transfer.
+    pub(crate) fn check_room_for_change(&self) -> Result<(), Refusal> {
+        let limit = SizeLimit {
+            entries: ENTRIES_MAX,
+            ..STAFF_LIMIT
+        };
+        self.check_room(limit, 0)
     }
 
     /// Returns when the customer abandoned a conversation that ended unanswered at `ended_at`. This

@@ -36,7 +36,7 @@ use mutants::mutant;
 
 use super::archive::{ArchivedUpto, JUST_ARCHIVED_RETRY_MS};
 use super::command::{Actor, Command};
-use super::conversation::{Conversation, ITEMS_MAX, MESSAGE_BYTES_MAX, Phase};
+use super::conversation::{Conversation, Phase};
 use super::event::IdempotencyScope;
 use super::event_batch::{EventBatch, IdempotentRequest};
 use super::idempotency::{Principal, find_reply};
@@ -113,9 +113,7 @@ fn archived(batch: &mut EventBatch<'_>, next: &ArchivedUpto) -> Result<CommandRe
     Ok(CommandResult::Nothing)
 }
 
-/// Returns the conversation that a command will act on, so that a panic can be attributed to it. If
-/// the command names a conversation that became full and was continued, this is the latest
-/// continuation.
+/// Returns the conversation that a command will act on, so that a panic can be attributed to it.
 pub(crate) fn subject_of(state: &State, command: &Command) -> Option<LogIndex> {
     let offer_event = |offer| state.conversation_of(offer).map(|id| id.index);
     let cross_cell_event = |offer| {
@@ -124,10 +122,7 @@ pub(crate) fn subject_of(state: &State, command: &Command) -> Option<LogIndex> {
             .remote_request(offer)
             .map(|remote_request| remote_request.conversation)
     };
-    let exact = |id| find(state, id).ok().map(|found| found.id.index);
     let named = match command {
-        Command::FinishWrapUp(action) => return exact(action.conversation),
-        Command::Unquarantine(release) => return exact(release.conversation),
         Command::AckOffer(shown) => return offer_event(shown.offer),
         Command::Accept(accept) => return offer_event(accept.offer.offer),
         Command::Decline(decline) => return offer_event(decline.offer.offer),
@@ -139,7 +134,7 @@ pub(crate) fn subject_of(state: &State, command: &Command) -> Option<LogIndex> {
         command => command.conversation(),
     };
     named
-        .and_then(|id| find_latest(state, id).ok())
+        .and_then(|id| find(state, id).ok())
         .map(|found| found.id.index)
 }
 
@@ -165,15 +160,6 @@ pub(crate) fn check_unsealed(conversation: &Conversation) -> Result<(), Refusal>
         return Err(wrong_state(conversation));
     }
     Ok(())
-}
-
-/// Looks up a conversation by ID. If it became full and was continued in new ones, returns the
-/// latest of those.
-pub(crate) fn find_latest(
-    state: &State,
-    id: ConversationId,
-) -> Result<&Arc<Conversation>, Refusal> {
-    find(state, id).map(|found| state.last_continuation(found))
 }
 
 /// Refuses the command if the conversation is quarantined (frozen after it caused a panic).
@@ -358,26 +344,4 @@ pub(crate) fn check_body(body: &types::ids::Body) -> Result<(), Refusal> {
         });
     }
     Ok(())
-}
-
-/// Refuses an internal note if the conversation has reached its size limit. Unlike a message, a
-/// note does not open a new conversation to continue it.
-pub(crate) fn check_remark_fits(
-    conversation: &Conversation,
-    body: &types::ids::Body,
-) -> Result<(), Refusal> {
-    if conversation.is_full() {
-        return Err(Refusal::FieldTooLong {
-            field: "conversation",
-            limit: ITEMS_MAX as u64,
-        });
-    }
-    let bytes = conversation.message_bytes + body.bytes.len() as u64;
-    if bytes <= MESSAGE_BYTES_MAX {
-        return Ok(());
-    }
-    Err(Refusal::FieldTooLong {
-        field: "conversation",
-        limit: MESSAGE_BYTES_MAX,
-    })
 }

@@ -203,14 +203,6 @@ pub enum Event {
         /// How the conversation ended.
         how: Ending,
     },
-    /// A full conversation was continued in a new one. The customer's and owner's streams switch to
-    /// it.
-    Continued {
-        /// The conversation that became full.
-        from: ConversationId,
-        /// The conversation that continues it.
-        to: ConversationId,
-    },
     /// The customer rated a conversation. Published to the owner and supervisor streams.
     Rated {
         /// The ID of the conversation.

@@ -11,7 +11,7 @@ use mutants::mutant;
 use super::agent::Agent;
 use super::capacity::Load;
 use super::conversation::{
-    Active, Conversation, Exclusivity, ITEMS_MAX, ITEMS_RESERVE, Offer, Offered, Phase, Waiting,
+    Active, Conversation, ENTRIES_MAX, Exclusivity, Offer, Offered, Phase, STAFF_LIMIT, Waiting,
 };
 use super::cross_cell::ReservationOutcome;
 use super::event::{CounterDelta, Event, IdempotencyScope, OfferMade};
@@ -22,7 +22,7 @@ use super::refusal::Refusal;
 use super::reply::CommandResult;
 use super::routing_decisions::{RoutingDecision, RoutingDirective, RoutingMethod};
 use super::state::State;
-use super::transcript::{Item, ItemKind, RemarkItem, RequeueReason};
+use super::transcript::{Author, Item, ItemKind, RemarkItem, RequeueReason};
 use types::ids::{AgentId, Body, CellTime, LogIndex, OfferId, OwnerEpoch, RequestId, Sequence};
 use types::routing_config::QueueConfig;
 
@@ -105,16 +105,11 @@ impl<'a> EventBatch<'a> {
         self.state.load_of(name)
     }
 
-    /// Appends an item to a transcript. If the transcript is full and its `ITEMS_RESERVE` extra
-    /// items are used up too, only messages and the items that continue or close the conversation
-    /// are appended.
+    /// Appends an item to a transcript. Once the conversation has `ENTRIES_MAX` items and notes,
+    /// only the closing item is appended.
     pub(crate) fn push_item(&mut self, conversation: &Conversation, kind: ItemKind) -> Sequence {
         let index = conversation.id.index;
-        let essential = matches!(
-            kind,
-            ItemKind::Message(_) | ItemKind::Continued { .. } | ItemKind::Closed { .. }
-        );
-        if !essential && conversation.entries() >= ITEMS_MAX + ITEMS_RESERVE {
+        if conversation.entries() >= ENTRIES_MAX && !matches!(kind, ItemKind::Closed { .. }) {
             return conversation.last_sequence();
         }
         let added = match self.items.iter_mut().find(|(found, _)| *found == index) {
@@ -144,13 +139,22 @@ impl<'a> EventBatch<'a> {
         sequence
     }
 
-    /// Adds an internal note. A step may add at most one note per conversation.
-    pub(crate) fn push_remark(
+    /// Adds an internal note that explains another action. If the conversation is full, the note is
+    /// omitted, so that it never blocks the action.
+    pub(crate) fn push_remark(&mut self, conversation: &Conversation, author: Author, body: Body) {
+        let _ = self.try_push_remark(conversation, author, body, None);
+    }
+
+    /// Adds an internal note, or refuses it if the conversation is full. A step may add at most one
+    /// note per conversation.
+    pub(crate) fn try_push_remark(
         &mut self,
         conversation: &Conversation,
-        author: super::transcript::Author,
+        author: Author,
         body: Body,
-    ) {
+        request_id: Option<RequestId>,
+    ) -> Result<(), Refusal> {
+        conversation.check_room(STAFF_LIMIT, body.bytes.len())?;
         let remark = RemarkItem {
             number: conversation.remarks.len() as u64 + 1,
             after: conversation.last_sequence(),
@@ -158,11 +162,13 @@ impl<'a> EventBatch<'a> {
             wall_ms: self.state.meta.wall_ms,
             author,
             body,
+            request_id,
         };
         self.push(Event::RemarkAdded {
             conversation: conversation.id,
             remark: Arc::new(remark),
         });
+        Ok(())
     }
 
     pub(crate) fn count(&mut self, conversation: &Conversation, delta: CounterDelta) {
@@ -209,7 +215,18 @@ impl<'a> EventBatch<'a> {
         request: IdempotentRequest<'_>,
         done: &CommandResult,
     ) -> Result<(), Refusal> {
-        check_quota(request.rows, request.principal.role(), self.now())?;
+        check_quota(request.rows, &request.principal, self.now())?;
+        self.record_final_reply(request, done);
+        Ok(())
+    }
+
+    /// Records the reply to a request that ends something, such as a close, even if the table is
+    /// full. See `FINAL_REQUESTS_MAX` for why the table stays bounded.
+    pub(crate) fn record_final_reply(
+        &mut self,
+        request: IdempotentRequest<'_>,
+        done: &CommandResult,
+    ) {
         let row = IdempotencyRecord {
             principal: request.principal,
             id: request.id.clone(),
@@ -221,7 +238,6 @@ impl<'a> EventBatch<'a> {
             object: request.object,
             row: Box::new(row),
         });
-        Ok(())
     }
 
     /// Ends all open offers of a conversation and frees the agents' capacity. The caller sets the

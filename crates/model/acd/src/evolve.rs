@@ -39,7 +39,6 @@ pub(crate) fn evolve(state: &mut State, event: &Event) {
         | Event::Warned { .. }
         | Event::Counted { .. }
         | Event::WorkEnded { .. }
-        | Event::Continued { .. }
         | Event::Rated { .. }
         | Event::Quarantined { .. }
         | Event::Unquarantined { .. }
@@ -123,7 +122,6 @@ fn evolve_conversation(state: &mut State, event: &Event) {
         } => state.record_warning(*conversation, *warning),
         Event::Counted { .. } => state.count(event),
         Event::WorkEnded { conversation, ms } => state.add_handle_time(*conversation, *ms),
-        Event::Continued { from, to } => state.link_continuation(*from, *to),
         Event::Rated {
             conversation,
             rating,

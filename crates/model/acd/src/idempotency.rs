@@ -1,8 +1,8 @@
 //! Idempotency records: each retry of a request gets the reply of the first attempt.
 //!
-//! An object stores at most 64 records per role, and keeps each for at least ten minutes of cell
-//! time. Messages are deduplicated separately, by their IDs in the transcript, for the lifetime of
-//! the conversation.
+//! An object stores a limited number of records per caller and per role, and keeps each for at
+//! least ten minutes of cell time. Messages and notes are deduplicated separately, by the IDs that
+//! are stored with them, for the lifetime of the conversation.
 
 use mutants::mutant;
 use serde::Serialize;
@@ -11,12 +11,18 @@ use super::refusal::Refusal;
 use super::reply::CommandResult;
 use types::ids::{AgentId, CellTime, RequestId, StaffId};
 
-/// Maximum number of idempotency records per caller role in one conversation, agent, customer or
-/// queue.
+/// Maximum number of idempotency records per caller in one conversation, agent, customer or queue.
 ///
 /// Two requests per second for ten minutes would not fit. However, a retry adds no record, and a
 /// full table only delays new requests.
 pub const REQUESTS_MAX: usize = 64;
+/// Maximum number of idempotency records of all callers with the same role. It leaves room for a
+/// whole team to decline one conversation.
+pub const ROLE_REQUESTS_MAX: usize = 8 * REQUESTS_MAX;
+/// Number of records by which a table may exceed its quotas. Closing a conversation, finishing its
+/// wrap-up, rating it and ending an agent's session are never refused for lack of room. Each
+/// happens at most once per conversation or session.
+pub const FINAL_REQUESTS_MAX: usize = 3;
 /// How long an idempotency record is kept, in milliseconds of cell time. SDKs and edges stop
 /// retrying after 2 minutes.
 pub const IDEMPOTENCY_TTL_MS: u64 = 600_000;
@@ -90,24 +96,33 @@ pub(crate) fn find_reply(
     }
 }
 
-/// Refuses the request if its role has no room for another record at time `now`.
+/// Refuses the request if its caller or the caller's role has no room for another record at time
+/// `now`.
 pub(crate) fn check_quota(
     rows: &[IdempotencyRecord],
-    role: CallerRole,
+    principal: &Principal,
     now: CellTime,
 ) -> Result<(), Refusal> {
-    if rows.len() < REQUESTS_MAX {
-        return Ok(());
-    }
+    let of_caller = rows.iter().filter(|row| row.principal == *principal);
+    check_unexpired(of_caller, REQUESTS_MAX, now)?;
+    let role = principal.role();
+    let of_role = rows.iter().filter(|row| row.principal.role() == role);
+    check_unexpired(of_role, ROLE_REQUESTS_MAX, now)
+}
+
+/// Refuses the request if at least `limit` of the records have not expired.
+fn check_unexpired<'r>(
+    rows: impl Iterator<Item = &'r IdempotencyRecord>,
+    limit: usize,
+    now: CellTime,
+) -> Result<(), Refusal> {
     let mut oldest = now;
     let mut unexpired = 0;
-    for row in rows {
-        if row.principal.role() == role && now.since_ms(row.at) < IDEMPOTENCY_TTL_MS {
-            unexpired += 1;
-            oldest = oldest.min(row.at);
-        }
+    for row in rows.filter(|row| now.since_ms(row.at) < IDEMPOTENCY_TTL_MS) {
+        unexpired += 1;
+        oldest = oldest.min(row.at);
     }
-    if unexpired < REQUESTS_MAX {
+    if unexpired < limit {
         return Ok(());
     }
     let retry_after_ms = IDEMPOTENCY_TTL_MS - now.since_ms(oldest);

@@ -369,6 +369,18 @@ pub enum Refusal {
         /// The maximum number of bytes or entries.
         limit: u64,
     },
+    /// The request would exceed the size limit of a conversation.
+    #[error(
+        "conversation {conversation} is full: the limit is {limit_entries} items and notes, or {limit_bytes} bytes of text"
+    )]
+    ConversationFull {
+        /// The ID of the conversation.
+        conversation: ConversationId,
+        /// The maximum number of transcript items and notes for this kind of request.
+        limit_entries: u64,
+        /// The maximum total size of the messages and notes for this kind of request, in bytes.
+        limit_bytes: u64,
+    },
 }
 
 fn did_you_mean(suggestion: Option<&str>) -> String {

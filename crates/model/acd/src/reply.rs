@@ -51,8 +51,7 @@ pub struct Opened {
 /// The result of storing a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct Sent {
-    /// The conversation that stores the message. It differs from the requested one if that became
-    /// full and was continued in a new one.
+    /// The conversation that stores the message.
     pub conversation: ConversationId,
     /// The message's sequence number in the transcript.
     pub sequence: Sequence,

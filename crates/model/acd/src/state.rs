@@ -152,20 +152,6 @@ impl State {
         }
     }
 
-    /// Follows the links from a full conversation to those that continue it and returns the last
-    /// one, or the conversation itself if it was never continued.
-    pub fn last_continuation<'s>(
-        &'s self,
-        conversation: &'s Arc<Conversation>,
-    ) -> &'s Arc<Conversation> {
-        let mut found = conversation;
-        // This terminates because a continuation is always opened later than its predecessor.
-        while let Some(next) = found.continued_to.and_then(|next| self.conversation(next)) {
-            found = next;
-        }
-        found
-    }
-
     /// Returns all conversations in a deterministic order.
     pub fn conversations(&self) -> impl Iterator<Item = &Arc<Conversation>> {
         self.conversations

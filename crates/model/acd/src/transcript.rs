@@ -8,7 +8,7 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use super::command::ClientInstance;
-use types::ids::{AgentId, Body, CellTime, ConversationId, QueueId, RequestId, Sequence, StaffId};
+use types::ids::{AgentId, Body, CellTime, QueueId, RequestId, Sequence, StaffId};
 
 /// The party that wrote a message or performed an action. Unlike `Actor`, it carries no fencing
 /// tokens.
@@ -112,11 +112,6 @@ pub enum ItemKind {
         /// The target agent.
         agent: AgentId,
     },
-    /// The conversation became full and was continued in another.
-    Continued {
-        /// The conversation that continues this one.
-        to: ConversationId,
-    },
     /// An automatic message from the routing configuration.
     Notice {
         /// The kind of notice.
@@ -172,4 +167,7 @@ pub struct RemarkItem {
     pub author: Author,
     /// The note content.
     pub body: Body,
+    /// The ID of the `Note` request that added the note, used to recognize retries. `None` if the
+    /// note came with another action, such as a transfer.
+    pub request_id: Option<RequestId>,
 }

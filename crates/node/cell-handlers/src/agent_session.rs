@@ -40,7 +40,7 @@ use crate::convert::{self, AgentIdentity, StateAt};
 /// Maximum number of events processed during one read of the state.
 const BATCH_EVENTS_MAX: usize = 64;
 /// Number of output bytes after which a batch of events ends. The last event may add one more
-/// conversation of up to 1 MiB.
+/// conversation of up to 4 MiB.
 const BATCH_BYTES_MAX: usize = 256 * 1024;
 
 /// Logs in an agent's device.
@@ -163,8 +163,15 @@ impl StreamHandler for AgentSessionStream {
     type Event = AgentStreamEvent;
 
     /// Sends the agent's existing conversations and offers one at a time, at the reader's pace,
-    /// because each can be up to 1 MiB. Concurrent changes follow as events, without duplicates.
+    /// because each can be large. Concurrent changes follow as events, without duplicates.
     fn backlog(&mut self, out: &mut Outbox) -> bool {
+        if self.session_view.has_unsent_parts() {
+            let mut output = AgentResponses::new();
+            let (session_view, view) = (&mut self.session_view, self.leader.handle.view());
+            view.with(|cell, _| session_view.emit_next_part(cell.state(), &mut output));
+            out.extend(output.into_iter().map(work_message));
+            return true;
+        }
         if let Some((part, id)) = self.snapshot.pop_front() {
             let mut output = AgentResponses::new();
             let session_view = &mut self.session_view;

@@ -259,22 +259,14 @@ impl LeaderHandler {
             .check_cursor(after)
             .map_err(|refusal| refused_by_domain(&refusal))?;
         let last = found.last_sequence();
-        let items = found.items_after(after, size);
-        let notes = match request.with_notes && after.0 == 0 {
-            true => &found.remarks[..],
-            false => &[],
-        };
+        let page = convert::items_within(&found, after.0, limits::TRANSCRIPT_PAGE_BYTES).take(size);
+        let wants_notes = request.with_notes && (after.0 == 0 || request.after_note > 0);
+        let notes = convert::notes_within(&found, request.after_note, limits::NOTES_PAGE_BYTES);
         let mut speakers = AuthorCache::for_conversation(&found);
         let mut conversation = self.summary(&found);
         if !request.with_notes {
             convert::redact_for_customer(&mut conversation);
         }
-        let mut bytes = 0;
-        let page = items.take_while(|item| {
-            let fits = bytes < limits::TRANSCRIPT_PAGE_BYTES;
-            bytes += item.message().map_or(0, |message| message.body.bytes.len());
-            fits
-        });
         let shown: Vec<TranscriptItem> = page
             .map(|item| {
                 convert::item(&item, &mut speakers, |agent| {
@@ -282,8 +274,8 @@ impl LeaderHandler {
                 })
             })
             .collect();
-        let notes = notes
-            .iter()
+        let notes: Vec<InternalNote> = notes
+            .take_while(|_| wants_notes)
             .map(|note| {
                 convert::note(note, &mut speakers, |agent| {
                     display_name(&self.handle, agent)
@@ -291,11 +283,14 @@ impl LeaderHandler {
             })
             .collect();
         let has_more = shown.last().map_or(after.0, |item| item.sequence) < last.0;
+        let last_note = found.remarks.len() as u64;
+        let has_more_notes = notes.last().is_some_and(|note| note.number < last_note);
         Ok(GetTranscriptResponse {
             conversation: Some(conversation),
             items: shown,
             has_more,
             notes,
+            has_more_notes,
         })
     }
 }

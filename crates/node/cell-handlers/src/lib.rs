@@ -230,6 +230,8 @@ mod agent_session_test;
 #[cfg(test)]
 mod intake_test;
 #[cfg(test)]
+mod large_conversation_test;
+#[cfg(test)]
 mod last_agent_test;
 #[cfg(test)]
 mod migration_test;

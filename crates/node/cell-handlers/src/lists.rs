@@ -303,10 +303,11 @@ impl LeaderHandler {
     ) -> Result<ListEarlierConversationsResponse, Refusal> {
         let id = validate::conversation(&request.conversation_id)?;
         let size = limits::EARLIER_PAGE.size(request.page_size);
-        let earlier = self.handle.predecessors(id, size).await;
-        let earlier = earlier.map_err(|error| action_error(&error))?;
+        let earlier = self
+            .handle
+            .predecessors(id, size, |found| self.summary(found));
         Ok(ListEarlierConversationsResponse {
-            conversations: earlier.iter().map(|found| self.summary(found)).collect(),
+            conversations: earlier.await.map_err(|error| action_error(&error))?,
         })
     }
 }

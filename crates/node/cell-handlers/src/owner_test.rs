@@ -65,7 +65,7 @@ async fn transcript_is_paginated_and_future_cursor_is_refused() {
             conversation_id: id.clone(),
             after_sequence,
             page_size: 2,
-            with_notes: false,
+            ..Default::default()
         };
         let Ok(page) = node.call(request).await else {
             panic!("no page")

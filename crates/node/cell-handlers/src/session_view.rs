@@ -4,10 +4,10 @@
 //! removal is reported once. This module is synchronous: `agent_session` does the waiting and
 //! `edge::agent_stream` numbers the messages.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use acd::State;
-use acd::conversation::{Closed, Conversation, Ending, Phase};
+use acd::conversation::{Conversation, Phase};
 use acd::event::Event;
 use acd::queue_stats::OfferOutcome;
 use acd::routing_decisions::RoutingDirective;
@@ -18,9 +18,14 @@ use proto_api::v1::{
     self as api, AgentSummary, AssignedConversation, ConversationIndicator, ConversationItem,
     ConversationNote, ConversationRemoved, ConversationWarning, Indicator, OfferEnded,
 };
+use requests::limits;
 use types::ids::{AgentId, CellTime, ConversationId, OfferId, QueueId, Session};
 
 use crate::convert::{self, AuthorCache, StateAt};
+
+/// Size in bytes of each further part of a conversation that did not fit in its first message. It
+/// matches a stream's flow-control window.
+const PART_BYTES: usize = 256 * 1024;
 
 /// Tracks what an agent stream has sent so far.
 pub(crate) struct AgentSessionView {
@@ -29,6 +34,8 @@ pub(crate) struct AgentSessionView {
     /// cell, which then tracks the session.
     session: Option<Session>,
     assigned: BTreeMap<ConversationId, SentProgress>,
+    /// The assigned conversations whose earlier items and notes are still being sent in parts.
+    partly_sent: BTreeSet<ConversationId>,
     offers: BTreeMap<OfferId, ConversationId>,
     /// The agent summary that was last sent.
     own: Option<AgentSummary>,
@@ -79,6 +86,7 @@ impl AgentSessionView {
             agent,
             session: None,
             assigned: BTreeMap::new(),
+            partly_sent: BTreeSet::new(),
             offers: BTreeMap::new(),
             own: None,
         }
@@ -207,10 +215,9 @@ impl AgentSessionView {
             | Event::CustomerPresence { conversation, .. }
             | Event::Rated { conversation, .. }
             | Event::Quarantined { conversation, .. }
-            | Event::Ended { conversation, .. }
-            | Event::Continued {
-                from: conversation, ..
-            } => self.on_conversation_changed(state, *conversation, out),
+            | Event::Ended { conversation, .. } => {
+                self.on_conversation_changed(state, *conversation, out)
+            }
             _ => {}
         }
         Ok(())
@@ -274,16 +281,22 @@ impl AgentSessionView {
     ) {
         let mut speakers = AuthorCache::for_conversation(conversation);
         let name = |agent: &AgentId| convert::agent_display_name(state, agent);
-        let items = conversation
-            .items
-            .iter()
+        let items: Vec<_> = convert::items_within(conversation, 0, limits::TRANSCRIPT_PAGE_BYTES)
             .map(|item| convert::item(&item, &mut speakers, name))
             .collect();
-        let notes = conversation
-            .remarks
-            .iter()
+        let notes: Vec<_> = convert::notes_within(conversation, 0, limits::NOTES_PAGE_BYTES)
             .map(|note| convert::note(note, &mut speakers, name))
             .collect();
+        if items.len() + notes.len() < conversation.entries() {
+            self.partly_sent.insert(conversation.id);
+        }
+        let progress = SentProgress {
+            items: items.len() as u64,
+            notes: notes.len() as u64,
+            since: state.now(),
+            speakers,
+        };
+        self.assigned.insert(conversation.id, progress);
         out.push(Response::Conversation(AssignedConversation {
             conversation: Some(convert::conversation_summary(
                 StateAt::at_last_entry(state),
@@ -292,25 +305,49 @@ impl AgentSessionView {
             items,
             notes,
         }));
-        let progress = SentProgress {
-            items: conversation.last_sequence().0,
-            notes: conversation.remarks.len() as u64,
-            since: state.now(),
-            speakers,
-        };
-        self.assigned.insert(conversation.id, progress);
     }
 
-    /// Emits the items and notes that have not been sent yet.
+    /// Returns true if a conversation was too large for one message and has parts left to send.
+    pub(crate) fn has_unsent_parts(&self) -> bool {
+        !self.partly_sent.is_empty()
+    }
+
+    /// Emits the next part of a conversation that was too large for one message.
+    pub(crate) fn emit_next_part(&mut self, state: &State, out: &mut AgentResponses) {
+        let Some(id) = self.partly_sent.pop_first() else {
+            return;
+        };
+        // If the agent has lost the conversation in the meantime, an event reports that next.
+        let owner = state.conversation(id).and_then(|found| found.phase.owner());
+        let before = out.len();
+        if owner == Some(&self.agent) {
+            self.emit_unsent(state, id, PART_BYTES, out);
+        }
+        if out.len() > before {
+            self.partly_sent.insert(id);
+        }
+    }
+
+    /// Emits all items and notes that have not been sent yet.
     fn emit_new_items(&mut self, state: &State, id: ConversationId, out: &mut AgentResponses) {
+        self.emit_unsent(state, id, usize::MAX, out);
+    }
+
+    /// Emits up to `budget` bytes each of the items and the notes that have not been sent yet.
+    fn emit_unsent(
+        &mut self,
+        state: &State,
+        id: ConversationId,
+        budget: usize,
+        out: &mut AgentResponses,
+    ) {
         let (Some(progress), Some(conversation)) =
             (self.assigned.get_mut(&id), state.conversation(id))
         else {
             return;
         };
         let name = |agent: &AgentId| convert::agent_display_name(state, agent);
-        let new_items = conversation.items_after(types::ids::Sequence(progress.items), usize::MAX);
-        for item in new_items {
+        for item in convert::items_within(conversation, progress.items, budget) {
             let item = convert::item(&item, &mut progress.speakers, name);
             progress.items = item.sequence;
             out.push(Response::Item(ConversationItem {
@@ -318,8 +355,7 @@ impl AgentSessionView {
                 item: Some(item),
             }));
         }
-        let seen = usize::try_from(progress.notes).unwrap_or(usize::MAX);
-        for note in conversation.remarks.iter().skip(seen) {
+        for note in convert::notes_within(conversation, progress.notes, budget) {
             let note = convert::note(note, &mut progress.speakers, name);
             progress.notes = note.number;
             out.push(Response::Note(ConversationNote {
@@ -444,13 +480,6 @@ fn removal_reason(found: &Conversation, since: CellTime) -> String {
 /// Describes where a conversation is now, including the target queue if it was transferred.
 fn destination_text(phase: &Phase, to: Option<&QueueId>) -> String {
     let text = match (phase, to) {
-        (
-            Phase::Closed(Closed {
-                how: Ending::Continued,
-                ..
-            }),
-            _,
-        ) => "continued under a new conversation ID",
         (Phase::Closed(_), _) => "closed",
         (_, Some(queue)) => return format!("transferred to queue {queue}"),
         (Phase::Queued(_) | Phase::Bot, _) => "requeued",

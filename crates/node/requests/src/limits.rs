@@ -27,8 +27,8 @@ pub const RECEIVE_BYTES_MAX: usize = 256 * 1024;
 /// Maximum size of a `ClusterService` request, in bytes: four times the 1 MiB routing configuration
 /// limit.
 pub const RECEIVE_CLUSTER_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Maximum size of a response, in bytes. A transcript page or an assigned conversation has at most
-/// 1 MiB of text, and a list of 1,000 agents is far smaller than the limit.
+/// Maximum size of a response, in bytes. A transcript page or an assigned conversation has less
+/// than 4 MiB, and a list of 1,000 agents is far smaller than the limit.
 pub const SEND_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Maximum duration of a unary call, regardless of the client's deadline.
@@ -108,8 +108,11 @@ pub const ARCHIVE_PAGE: PageLimits = PageLimits {
 /// Number of encoded bytes after which a page of conversation summaries ends early. Clients accept
 /// responses of up to 4 MiB, and a summary can exceed 10 KiB.
 pub const LIST_PAGE_BYTES: usize = 2 * 1024 * 1024;
-/// Number of text bytes after which a transcript page ends early.
+/// Maximum estimated size of the transcript items in one response, in bytes.
 pub const TRANSCRIPT_PAGE_BYTES: usize = 2 * 1024 * 1024;
+/// Maximum estimated size of the notes in one response, in bytes. Together with the transcript
+/// items, they stay below the 4 MiB that gRPC clients accept by default.
+pub const NOTES_PAGE_BYTES: usize = 1536 * 1024;
 /// Number of conversations that a listing scans before it yields to other tasks. Takes about one
 /// millisecond.
 pub const LISTING_SCAN_MAX: usize = 4_096;

@@ -75,12 +75,6 @@ pub enum ConversationEvent {
         /// The sequence number of the last item received. The stream continues after it.
         cursor: u64,
     },
-    /// The conversation continues under a new ID, for example because its transcript is full. The
-    /// handle switches to the new ID automatically.
-    Continued {
-        /// The new conversation ID.
-        conversation_id: String,
-    },
     /// The stream ended permanently. This is the last event.
     Ended(CallError),
 }

@@ -18,9 +18,9 @@ use crate::unary::calls;
 
 /// Number of transcript items requested per page.
 const PAGE_ITEMS: u32 = 500;
-/// Maximum number of pages to read. A conversation has at most 2,000 items, so four times that many
+/// Maximum number of pages to read. The largest conversation takes about 50, so more than this
 /// indicates a server bug.
-const PAGES_MAX: usize = 16;
+const PAGES_MAX: usize = 128;
 
 /// Client for customer operations, such as opening a conversation and sending messages.
 #[derive(Clone)]
@@ -180,6 +180,7 @@ impl Customer {
                     after_sequence,
                     page_size: PAGE_ITEMS,
                     with_notes,
+                    after_note: read.notes.last().map_or(0, |note| note.number),
                 })
                 .await?;
             let expected = after_sequence + 1..;
@@ -195,7 +196,7 @@ impl Customer {
                 );
                 return Err(CallError::local(CallErrorKind::Internal, message));
             }
-            let ended = !page.has_more || page.items.is_empty();
+            let ended = (!page.has_more || page.items.is_empty()) && !page.has_more_notes;
             read.items.extend(page.items);
             read.notes.extend(page.notes);
             read.conversation = page.conversation.unwrap_or_default();

@@ -20,23 +20,20 @@ use ports::{
     Archive, ArchiveCursor, ArchiveFilter, ArchiveQuery, GetReportResponse, NoArchive, ReportQuery,
 };
 use tokio::sync::{SemaphorePermit, watch};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 use types::ids::{AccountId, AgentId, CellId, ConversationId, CustomerKey, LogIndex};
 
 use crate::error::CellActionError;
 use crate::event_targets;
 use crate::handle::CellHandle;
 
-/// Maximum number of successors to follow from the conversation that a command names. A full
-/// conversation (2,000 messages) continues in a successor with a new ID.
-const SUCCESSORS_MAX: usize = 64;
 /// Maximum number of concurrent actions and reads that query the archive. Each costs a quorum round
 /// trip, a lookup and at most one request to every peer. That takes a few milliseconds, so the
 /// limit allows thousands per second. Excess requests get a retry hint.
 pub(crate) const ARCHIVE_READS_MAX: usize = 64;
-/// Maximum number of concurrent lookups of a customer's earlier conversations. Each loads a page of
-/// [`RECENT_CONVERSATIONS_MAX`] conversations, for a total of 13 MiB typically and 256 MiB at worst. Excess
-/// requests get a retry hint.
+/// Maximum number of concurrent lookups of a customer's earlier conversations. Each loads up to
+/// [`RECENT_CONVERSATIONS_MAX`] conversations, for a total of 13 MiB typically, and stops reading
+/// after [`HISTORY_TIMEOUT`]. Excess requests get a retry hint.
 ///
 /// This limit is separate from [`ARCHIVE_READS_MAX`] and from the limit on actions without a conversation.
 /// If the archives are slow, these lookups block for [`HISTORY_TIMEOUT`], and they must not delay
@@ -107,15 +104,6 @@ enum HistoryError {
     Exhausted(CellActionError),
     /// No archive responded in time, or none is readable.
     Unavailable(ports::ArchiveError),
-}
-
-/// The result of resolving a command against the archive.
-pub(crate) enum ArchiveResolution {
-    /// The archived record determined the reply.
-    Answered(CommandResult),
-    /// The archived conversation continues under a new ID that is still in memory, so the command
-    /// must be sent there.
-    Redirect(ConversationId, Box<Command>),
 }
 
 /// Returns the key under which the archive indexes a customer's conversations.
@@ -202,15 +190,16 @@ impl CellHandle {
     }
 
     /// Returns up to `limit` of the earlier conversations that a conversation is linked to, newest
-    /// first.
+    /// first. Each is passed to `summarize` as it is loaded, so that transcripts are not retained.
     ///
     /// # Errors
     /// See [`CellActionError`]; never `OutcomeUnknown`.
-    pub async fn predecessors(
+    pub async fn predecessors<T>(
         &self,
         id: ConversationId,
         limit: usize,
-    ) -> Result<Vec<Arc<Conversation>>, CellActionError> {
+        summarize: impl Fn(&Conversation) -> T,
+    ) -> Result<Vec<T>, CellActionError> {
         let mut found = Vec::new();
         let mut next = self.conversation(id).await?.previous;
         while found.len() < limit
@@ -228,7 +217,7 @@ impl CellHandle {
                 Err(error) => return Err(error),
             };
             next = before.previous;
-            found.push(before);
+            found.push(summarize(&before));
         }
         Ok(found)
     }
@@ -419,38 +408,26 @@ impl CellHandle {
         }
     }
 
-    /// Determines from the archive how to answer a command whose conversation is not in the cell's
-    /// in-memory state.
-    pub(crate) async fn resolve_in_archive(
+    /// Answers a command from the archive. Returns `None` if the conversation is in the cell's
+    /// in-memory state after all, so that the command must be proposed.
+    pub(crate) async fn answer_from_archive(
         &self,
-        mut id: ConversationId,
-        mut command: Command,
-    ) -> Result<ArchiveResolution, CellActionError> {
+        id: ConversationId,
+        command: &Command,
+    ) -> Result<Option<CommandResult>, CellActionError> {
         self.rate_limit_archived(id)?;
         let _permit = self.acquire_archive_permit()?;
         // Confirm leadership first. A stale leader must not report that an existing conversation is
         // missing.
         self.core.group.linearize().await?;
-        for _ in 0..SUCCESSORS_MAX {
-            if self.view().with(|cell, _| event_targets::exists(cell, id)) {
-                return Ok(ArchiveResolution::Redirect(id, Box::new(command)));
-            }
-            let archived_record = self.load_archived_with_permit(id).await?;
-            let reply = self
-                .view()
-                .with(|cell, _| cell.state().reply_for_archived(&archived_record, &command));
-            let next = archived_record
-                .continued_to
-                .filter(|_| matches!(reply, Err(Refusal::ConversationClosed { .. })));
-            let Some(next) = next else {
-                return Ok(ArchiveResolution::Answered(reply?));
-            };
-            let Some(redirected) = command.for_continuation(next) else {
-                return Err(Refusal::ConversationClosed { conversation: id }.into());
-            };
-            (id, command) = (next, redirected);
+        if self.view().with(|cell, _| event_targets::exists(cell, id)) {
+            return Ok(None);
         }
-        Err(Refusal::ConversationClosed { conversation: id }.into())
+        let archived_record = self.load_archived_with_permit(id).await?;
+        let reply = self
+            .view()
+            .with(|cell, _| cell.state().reply_for_archived(&archived_record, command));
+        Ok(Some(reply?))
     }
 
     /// Checks the customer's archived conversations before an open is proposed.
@@ -506,25 +483,39 @@ impl CellHandle {
         let _permit = self
             .acquire_history_permit()
             .map_err(HistoryError::Exhausted)?;
-        let query = ArchiveQuery {
-            by: ArchiveFilter::Customer(archive_key(account, customer)),
-            from_ms,
-            to_ms: u64::MAX,
-            after: None,
-            size: RECENT_CONVERSATIONS_MAX,
-        };
-        let found = timeout(within, self.core.archive.find(cell.0, query)).await;
-        let found = found.unwrap_or_else(|_| {
-            let reason = format!("no response within {} ms", within.as_millis());
-            Err(ports::ArchiveError::Unreachable { reason })
-        });
-        let page = found.map_err(HistoryError::Unavailable)?;
-        if page.damaged > 0 || !page.lost.is_empty() {
-            tracing::warn!(
-                "ignoring earlier conversations of a customer because their records are corrupt"
-            );
+        let deadline = Instant::now() + within;
+        let (mut found, mut after) = (Vec::new(), None);
+        // A page ends early at a large conversation, which must not hide the older ones.
+        for _ in 0..RECENT_CONVERSATIONS_MAX {
+            let query = ArchiveQuery {
+                by: ArchiveFilter::Customer(archive_key(account, customer)),
+                from_ms,
+                to_ms: u64::MAX,
+                after,
+                size: RECENT_CONVERSATIONS_MAX - found.len(),
+            };
+            let page = timeout_at(deadline, self.core.archive.find(cell.0, query)).await;
+            let page = page.unwrap_or_else(|_| {
+                let reason = format!("no response within {} ms", within.as_millis());
+                Err(ports::ArchiveError::Unreachable { reason })
+            });
+            let page = match page {
+                Ok(page) => page,
+                Err(error) if found.is_empty() => return Err(HistoryError::Unavailable(error)),
+                Err(_) => break,
+            };
+            if page.damaged > 0 || !page.lost.is_empty() {
+                tracing::warn!(
+                    "ignoring earlier conversations of a customer because their records are corrupt"
+                );
+            }
+            found.extend(decode_all(&page.records).map_err(HistoryError::Unavailable)?);
+            after = page.next;
+            if after.is_none() || found.len() >= RECENT_CONVERSATIONS_MAX {
+                break;
+            }
         }
-        decode_all(&page.records).map_err(HistoryError::Unavailable)
+        Ok(found)
     }
 
     /// Applies the customer rate limit to a conversation that is not in the cell's in-memory state

@@ -39,7 +39,6 @@ pub(crate) fn conversation(event: &Event) -> Option<ConversationId> {
         | Event::Quarantined { conversation, .. }
         | Event::RoutingDecided { conversation, .. }
         | Event::Unquarantined { conversation } => Some(*conversation),
-        Event::Continued { from, .. } => Some(*from),
         Event::OfferMade(offer) => Some(offer.conversation),
         _ => None,
     }
@@ -73,7 +72,6 @@ pub(crate) fn agents(event: &Event, owner: Option<AgentId>) -> Vec<AgentId> {
         | Event::CustomerPresence { .. }
         | Event::Warned { .. }
         | Event::Ended { .. }
-        | Event::Continued { .. }
         | Event::Rated { .. }
         | Event::Quarantined { .. } => owner.into_iter().collect(),
         _ => Vec::new(),
@@ -96,7 +94,6 @@ pub(crate) fn changes_summary(event: &Event) -> bool {
             | Event::OwnerChanged { .. }
             | Event::QueueEntered { .. }
             | Event::Ended { .. }
-            | Event::Continued { .. }
             | Event::Rated { .. }
             | Event::Quarantined { .. }
             | Event::Unquarantined { .. }
@@ -109,13 +106,11 @@ pub(crate) struct Backlog {
     pub(crate) last: Sequence,
 }
 
-/// Follows a conversation to the latest ID under which it continues, and returns that ID and
-/// whether the state records its customer as connected. Returns `None` if it is unknown or has
-/// ended.
-pub(crate) fn recorded_presence(cell: &Cell, id: ConversationId) -> Option<(ConversationId, bool)> {
-    let state = cell.state();
-    let found = state.last_continuation(state.conversation(id)?);
-    (!found.phase.is_over()).then(|| (found.id, found.is_customer_connected()))
+/// Returns whether the state records a conversation's customer as connected, or `None` if the
+/// conversation is unknown or has ended.
+pub(crate) fn recorded_presence(cell: &Cell, id: ConversationId) -> Option<bool> {
+    let found = cell.conversation(id)?;
+    (!found.phase.is_over()).then(|| found.is_customer_connected())
 }
 
 /// Returns the items after `cursor` and the last sequence number. It takes the conversation rather

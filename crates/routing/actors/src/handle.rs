@@ -23,7 +23,7 @@ use types::routing_config::VersionedRoutingConfig;
 
 use crate::action::{ActionState, CellActionFuture, ReplyReceiver};
 use crate::actor::{ActorMessage, activate};
-use crate::archived::{ARCHIVE_READS_MAX, ArchiveResolution, Archives, HISTORY_LOOKUPS_MAX};
+use crate::archived::{ARCHIVE_READS_MAX, Archives, HISTORY_LOOKUPS_MAX};
 use crate::dispatcher::{ActorRef, ServingState};
 use crate::error::{BACKPRESSURE_RETRY_MS, CellActionError};
 use crate::event_targets;
@@ -338,13 +338,12 @@ impl CellHandle {
             let payload = self.core.stamp_traced(command, self.trace.as_deref());
             return self.core.propose(term, payload).await;
         };
-        let (conversation, command) = match target.is_in_state {
-            true => (target.id, command),
-            false => match self.resolve_in_archive(target.id, command).await? {
-                ArchiveResolution::Answered(done) => return Ok(done),
-                ArchiveResolution::Redirect(next, command) => (next, *command),
-            },
-        };
+        let conversation = target.id;
+        if !target.is_in_state
+            && let Some(done) = self.answer_from_archive(conversation, &command).await?
+        {
+            return Ok(done);
+        }
         let mut command = Box::new(command);
         for _ in 0..ENQUEUE_ATTEMPTS_MAX {
             let actor = self.actor(conversation, term).await?;

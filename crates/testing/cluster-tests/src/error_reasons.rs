@@ -170,6 +170,7 @@ rows! {
     Spooled, Unknown, Retryable, NetworkIsolation;
     // The refusal includes the next opening time, and clients do not retry automatically.
     QueueClosed, FailedPrecondition, Final, Staff;
+    ConversationFull, FailedPrecondition, Final, Archives;
 }
 
 const DEFECT: &str = "only returned for cases that the types allow but no code produces, such as a response of the \

@@ -28,6 +28,7 @@ mod hostile_clients;
 mod intake_hook;
 mod isolated_site;
 mod journal;
+mod large_conversation;
 mod late_site;
 mod log_privacy;
 mod malformed_requests;

@@ -207,7 +207,6 @@ async fn conversation(client: Client) {
                     assert_eq!(item.sequence, last + 1, "gap or duplicate in the sequence");
                     last = item.sequence;
                 }
-                ConversationEvent::Continued { .. } => last = 0,
                 ConversationEvent::Ended(error) => {
                     check_error(&error);
                     is_over = true;
@@ -380,7 +379,7 @@ fn pages() -> Vec<Vec<u8>> {
         conversation: Some(summary()),
         items,
         has_more,
-        notes: Vec::new(),
+        ..GetTranscriptResponse::default()
     };
     let pages = [
         page(vec![item(1), item(2)], true),

@@ -325,7 +325,6 @@ pub fn describe_change(change: &api::ConversationChange) -> String {
         Kind::Held => with_reason("on hold"),
         Kind::Resumed => "resumed".to_owned(),
         Kind::Transferred => format!("transferred to {text}"),
-        Kind::Continued => format!("continued as {}", change.conversation_id),
         Kind::Closed => format!("closed by {by}"),
         Kind::Abandoned => "abandoned by the customer".to_owned(),
         Kind::Notice => with_reason("notice"),

@@ -17,6 +17,8 @@ use super::types::{ArchiveError, ScrubReport, SealPosition};
 
 /// Maximum number of bytes per read, in addition to the size of the largest frame.
 const PART_BYTES_MAX: u64 = 4 << 20;
+/// Bytes read beyond the budget, so that a part contains at least one whole frame of ordinary size.
+const LOOKAHEAD_BYTES: u64 = 2 << 20;
 
 /// The remaining part of a file to scrub.
 struct ScrubRange {
@@ -37,12 +39,20 @@ impl Archive {
     pub async fn scrub_step(&self, budget_bytes: u64) -> Result<ScrubReport, ArchiveError> {
         let mut done = ScrubReport::default();
         let before = self.core.state.lock().damages.len();
+        let mut lookahead = LOOKAHEAD_BYTES;
         while done.bytes < budget_bytes.max(1) {
             let Some(part) = self.core.next_part() else {
                 done.pass_finished = true;
                 break;
             };
-            self.core.scrub(part, budget_bytes, &mut done).await?;
+            let checked = done.bytes;
+            let wanted = budget_bytes.min(PART_BYTES_MAX) + lookahead;
+            self.core.scrub(part, wanted, &mut done).await?;
+            // No progress means that the next frame is very large or damaged.
+            lookahead = match done.bytes == checked {
+                true => FRAME_BYTES_MAX as u64 + LOOKAHEAD_BYTES,
+                false => LOOKAHEAD_BYTES,
+            };
         }
         done.damages = (self.core.state.lock().damages.len() - before) as u64;
         Ok(done)
@@ -87,10 +97,9 @@ impl ArchiveCore {
     async fn scrub(
         self: &Arc<Self>,
         part: ScrubRange,
-        budget_bytes: u64,
+        wanted: u64,
         done: &mut ScrubReport,
     ) -> Result<(), ArchiveError> {
-        let wanted = FRAME_BYTES_MAX as u64 + budget_bytes.min(PART_BYTES_MAX);
         let bytes = wanted.min(part.bytes - part.from);
         let file = part.file;
         // A file with an unreadable header has no records to check.

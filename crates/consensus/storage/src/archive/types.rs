@@ -14,9 +14,9 @@ use bytes::{Buf, Bytes};
 use super::totals::ReportLabel;
 use crate::is_disk_full;
 
-/// Maximum size of a record's blob: 1 MiB of conversation content, plus the same again for metadata
-/// (IDs, timestamps and routing decisions).
-pub const BLOB_BYTES_MAX: usize = 2 << 20;
+/// Maximum size of a record's blob: the 8.5 MiB of text that a conversation may have, plus the IDs,
+/// names and timestamps of its 16,000 items. It fits in one message between nodes.
+pub const BLOB_BYTES_MAX: usize = 16 << 20;
 /// Maximum size of a customer key in bytes. It fits a channel account name and a customer name of
 /// 128 bytes each, with a margin.
 pub const CUSTOMER_BYTES_MAX: usize = 512;

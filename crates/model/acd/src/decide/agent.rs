@@ -182,10 +182,11 @@ pub(super) fn log_out(
         None => end_session(batch, name),
     }
     let done = CommandResult::Nothing;
-    batch.record_reply(
-        request(rows, name, principal, &log_out.request_id, hash),
-        &done,
-    )?;
+    let remembered = request(rows, name, principal, &log_out.request_id, hash);
+    match log_out.device {
+        Some(_) => batch.record_reply(remembered, &done)?,
+        None => batch.record_final_reply(remembered, &done),
+    }
     Ok(done)
 }
 

@@ -9,11 +9,12 @@ use std::sync::Arc;
 
 use super::intake::{check_hours, check_queue, choose_route, last_agent_wait};
 use super::transfer::transfer_to_queue;
-use super::{attributes, find_latest};
+use super::{attributes, find};
 use crate::command::{Classify, Open};
 use crate::conversation::{Conversation, Exclusivity, Phase, Waiting};
 use crate::event::{CounterDelta, Event};
 use crate::event_batch::EventBatch;
+use crate::items::Items;
 use crate::refusal::Refusal;
 use crate::reply::CommandResult;
 use crate::routing_decisions::{RoutingDirective, RoutingMethod};
@@ -25,8 +26,7 @@ use types::routing_config::QueueConfig;
 /// Merges the customer details of a later `Open` into a conversation. Omitted details keep their
 /// values.
 ///
-/// Returns the updated record if anything changed, so that a continuation created in the same step
-/// starts from it.
+/// Returns the updated record if anything changed.
 pub(super) fn update_customer_details(
     batch: &mut EventBatch<'_>,
     conversation: &Conversation,
@@ -68,8 +68,14 @@ pub(super) fn update_customer_details(
         attributes,
         ..conversation.clone()
     });
+    // Events are hashed, so leave out the transcript, which may be large.
+    let details = Conversation {
+        items: Items::default(),
+        remarks: Vec::new(),
+        ..Conversation::clone(&known)
+    };
     batch.push(Event::DetailsUpdated {
-        conversation: known.clone(),
+        conversation: Arc::new(details),
     });
     Some(known)
 }
@@ -81,7 +87,7 @@ pub(super) fn classify(
     classify: &Classify,
 ) -> Result<CommandResult, Refusal> {
     let state = batch.state;
-    let conversation = find_latest(state, classify.conversation)?;
+    let conversation = find(state, classify.conversation)?;
     let plan = state.routing_config();
     let account = plan.and_then(|plan| plan.channel_accounts.get(&conversation.account));
     // An agent may have accepted the conversation in the meantime.

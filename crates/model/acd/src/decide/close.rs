@@ -7,7 +7,7 @@ use mutants::mutant;
 
 use super::{
     author_of, cached_result, check_length, check_not_quarantined, check_ownership, check_unsealed,
-    clear_missed_offers, find_latest, request, supervisor, wrong_state,
+    clear_missed_offers, find, request, supervisor, wrong_state,
 };
 use crate::command::{Actor, Close, Rate};
 use crate::conversation::{Active, Closed, Conversation, Ending, OnHold, Phase, Rating, WrapUp};
@@ -28,7 +28,7 @@ const REASON_BYTES_MAX: usize = 1_024;
 const COMMENT_BYTES_MAX: usize = 4_096;
 
 pub(super) fn close(batch: &mut EventBatch<'_>, close: &Close) -> Result<CommandResult, Refusal> {
-    let conversation = find_latest(batch.state, close.conversation)?;
+    let conversation = find(batch.state, close.conversation)?;
     let hash = fingerprint::hash_close(close);
     if let Some(done) = cached_result(conversation, &close.by, &close.request_id, hash)? {
         return Ok(done);
@@ -62,10 +62,10 @@ pub(super) fn close(batch: &mut EventBatch<'_>, close: &Close) -> Result<Command
         batch.record_decision(conversation, RoutingMethod::Ended, None, ordered);
     }
     let done = CommandResult::Nothing;
-    batch.record_reply(
+    batch.record_final_reply(
         request(conversation, &close.by, &close.request_id, hash),
         &done,
-    )?;
+    );
     Ok(done)
 }
 
@@ -248,7 +248,7 @@ fn end_active(
 }
 
 pub(super) fn rate(batch: &mut EventBatch<'_>, rate: &Rate) -> Result<CommandResult, Refusal> {
-    let conversation = find_latest(batch.state, rate.conversation)?;
+    let conversation = find(batch.state, rate.conversation)?;
     let hash = fingerprint::hash_rate(rate);
     if let Some(done) = cached_result(conversation, &Actor::Customer, &rate.request_id, hash)? {
         return Ok(done);
@@ -278,9 +278,9 @@ pub(super) fn rate(batch: &mut EventBatch<'_>, rate: &Rate) -> Result<CommandRes
     });
     batch.count(conversation, CounterDelta::Rated { score: rate.score });
     let done = CommandResult::Nothing;
-    batch.record_reply(
+    batch.record_final_reply(
         request(conversation, &Actor::Customer, &rate.request_id, hash),
         &done,
-    )?;
+    );
     Ok(done)
 }

@@ -5,12 +5,14 @@
 //! same entry or is refused. For a remote agent, the resume completes once their cell grants a
 //! reservation. Transfers are in `transfer`, and closing is in `close`.
 
+use std::sync::Arc;
+
+use mutants::mutant;
+
 use super::cross_cell::request_resume;
-use super::send::continue_if_full;
 use super::{
     author_of, cached_result, check_body, check_length, check_not_quarantined, check_ownership,
-    check_remark_fits, check_session, check_unsealed, clear_missed_offers, find, find_latest,
-    request, supervisor, wrong_state,
+    check_session, check_unsealed, clear_missed_offers, find, request, supervisor, wrong_state,
 };
 use crate::capacity::{Load, check_capacity};
 use crate::command::{Actor, CustomerPresence, Note, OwnerAction, Unquarantine};
@@ -25,7 +27,7 @@ use crate::refusal::Refusal;
 use crate::reply::{CommandResult, Owned};
 use crate::routing_decisions::{Exclusion, RoutingMethod};
 use crate::state::State;
-use crate::transcript::{Author, HoldReason, Item, ItemKind};
+use crate::transcript::{Author, HoldReason, Item, ItemKind, RemarkItem};
 use types::ids::{AgentId, ChannelId};
 use types::routing_config::WrapUpMode;
 
@@ -33,7 +35,7 @@ pub(super) fn presence(
     batch: &mut EventBatch<'_>,
     presence: &CustomerPresence,
 ) -> Result<CommandResult, Refusal> {
-    let conversation = find_latest(batch.state, presence.conversation)?;
+    let conversation = find(batch.state, presence.conversation)?;
     if conversation.phase.is_over() {
         return Ok(CommandResult::Nothing);
     }
@@ -61,10 +63,20 @@ pub(super) fn presence(
 }
 
 pub(super) fn note(batch: &mut EventBatch<'_>, note: &Note) -> Result<CommandResult, Refusal> {
-    let conversation = find_latest(batch.state, note.conversation)?;
-    let hash = Fingerprint::new("note").body(Some(&note.body)).hash();
-    if let Some(done) = cached_result(conversation, &note.author, &note.request_id, hash)? {
-        return Ok(done);
+    let conversation = find(batch.state, note.conversation)?;
+    let author = author_of(&note.author);
+    let is_original = |remark: &&Arc<RemarkItem>| {
+        remark.request_id.as_ref() == Some(&note.request_id) && remark.author == author
+    };
+    let original = conversation.remarks.iter().find(is_original);
+    match original.filter(|_| !mutant!(ForgetRequests)) {
+        Some(remark) if remark.body == note.body => return Ok(CommandResult::Nothing),
+        Some(_) => {
+            return Err(Refusal::RequestIdReused {
+                request_id: note.request_id.clone(),
+            });
+        }
+        None => {}
     }
     match &note.author {
         Actor::Customer => {
@@ -83,28 +95,23 @@ pub(super) fn note(batch: &mut EventBatch<'_>, note: &Note) -> Result<CommandRes
     check_unsealed(conversation)?;
     check_not_quarantined(conversation)?;
     check_body(&note.body)?;
-    check_remark_fits(conversation, &note.body)?;
-    batch.push_remark(conversation, author_of(&note.author), note.body.clone());
-    let done = CommandResult::Nothing;
-    batch.record_reply(
-        request(conversation, &note.author, &note.request_id, hash),
-        &done,
-    )?;
-    Ok(done)
+    let request_id = Some(note.request_id.clone());
+    batch.try_push_remark(conversation, author, note.body.clone(), request_id)?;
+    Ok(CommandResult::Nothing)
 }
 
 pub(super) fn hold(
     batch: &mut EventBatch<'_>,
     action: &OwnerAction,
 ) -> Result<CommandResult, Refusal> {
-    let conversation = find_latest(batch.state, action.conversation)?;
+    let conversation = find(batch.state, action.conversation)?;
     let hash = Fingerprint::new("hold").hash();
     if let Some(done) = cached_result(conversation, &action.by, &action.request_id, hash)? {
         return Ok(done);
     }
     check_not_quarantined(conversation)?;
     check_owner(batch, conversation, action)?;
-    let conversation = &*continue_if_full(batch, conversation);
+    conversation.check_room_for_change()?;
     let Phase::Active(active) = &conversation.phase else {
         return Err(wrong_state(conversation));
     };
@@ -167,14 +174,14 @@ pub(super) fn resume(
     batch: &mut EventBatch<'_>,
     action: &OwnerAction,
 ) -> Result<CommandResult, Refusal> {
-    let conversation = find_latest(batch.state, action.conversation)?;
+    let conversation = find(batch.state, action.conversation)?;
     let hash = Fingerprint::new("resume").hash();
     if let Some(done) = cached_result(conversation, &action.by, &action.request_id, hash)? {
         return Ok(done);
     }
     check_not_quarantined(conversation)?;
     check_owner(batch, conversation, action)?;
-    let conversation = &*continue_if_full(batch, conversation);
+    conversation.check_room_for_change()?;
     let Phase::OnHold(hold) = &conversation.phase else {
         return Err(wrong_state(conversation));
     };
@@ -341,10 +348,10 @@ pub(super) fn finish_wrap_up(
     }
     end_wrap_up(batch, conversation);
     let done = CommandResult::Nothing;
-    batch.record_reply(
+    batch.record_final_reply(
         request(conversation, &action.by, &action.request_id, hash),
         &done,
-    )?;
+    );
     Ok(done)
 }
 

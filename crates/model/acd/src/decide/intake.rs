@@ -11,7 +11,7 @@ use mutants::mutant;
 use super::send::store_message;
 use super::{
     RETRY_MS, attributes, cached_result, check_body, check_length, check_not_quarantined,
-    check_ownership, classify, find_latest, request, wrong_state,
+    check_ownership, classify, find, request, wrong_state,
 };
 use crate::agent::Shift;
 use crate::archived::replay_archived_open;
@@ -71,6 +71,7 @@ pub(super) fn open(batch: &mut EventBatch<'_>, open: &Open) -> Result<CommandRes
         Some(conversation) => join_conversation(batch, conversation, open)?,
         None => create_conversation(batch, record.map(|record| &**record), open)?,
     };
+    let is_follow_up = opened.existing && opened.sequence.is_some();
     let done = CommandResult::Opened(opened);
     let remembered = IdempotentRequest {
         object: IdempotencyScope::Customer(open.account.clone(), open.customer.clone()),
@@ -79,8 +80,11 @@ pub(super) fn open(batch: &mut EventBatch<'_>, open: &Open) -> Result<CommandRes
         id: &open.request_id,
         payload_hash: hash,
     };
-    batch.record_reply(remembered, &done)?;
-    Ok(done)
+    match batch.record_reply(remembered, &done) {
+        // A full table does not block a further message, whose retries the transcript answers.
+        Err(refusal) if !is_follow_up => Err(refusal),
+        _ => Ok(done),
+    }
 }
 
 fn validate_fields(open: &Open) -> Result<(), Refusal> {
@@ -125,9 +129,10 @@ fn join_conversation(
     let sent = open
         .body
         .as_ref()
-        .map(|body| store_message(batch, conversation, first_message(open, body)));
+        .map(|body| store_message(batch, conversation, first_message(open, body)))
+        .transpose()?;
     Ok(Opened {
-        conversation: sent.map_or(conversation.id, |sent| sent.conversation),
+        conversation: conversation.id,
         queue: conversation.queue.clone(),
         sequence: sent.map(|sent| sent.sequence),
         existing: true,
@@ -191,7 +196,8 @@ fn create_conversation(
     let sent = open
         .body
         .as_ref()
-        .map(|body| store_message(batch, &conversation, first_message(open, body)));
+        .map(|body| store_message(batch, &conversation, first_message(open, body)))
+        .transpose()?;
     let mut text = Arc::default();
     if !open.bot_first {
         batch.count(&conversation, CounterDelta::Entered);
@@ -469,7 +475,6 @@ fn new_conversation(
         unclassified: open.body.is_none() && open.queue.is_none(),
         synthetic: open.synthetic,
         previous: record.and_then(|record| record.last).or(open.previous),
-        continued_to: None,
         created_at: meta.now,
         created_wall_ms: meta.wall_ms,
         first_queued_at: meta.now,
@@ -592,7 +597,7 @@ pub(super) fn hand_off(
     batch: &mut EventBatch<'_>,
     hand_off: &HandOff,
 ) -> Result<CommandResult, Refusal> {
-    let conversation = find_latest(batch.state, hand_off.conversation)?;
+    let conversation = find(batch.state, hand_off.conversation)?;
     let bot = Actor::Bot {
         owner_epoch: hand_off.owner_epoch,
     };

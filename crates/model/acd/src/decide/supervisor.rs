@@ -5,15 +5,11 @@
 //! or in exactly one queue. Each action records the supervisor and their reason. See also
 //! `transfer`, `close`, `agent` for status changes, and `handling` for release from quarantine.
 
-use super::send::continue_if_full;
 use super::transfer::{
     DirectRouting, check_may_serve, detach_from_agents, direct_match, route_to_named_agent,
     wait_for_agent,
 };
-use super::{
-    cached_result, check_length, check_not_quarantined, check_remark_fits, find_latest, request,
-    wrong_state,
-};
+use super::{cached_result, check_length, check_not_quarantined, find, request, wrong_state};
 use crate::command::{Actor, AgentTarget, Assign, QueueAction, Requeue};
 use crate::conversation::{Conversation, Exclusivity, Phase, SkippedAgent, Waiting};
 use crate::event::{Event, IdempotencyScope};
@@ -52,8 +48,8 @@ pub(super) fn add_reason_remark(
     staff: &StaffId,
     why: &str,
 ) {
-    let body = Body::plaintext(why);
-    if !why.is_empty() && check_remark_fits(conversation, &body).is_ok() {
+    if !why.is_empty() {
+        let body = Body::plaintext(why);
         batch.push_remark(conversation, Author::Supervisor(staff.clone()), body);
     }
 }
@@ -62,7 +58,7 @@ pub(super) fn requeue(
     batch: &mut EventBatch<'_>,
     action: &Requeue,
 ) -> Result<CommandResult, Refusal> {
-    let conversation = find_latest(batch.state, action.conversation)?;
+    let conversation = find(batch.state, action.conversation)?;
     let hash = Fingerprint::new("requeue").text(&action.reason).hash();
     let actor = Actor::Supervisor {
         supervisor: action.supervisor.clone(),
@@ -73,7 +69,7 @@ pub(super) fn requeue(
     check_not_quarantined(conversation)?;
     check_length("reason", action.reason.len(), SUPERVISOR_REASON_BYTES_MAX)?;
     check_has_agent(conversation)?;
-    let conversation = &*continue_if_full(batch, conversation);
+    conversation.check_room_for_change()?;
     add_reason_remark(batch, conversation, &action.supervisor, &action.reason);
     return_to_queue(batch, conversation)?;
     let ordered = supervisor_order(&action.supervisor, &action.reason, None);
@@ -153,7 +149,7 @@ pub(super) fn assign(
     batch: &mut EventBatch<'_>,
     action: &Assign,
 ) -> Result<CommandResult, Refusal> {
-    let conversation = find_latest(batch.state, action.conversation)?;
+    let conversation = find(batch.state, action.conversation)?;
     let hash = hash_assign(action);
     let actor = Actor::Supervisor {
         supervisor: action.supervisor.clone(),
@@ -164,7 +160,7 @@ pub(super) fn assign(
     check_not_quarantined(conversation)?;
     check_length("reason", action.reason.len(), SUPERVISOR_REASON_BYTES_MAX)?;
     check_assignable(conversation, &action.to.agent)?;
-    let conversation = &*continue_if_full(batch, conversation);
+    conversation.check_room_for_change()?;
     let ordered = supervisor_order(&action.supervisor, &action.reason, None);
     let name = &action.to.agent;
     let epoch = next_epoch(conversation.owner_epoch);

@@ -4,11 +4,9 @@
 //! Remote agent requests are in `cross_cell`.
 
 use super::intake::{active_queue_rules, check_not_full, check_queue};
-use super::send::continue_if_full;
 use super::{
     RETRY_MS, author_of, cached_result, check_body, check_length, check_not_quarantined,
-    check_ownership, check_remark_fits, check_session, clear_missed_offers, find_latest, request,
-    supervisor, wrong_state,
+    check_ownership, check_session, clear_missed_offers, find, request, supervisor, wrong_state,
 };
 use crate::agent::{Agent, Shift};
 use crate::capacity::{can_ever_hold, can_take, is_eligible};
@@ -34,7 +32,7 @@ pub(super) fn transfer(
     batch: &mut EventBatch<'_>,
     transfer: &Transfer,
 ) -> Result<CommandResult, Refusal> {
-    let conversation = find_latest(batch.state, transfer.conversation)?;
+    let conversation = find(batch.state, transfer.conversation)?;
     let hash = hash_transfer(transfer);
     if let Some(done) = cached_result(conversation, &transfer.by, &transfer.request_id, hash)? {
         return Ok(done);
@@ -42,15 +40,14 @@ pub(super) fn transfer(
     check_not_quarantined(conversation)?;
     check_may_transfer(batch, conversation, &transfer.by)?;
     let ordered = transfer_order(transfer)?;
-    let conversation = &*continue_if_full(batch, conversation);
+    conversation.check_room_for_change()?;
     match (&transfer.note, &transfer.by) {
         (_, Actor::Supervisor { supervisor }) => {
             supervisor::add_reason_remark(batch, conversation, supervisor, &ordered.reason)
         }
         (Some(body), _) => {
             check_body(body)?;
-            check_remark_fits(conversation, body)?;
-            batch.push_remark(conversation, author_of(&transfer.by), body.clone());
+            batch.try_push_remark(conversation, author_of(&transfer.by), body.clone(), None)?;
         }
         (None, _) => {}
     }
@@ -497,7 +494,7 @@ impl State {
             }
             _ => return false,
         };
-        let found = find_latest(self, id);
+        let found = find(self, id);
         found.is_ok_and(|found| !matches!(cached_result(found, &by, request_id, hash), Ok(None)))
     }
 

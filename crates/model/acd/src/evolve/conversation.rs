@@ -134,9 +134,17 @@ impl State {
     }
 
     pub(super) fn add_remark(&mut self, id: ConversationId, remark: &Arc<RemarkItem>) {
-        if let Some(record) = self.conversations.get_mut(&id.index) {
+        let add = |record: &mut Conversation| {
             record.message_bytes += remark.body.bytes.len() as u64;
             record.remarks.push(remark.clone());
+        };
+        match self.conversations.get_mut(&id.index) {
+            // The archive backlog tracks the size of an ended conversation.
+            Some(record) if matches!(record.phase, Phase::Closed(_)) => {
+                self.update_conversation(id.index, add);
+            }
+            Some(record) => add(record),
+            None => {}
         }
     }
 
@@ -318,13 +326,6 @@ impl State {
         if let Some(agent) = owner.and_then(|owner| self.agent_mut(&owner)) {
             agent.worked_ms = agent.worked_ms.saturating_add(ms);
         }
-    }
-
-    pub(super) fn link_continuation(&mut self, from: ConversationId, to: ConversationId) {
-        if let Some(record) = self.conversations.get_mut(&from.index) {
-            record.continued_to = Some(to);
-        }
-        self.move_remote_agent(from, to);
     }
 
     pub(super) fn rate(&mut self, id: ConversationId, rating: &Rating) {

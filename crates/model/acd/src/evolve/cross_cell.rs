@@ -7,14 +7,13 @@
 
 use mutants::mutant;
 
-use crate::conversation::{Ending, Phase};
 use crate::cross_cell::{
     InboundReservations, QueuedRemoteRequest, RemoteAgent, RemoteAgentRequest, RemoteRequestStage,
     Reservation, ReservationOutcome,
 };
 use crate::event::Event;
 use crate::state::State;
-use types::ids::{CellId, ConversationId, LogIndex, OfferId};
+use types::ids::{CellId, LogIndex, OfferId};
 
 impl State {
     pub(super) fn evolve_cross_cell(&mut self, event: &Event) {
@@ -282,10 +281,6 @@ impl State {
         let Some(guest) = self.remote_agent(index) else {
             return;
         };
-        // Another event in the same step moves the remote agent to the continuation.
-        if matches!(&found.phase, Phase::Closed(closed) if closed.how == Ending::Continued) {
-            return;
-        }
         let takes = found
             .phase
             .capacity_users()
@@ -299,22 +294,6 @@ impl State {
         if !takes && !owns {
             self.cross_cell_mut().remote_agents.remove(&index);
         }
-    }
-
-    /// Moves the record of a full conversation's agent in another cell to the new conversation that
-    /// continues it.
-    pub(super) fn move_remote_agent(&mut self, from: ConversationId, to: ConversationId) {
-        let Some(guest) = self.cross_cell_mut().remote_agents.remove(&from.index) else {
-            return;
-        };
-        if let Some(n) = guest.request_number
-            && let Some(of_cell) = self.cross_cell_mut().remote_requests.get_mut(&guest.cell)
-            && let Some(remote_request) = of_cell.live.get_mut(&n)
-        {
-            remote_request.conversation = to.index;
-        }
-        self.cross_cell_mut().remote_agents.insert(to.index, guest);
-        self.sync_remote_requests(to.index);
     }
 
     /// Rebuilds the indexes of remote agent requests and reservations after loading a snapshot.

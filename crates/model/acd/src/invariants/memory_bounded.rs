@@ -8,11 +8,9 @@ use super::framework::{
 use super::shadow::ShadowState;
 use crate::agent::DEVICES_MAX;
 use crate::archive::LINGERING_MAX;
-use crate::conversation::{
-    Conversation, Ending, ITEMS_MAX, ITEMS_RESERVE, Phase, SKIPPED_AGENTS_MAX,
-};
+use crate::conversation::{Conversation, ENTRIES_MAX, Phase, SKIPPED_AGENTS_MAX, STAFF_LIMIT};
 use crate::hourly_usage::MINUTES_MAX;
-use crate::idempotency::REQUESTS_MAX;
+use crate::idempotency::{FINAL_REQUESTS_MAX, REQUESTS_MAX, ROLE_REQUESTS_MAX};
 use crate::meta::EXTENSIONS_MAX;
 use crate::occupancy::OCCUPANCY_DAYS_MAX;
 use crate::queue_stats::{ENDED_OFFERS_MAX, RECENT_SLICES, SPIKE_WINDOW_S};
@@ -22,11 +20,11 @@ use types::routing_config::ATTRIBUTES_MAX;
 
 /// Maximum number of rows in an idempotency table, which has separate quotas for customers, agents
 /// and supervisors.
-const ROWS_MAX: usize = 3 * REQUESTS_MAX;
+const ROWS_MAX: usize = REQUESTS_MAX + 2 * ROLE_REQUESTS_MAX + FINAL_REQUESTS_MAX;
 /// Maximum number of topics per conversation.
 const TOPICS_MAX: usize = 16;
-/// Number of transcript items allowed even beyond `ITEMS_MAX` plus `ITEMS_RESERVE`, because the
-/// items that end a conversation are always written.
+/// Number of transcript items allowed beyond `ENTRIES_MAX`. The step that reaches the limit may add
+/// two items, and the closing item is always written.
 const LAST_ITEMS: usize = 2;
 
 #[derive(Default)]
@@ -95,8 +93,10 @@ fn check_limit(
 }
 
 fn check(found: &Conversation) -> CheckResult {
-    let items = ITEMS_MAX + ITEMS_RESERVE + LAST_ITEMS;
+    let items = ENTRIES_MAX + LAST_ITEMS;
     check_limit(found.id, "items and remarks", found.entries(), items)?;
+    let (bytes, most) = (found.message_bytes as usize, STAFF_LIMIT.bytes as usize);
+    check_limit(found.id, "bytes of text", bytes, most)?;
     check_limit(
         found.id,
         "excluded agents",
@@ -174,7 +174,7 @@ fn check_cell(state: &State) -> CheckResult {
     let unsealed = state.conversations().filter(|found| {
         let is_unsealed = matches!(
             &found.phase,
-            Phase::Closed(closed) if closed.sealed.is_none() && closed.how != Ending::Continued
+            Phase::Closed(closed) if closed.sealed.is_none()
         );
         is_unsealed && found.quarantined.is_none()
     });

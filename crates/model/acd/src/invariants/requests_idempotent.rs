@@ -8,7 +8,7 @@ use super::framework::{
 use super::shadow::ShadowState;
 use crate::conversation::Conversation;
 use crate::event::{Event, IdempotencyScope};
-use crate::idempotency::{CallerRole, IdempotencyRecord, REQUESTS_MAX};
+use crate::idempotency::{FINAL_REQUESTS_MAX, IdempotencyRecord, REQUESTS_MAX, ROLE_REQUESTS_MAX};
 use crate::state::State;
 use crate::transcript::{Author, Item};
 
@@ -74,13 +74,16 @@ fn author_key(author: &Author) -> (u8, &str) {
 }
 
 fn check_table(rows: &[IdempotencyRecord], subject: impl Fn() -> ViolationSubject) -> CheckResult {
-    for side in [
-        CallerRole::Customer,
-        CallerRole::AgentOrBot,
-        CallerRole::Supervisor,
-    ] {
-        let of_side = rows.iter().filter(|row| row.principal.role() == side);
-        if of_side.count() > REQUESTS_MAX {
+    if rows.len() <= REQUESTS_MAX {
+        return Ok(());
+    }
+    for IdempotencyRecord { principal, .. } in rows {
+        let of_caller = rows.iter().filter(|row| row.principal == *principal);
+        let role = principal.role();
+        let of_role = rows.iter().filter(|row| row.principal.role() == role);
+        if of_caller.count() > REQUESTS_MAX + FINAL_REQUESTS_MAX
+            || of_role.count() > ROLE_REQUESTS_MAX + FINAL_REQUESTS_MAX
+        {
             let what = format!(
                 "the idempotency table of {} exceeds its size limit",
                 subject()
@@ -182,7 +185,7 @@ mod tests {
             .first()
             .expect("the accept request should be recorded")
             .clone();
-        let more = (0..REQUESTS_MAX).map(|n| IdempotencyRecord {
+        let more = (0..REQUESTS_MAX + FINAL_REQUESTS_MAX).map(|n| IdempotencyRecord {
             id: rid(&format!("more{n}")),
             ..row.clone()
         });

@@ -3,7 +3,7 @@
 use super::InvariantKind;
 use super::framework::{AppliedEntry, CheckResult, FullState, Invariant, violated};
 use super::shadow::ShadowState;
-use crate::conversation::{Conversation, ITEMS_MAX, ITEMS_RESERVE};
+use crate::conversation::{Conversation, ENTRIES_MAX};
 use crate::transcript::Item;
 use types::ids::ConversationId;
 
@@ -78,7 +78,7 @@ fn is_consistent(conversation: &Conversation) -> bool {
         .iter()
         .map(|item| item.message().map_or(0, |message| message.id.tag()));
     let counts = conversation.messages == count && conversation.message_bytes == bytes + noted;
-    let bounded = conversation.entries() <= ITEMS_MAX + ITEMS_RESERVE + 2;
+    let bounded = conversation.entries() <= ENTRIES_MAX + 2;
     let tagged = tags.eq(conversation.items.tags().iter().copied());
     gapless && numbered && counts && tagged && bounded
 }

@@ -106,12 +106,6 @@ fn events() -> impl Strategy<Value = ItemKind> {
         names().prop_map(|agent| ItemKind::TransferredToAgent {
             agent: name(&agent)
         }),
-        (any::<u32>(), any::<u64>()).prop_map(|(cell, index)| ItemKind::Continued {
-            to: ConversationId {
-                cell: CellId(cell),
-                index: LogIndex(index),
-            },
-        }),
         (notice, ".{0,200}").prop_map(|(kind, text)| ItemKind::Notice {
             kind,
             text: text.into(),

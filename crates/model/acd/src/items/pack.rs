@@ -13,10 +13,7 @@ use std::sync::Arc;
 
 use crate::command::ClientInstance;
 use crate::transcript::{Author, HoldReason, Item, ItemKind, Message, NoticeKind, RequeueReason};
-use types::ids::{
-    AgentId, Body, CellId, CellTime, ConversationId, DeviceId, LogIndex, QueueId, RequestId,
-    Sequence, StaffId,
-};
+use types::ids::{AgentId, Body, CellTime, DeviceId, QueueId, RequestId, Sequence, StaffId};
 
 /// Number of most recent string table entries that a lookup searches. A transcript has few names,
 /// and the limit keeps a client that changes its name with every message from making each message
@@ -43,7 +40,6 @@ const HELD: u8 = 3;
 const RESUMED: u8 = 4;
 const TO_QUEUE: u8 = 5;
 const TO_AGENT: u8 = 6;
-const CONTINUED: u8 = 7;
 const NOTICE: u8 = 8;
 const CLOSED: u8 = 9;
 /// Flag: the message ID is a UUID.
@@ -141,10 +137,6 @@ pub(super) fn pack(item: &Item, context: &mut PackContext) -> Arc<[u8]> {
         ItemKind::Resumed => {}
         ItemKind::TransferredToQueue { queue } => head.name(queue.text(), context),
         ItemKind::TransferredToAgent { agent } => head.name(agent.text(), context),
-        ItemKind::Continued { to } => {
-            head.number(u64::from(to.cell.0));
-            head.number(to.index.0);
-        }
         ItemKind::Notice { kind, text } => {
             head.byte(notice_byte(*kind));
             head.number(context.intern(text));
@@ -182,12 +174,6 @@ pub(super) fn unpack(packed: &[u8], context: &PackContext) -> Option<Item> {
         },
         TO_AGENT => ItemKind::TransferredToAgent {
             agent: AgentId::from_shared(reader.name(context)?),
-        },
-        CONTINUED => ItemKind::Continued {
-            to: ConversationId {
-                cell: CellId(u32::try_from(reader.number()?).ok()?),
-                index: LogIndex(reader.number()?),
-            },
         },
         NOTICE => ItemKind::Notice {
             kind: notice_kind(reader.byte()?)?,
@@ -413,7 +399,6 @@ fn kind_byte(kind: &ItemKind) -> u8 {
         ItemKind::Resumed => RESUMED,
         ItemKind::TransferredToQueue { .. } => TO_QUEUE,
         ItemKind::TransferredToAgent { .. } => TO_AGENT,
-        ItemKind::Continued { .. } => CONTINUED,
         ItemKind::Notice { .. } => NOTICE,
         ItemKind::Closed { reason, .. } => CLOSED | flag(reason.is_some(), WITH_REASON),
     }

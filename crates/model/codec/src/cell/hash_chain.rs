@@ -128,5 +128,6 @@ fn refusal_code(refusal: &Refusal) -> u32 {
         Refusal::QueueClosed { .. } => 40,
         Refusal::TeamOrSkillNotFound { .. } => 42,
         Refusal::ContractFull { .. } => 43,
+        Refusal::ConversationFull { .. } => 44,
     }
 }

@@ -47,7 +47,6 @@ pub(crate) fn conversation(stored: &pb::Conversation) -> DecodeResult<Conversati
         unclassified: stored.unclassified,
         synthetic: stored.synthetic,
         previous: optional_conversation(stored.previous.as_ref()),
-        continued_to: optional_conversation(stored.continued_to.as_ref()),
         created_at: CellTime(stored.created_at_ms),
         created_wall_ms: stored.created_wall_ms,
         first_queued_at: CellTime(stored.aged_from_ms),
@@ -213,7 +212,6 @@ fn closed(stored: &pb::PhaseClosed) -> DecodeResult<Closed> {
         pb::EndReason::Abandoned => Ending::Abandoned { short: false },
         pb::EndReason::AbandonedShort => Ending::Abandoned { short: true },
         pb::EndReason::HoldTimeout => Ending::HoldTimedOut,
-        pb::EndReason::Continued => Ending::Continued,
         pb::EndReason::Unspecified => return Err(bad_enum("closed.reason", stored.reason)),
     };
     Ok(Closed {
@@ -294,9 +292,6 @@ fn item(stored: &pb::TranscriptItem) -> DecodeResult<Item> {
         Kind::TransferredToAgent(agent) => ItemKind::TransferredToAgent {
             agent: name(agent, "transferred_to_agent")?,
         },
-        Kind::Continued(to) => ItemKind::Continued {
-            to: conversation_id(Some(to))?,
-        },
         Kind::Notice(notice) => {
             let kind = match notice.kind() {
                 pb::NoticeKind::Greeting => NoticeKind::Greeting,
@@ -346,6 +341,11 @@ fn remark(stored: &pb::InternalNote) -> DecodeResult<RemarkItem> {
         wall_ms: stored.wall_ms,
         author: author(stored.author.as_ref())?,
         body: body(required(stored.body.as_ref(), "note.body")?),
+        request_id: stored
+            .request_id
+            .as_ref()
+            .map(|id| request_id(Some(id)))
+            .transpose()?,
     })
 }
 

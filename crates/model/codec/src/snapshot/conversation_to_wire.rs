@@ -44,7 +44,6 @@ pub(crate) fn conversation(value: &Conversation) -> pb::Conversation {
         unclassified: value.unclassified,
         synthetic: value.synthetic,
         previous: value.previous.map(conversation_to_wire),
-        continued_to: value.continued_to.map(conversation_to_wire),
         created_at_ms: value.created_at.0,
         created_wall_ms: value.created_wall_ms,
         aged_from_ms: value.first_queued_at.0,
@@ -191,7 +190,6 @@ pub(crate) fn ending(how: Ending) -> pb::EndReason {
         Ending::Abandoned { short: false } => pb::EndReason::Abandoned,
         Ending::Abandoned { short: true } => pb::EndReason::AbandonedShort,
         Ending::HoldTimedOut => pb::EndReason::HoldTimeout,
-        Ending::Continued => pb::EndReason::Continued,
     }
 }
 
@@ -256,7 +254,6 @@ pub(crate) fn item(item: &Item) -> pb::TranscriptItem {
         ItemKind::Resumed => Kind::Resumed(pb::ItemResumed {}),
         ItemKind::TransferredToQueue { queue } => Kind::TransferredToQueue(queue.to_string()),
         ItemKind::TransferredToAgent { agent } => Kind::TransferredToAgent(agent.to_string()),
-        ItemKind::Continued { to } => Kind::Continued(conversation_to_wire(*to)),
         ItemKind::Notice { kind, text } => {
             let kind = match kind {
                 NoticeKind::Greeting => pb::NoticeKind::Greeting,
@@ -300,6 +297,7 @@ pub(crate) fn remark(remark: &RemarkItem) -> pb::InternalNote {
         wall_ms: remark.wall_ms,
         author: Some(author(&remark.author)),
         body: Some(body_to_wire(&remark.body)),
+        request_id: remark.request_id.as_ref().map(request_id_to_wire),
     }
 }
 

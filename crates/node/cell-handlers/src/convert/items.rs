@@ -12,7 +12,48 @@ use acd::transcript::{
 use proto_api::v1::author::Kind;
 use proto_api::v1::conversation_change::Kind as ChangeKind;
 use proto_api::v1::{self as api, Author, ConversationChange, InternalNote};
-use types::ids::{AgentId, Body};
+use types::ids::{AgentId, Body, Sequence};
+
+/// Upper estimate of the encoded size of an item or note without its text, in bytes. It covers the
+/// author's names, the request ID and the timestamps.
+const ENTRY_BYTES: usize = 640;
+
+/// Returns the transcript items after `cursor` that fit in `budget` bytes. The budget must have
+/// room for the largest message.
+pub(crate) fn items_within(
+    conversation: &Conversation,
+    cursor: u64,
+    budget: usize,
+) -> impl Iterator<Item = Item> + '_ {
+    let items = conversation.items_after(Sequence(cursor), usize::MAX);
+    take_bytes(items, budget, |item| {
+        item.message().map_or(0, |message| message.body.bytes.len())
+    })
+}
+
+/// Returns the notes after note number `cursor` that fit in `budget` bytes. The budget must have
+/// room for the largest note.
+pub(crate) fn notes_within(
+    conversation: &Conversation,
+    cursor: u64,
+    budget: usize,
+) -> impl Iterator<Item = &RemarkItem> {
+    let seen = usize::try_from(cursor).unwrap_or(usize::MAX);
+    let notes = conversation.remarks.iter().skip(seen).map(|note| &**note);
+    take_bytes(notes, budget, |note| note.body.bytes.len())
+}
+
+fn take_bytes<T>(
+    entries: impl Iterator<Item = T>,
+    budget: usize,
+    text_bytes: impl Fn(&T) -> usize,
+) -> impl Iterator<Item = T> {
+    let mut used = 0;
+    entries.take_while(move |entry| {
+        used += ENTRY_BYTES + text_bytes(entry);
+        used <= budget
+    })
+}
 
 /// Caches the display names of a conversation's authors for one stream or listing.
 pub(crate) struct AuthorCache {
@@ -142,10 +183,6 @@ fn change(
             let by = speakers.author(&By::Agent(agent.clone()), look_up);
             change(ChangeKind::Transferred, by.display_name)
         }
-        ItemKind::Continued { to } => ConversationChange {
-            conversation_id: to.to_string(),
-            ..change(ChangeKind::Continued, String::new())
-        },
         ItemKind::Notice { text, .. } => change(ChangeKind::Notice, text.to_string()),
         ItemKind::Closed { by, .. } => ConversationChange {
             by: Some(speakers.author(by, look_up)),

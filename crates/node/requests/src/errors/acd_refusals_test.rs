@@ -426,6 +426,15 @@ fn seventh_cases() -> Vec<Case> {
             R::FieldInvalid,
             &["field", "name"],
         ),
+        (
+            Domain::ConversationFull {
+                conversation: conversation(),
+                limit_entries: 10,
+                limit_bytes: 100,
+            },
+            R::ConversationFull,
+            &["conversation", "limitBytes", "limitEntries"],
+        ),
     ]
 }
 
@@ -476,6 +485,7 @@ fn case_index(refused: &Domain) -> usize {
         Domain::AgentOutsideResidency { .. } => 40,
         Domain::ContractFull { .. } => 41,
         Domain::TeamOrSkillNotFound { .. } => 42,
+        Domain::ConversationFull { .. } => 43,
     }
 }
 

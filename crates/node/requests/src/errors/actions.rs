@@ -57,6 +57,7 @@ pub fn acd_refusal(refused: &Domain) -> Refusal {
         | Domain::MessageTooLarge { .. }
         | Domain::ScoreOutOfRange { .. }
         | Domain::TeamOrSkillNotFound { .. }
+        | Domain::ConversationFull { .. }
         | Domain::FieldTooLong { .. } => content_refusal(refused),
         Domain::QueueNotFound { .. }
         | Domain::QueuePaused { .. }
@@ -120,6 +121,17 @@ fn content_refusal(refused: &Domain) -> Refusal {
         Domain::TeamOrSkillNotFound { kind, name, .. } => build(R::FieldInvalid)
             .with("field", kind)
             .with("name", name),
+        Domain::ConversationFull {
+            conversation,
+            limit_entries,
+            limit_bytes,
+        } => refusal(
+            R::ConversationFull,
+            format!("{refused}; close it and open a new one"),
+        )
+        .with("conversation", conversation)
+        .with("limitEntries", limit_entries)
+        .with("limitBytes", limit_bytes),
         Domain::FieldTooLong { field, limit } => build(R::FieldInvalid)
             .with("field", field)
             .with("limit", limit),

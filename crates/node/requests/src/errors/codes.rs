@@ -20,6 +20,7 @@ pub fn code(reason: R) -> Code {
         | R::OfferNotFound
         | R::NodeNotFound => Code::NotFound,
         R::ConversationClosed
+        | R::ConversationFull
         | R::WrongState
         | R::QueuePaused
         | R::QueueClosed

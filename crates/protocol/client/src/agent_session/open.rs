@@ -20,8 +20,7 @@ use crate::call::ClientCore;
 use crate::reconnect::Opening;
 use crate::stream_driver::StreamTransport;
 
-/// Maximum size of a response message. A snapshot has up to 100 conversations of up to 1 MiB each,
-/// sent one per message.
+/// Maximum size of a response message. The largest is an assigned conversation, at under 4 MiB.
 const MESSAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 impl StreamTransport for AgentSessionState {

@@ -383,19 +383,7 @@ impl ConversationStreamState {
             );
         }
         self.cursor = item.sequence;
-        let continued = continuation(&item);
-        let mut steps = vec![Step::Emit(ConversationEvent::Item(item))];
-        if let Some(conversation_id) = continued {
-            self.conversation_id = conversation_id.clone();
-            self.cursor = 0;
-            steps.push(Step::Emit(ConversationEvent::Continued { conversation_id }));
-            let error = CallError::local(
-                CallErrorKind::RetryLater,
-                "the conversation continues under a new ID",
-            );
-            steps.extend(self.disconnect(error, Vec::new()));
-        }
-        steps
+        vec![Step::Emit(ConversationEvent::Item(item))]
     }
 
     fn on_sent(&mut self, sent: api::SendResponse) -> Vec<Step> {
@@ -580,14 +568,6 @@ fn wrap_request(request: stream_conversation_request::Request) -> api::StreamCon
     api::StreamConversationRequest {
         request: Some(request),
     }
-}
-
-fn continuation(item: &api::TranscriptItem) -> Option<String> {
-    let Some(api::transcript_item::Content::Change(change)) = &item.content else {
-        return None;
-    };
-    let continued = change.kind() == api::conversation_change::Kind::Continued;
-    (continued && !change.conversation_id.is_empty()).then(|| change.conversation_id.clone())
 }
 
 fn complete(pending: OutboxEntry, result: Result<api::SendResponse, CallError>) -> Step {

@@ -359,12 +359,7 @@ impl ConversationActor {
             .core
             .view
             .with(|cell, _| event_targets::recorded_presence(cell, id));
-        // If the conversation continues in a successor with an attached customer, the successor's
-        // actor reports presence. If the customer never attached to the successor, this actor must
-        // report the disconnect, because no other actor has seen the customer.
-        let dispatcher = &self.core.view.shared.dispatcher;
-        let is_responsible = |last| last == id || (!connected && !dispatcher.has_customer(last));
-        let Some((_, recorded)) = recorded.filter(|(last, _)| is_responsible(*last)) else {
+        let Some(recorded) = recorded else {
             return self.presence.skip_check();
         };
         if !connected && self.is_edge_unreachable() {

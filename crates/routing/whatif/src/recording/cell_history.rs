@@ -423,11 +423,6 @@ impl CellHistory {
     ) {
         match event {
             Event::Opened { conversation } => self.on_opened(state, conversation, (entry, wall_ms)),
-            Event::Continued { from, to } => {
-                if let Some(record) = self.contacts.remove(from) {
-                    self.contacts.insert(*to, record);
-                }
-            }
             Event::QueueEntered {
                 conversation,
                 queue,
@@ -597,9 +592,7 @@ impl CellHistory {
             return;
         };
         match phase {
-            Phase::Closed(closed)
-                if record.arrived_ms.is_none() && closed.how != Ending::Continued =>
-            {
+            Phase::Closed(_) if record.arrived_ms.is_none() => {
                 self.bot_only_ends.push(self.wall_ms);
                 self.contacts.remove(&id);
             }
@@ -614,7 +607,6 @@ impl CellHistory {
                     let closed_explicitly = matches!(command, Command::Close(_));
                     record.abandoned_silently = found.disconnect.is_some() && !closed_explicitly;
                 }
-                Ending::Continued => {}
                 // The contact center ended the conversation, so it counts as neither answered nor
                 // abandoned.
                 _ => drop(self.contacts.remove(&id)),

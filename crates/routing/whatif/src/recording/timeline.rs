@@ -183,8 +183,6 @@ impl ConversationTimeline {
         let requeued = self.requeued.take();
         let at = source.at;
         match (self.state, phase) {
-            // The timeline continues in the successor conversation.
-            (_, Phase::Closed(closed)) if closed.how == Ending::Continued => {}
             (HandlingState::Ended, _) => {}
             (HandlingState::Waiting, Phase::Active(active)) => {
                 self.next_segment(at, Some(active.agent.clone()));

@@ -83,21 +83,7 @@ fn customer_with_recent_request_outlives_archived_conversation() {
 #[test]
 fn customer_with_open_conversation_is_never_evicted() {
     let mut acd = TestAcd::new();
-    let first = acd.open("zoe");
-    let mut last = first;
-    while last == first {
-        let full = "x".repeat(64 * 1024);
-        last = acd.customer_sends(first, &full).conversation;
-    }
-    acd.close_by(last, Actor::Customer).unwrap();
-    // The last continuation is sealed early and archived, while the original conversation still
-    // lingers.
-    fill_backlog_to(&mut acd, LINGERING_LIMIT + 2);
-    archive(&mut acd);
-    assert!(acd.cell.conversation(last).is_none());
-    assert!(acd.cell.conversation(first).is_some());
-    // Sealing the original drops the customer's idempotency records, and with them the eviction
-    // time.
+    let first = closed(&mut acd, "zoe");
     acd.wait_ms(IDEMPOTENCY_TTL_MS);
     assert!(acd.conversation(first).is_sealed());
     let again = acd.open("zoe");
@@ -313,30 +299,6 @@ fn sealed_between_is_empty_when_archive_is_ahead_of_state() {
     assert_eq!(sealed(LogIndex(0), applied), 1);
     assert_eq!(sealed(LogIndex(applied.0 + 1), applied), 0);
     assert_eq!(sealed(applied, LogIndex(0)), 0);
-}
-
-#[test]
-fn commands_can_be_redirected_to_continuation() {
-    let mut acd = TestAcd::new();
-    let (id, next) = (acd.open("zoe"), acd.open("yan"));
-    let action = acd.owner_action(id, supervisor());
-    let commands = [
-        Command::Send(acd.send_command(id, Actor::Customer, "hello")),
-        Command::Hold(action.clone()),
-        Command::FinishWrapUp(action),
-        Command::Requeue(Requeue {
-            conversation: id,
-            request_id: acd.next_request_id(),
-            supervisor: supervisor_id(),
-            reason: "too slow".into(),
-        }),
-    ];
-    for command in commands {
-        assert_eq!(command.conversation(), Some(id), "{command:?}");
-        let followed = command.for_continuation(next).unwrap();
-        assert_eq!(followed.conversation(), Some(next));
-    }
-    assert_eq!(Command::MatchMore.for_continuation(next), None);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use acd::command::*;
-use acd::conversation::{Conversation, Ending, ITEMS_MAX, ITEMS_RESERVE, Phase};
+use acd::conversation::Conversation;
 use acd::idempotency::IDEMPOTENCY_TTL_MS;
 use acd::refusal::Refusal;
 use acd::reply::{CommandResult, Reply};
@@ -14,7 +14,7 @@ use acd::{Cell, InjectedState, SnapshotRecord};
 use types::ids::*;
 
 /// Applies one entry without checking invariants, which would be too slow for thousands of entries.
-fn apply_unchecked(acd: &mut TestAcd, command: Command) -> Reply {
+pub(crate) fn apply_unchecked(acd: &mut TestAcd, command: Command) -> Reply {
     acd.index += 1;
     let entry = Entry {
         at: CellTime(acd.now_ms),
@@ -22,64 +22,6 @@ fn apply_unchecked(acd: &mut TestAcd, command: Command) -> Reply {
         command,
     };
     acd.cell.apply(LogIndex(acd.index), &entry).reply
-}
-
-fn attach(acd: &mut TestAcd, id: ConversationId) {
-    let presence = CustomerPresence {
-        conversation: id,
-        attached: true,
-        our_fault: false,
-    };
-    acd.submit(Command::CustomerPresence(presence)).unwrap();
-}
-
-/// Sends customer messages until the conversation is full.
-fn fill(acd: &mut TestAcd, id: ConversationId) {
-    while !acd.conversation(id).is_full() {
-        let send = acd.send_command(id, Actor::Customer, "m");
-        apply_unchecked(acd, Command::Send(send)).unwrap();
-    }
-}
-
-fn last_continuation(acd: &TestAcd, id: ConversationId) -> &Conversation {
-    let mut found = acd.conversation(id);
-    while let Some(next) = found.continued_to {
-        found = acd.conversation(next);
-    }
-    found
-}
-
-#[test]
-fn repeated_hold_and_resume_rolls_over_to_continuation() {
-    let mut acd = TestAcd::new();
-    acd.log_in("ana");
-    let first = acd.open_and_accept("zoe");
-    for _ in 0..ITEMS_MAX {
-        // Space the requests out so that the idempotency table never fills.
-        acd.now_ms += 11_000;
-        let id = last_continuation(&acd, first).id;
-        let action = acd.actor(id, "ana");
-        let action = acd.owner_action(first, action);
-        let command = match acd.phase(id) {
-            Phase::Active(_) => Command::Hold(action),
-            Phase::OnHold(_) => Command::Resume(action),
-            other => panic!("{other:?}"),
-        };
-        apply_unchecked(&mut acd, command).unwrap();
-    }
-    let old = acd.conversation(first);
-    assert!(matches!(&old.phase, Phase::Closed(closed) if closed.how == Ending::Continued));
-    assert!(old.items.len() <= ITEMS_MAX + 1);
-    let next = last_continuation(&acd, first);
-    assert_eq!(next.previous, Some(first));
-    assert_eq!(next.phase.owner(), Some(&agent("ana")));
-    let units = if matches!(next.phase, Phase::Active(_)) {
-        25
-    } else {
-        0
-    };
-    assert_eq!(acd.used_units("ana"), units);
-    acd::invariants::check_invariants(acd.state()).unwrap();
 }
 
 #[test]
@@ -97,90 +39,6 @@ fn full_cell_refuses_new_conversations_but_serves_existing_ones() {
     let again = acd.open_command("zoe");
     let joined = apply_unchecked(&mut acd, Command::Open(again));
     assert!(matches!(joined, Ok(CommandResult::Opened(opened)) if opened.conversation == id));
-}
-
-#[test]
-fn customer_details_for_full_conversation_go_to_continuation() {
-    let mut acd = TestAcd::new();
-    let id = acd.open("zoe");
-    fill(&mut acd, id);
-    let mut open = acd.open_command("zoe");
-    open.display_name = "Zoe".into();
-    let next = acd.opened(open).conversation;
-    assert_ne!(next, id);
-    assert_eq!(*acd.conversation(next).display_name, *"Zoe");
-}
-
-#[test]
-fn transfer_of_full_conversation_continues_it_with_same_age() {
-    let mut acd = TestAcd::new();
-    acd.log_in("ana");
-    let id = acd.open_and_accept("zoe");
-    fill(&mut acd, id);
-    let (aged_from, by) = (acd.conversation(id).first_queued_at, acd.owner_actor(id));
-    acd.transfer(id, by, TransferTarget::Queue(queue("billing")))
-        .unwrap();
-    let next = last_continuation(&acd, id);
-    assert_ne!(next.id, id);
-    assert_eq!(
-        (&next.queue, next.first_queued_at),
-        (&queue("billing"), aged_from)
-    );
-    assert!(next.items.len() < 5);
-}
-
-#[test]
-fn remarks_count_toward_item_limit_and_are_refused_when_full() {
-    let mut acd = TestAcd::new();
-    let id = acd.open("zoe");
-    let note = |acd: &mut TestAcd| {
-        acd.now_ms += 11_000;
-        let note = Note {
-            conversation: id,
-            request_id: acd.next_request_id(),
-            author: Actor::Supervisor {
-                supervisor: supervisor_id(),
-            },
-            body: Body::plaintext("x"),
-        };
-        apply_unchecked(acd, Command::Note(note))
-    };
-    while !acd.conversation(id).is_full() {
-        note(&mut acd).unwrap();
-    }
-    assert_eq!(acd.conversation(id).entries(), ITEMS_MAX);
-    let refused = Err(Refusal::FieldTooLong {
-        field: "conversation",
-        limit: ITEMS_MAX as u64,
-    });
-    assert_eq!(note(&mut acd), refused);
-    assert_ne!(acd.customer_sends(id, "still heard").conversation, id);
-}
-
-#[test]
-fn system_items_use_reserve_and_are_then_omitted() {
-    let mut acd = TestAcd::new();
-    let id = acd.open("zoe");
-    attach(&mut acd, id);
-    fill(&mut acd, id);
-    acd.log_in("ana");
-    for _ in 0..ITEMS_RESERVE {
-        acd.accept(id);
-        // The first-reply timeout requeues the conversation, and the same agent can get it again.
-        acd.wait_ms(120_000);
-    }
-    let found = acd.conversation(id);
-    assert_eq!(found.items.len(), ITEMS_MAX + ITEMS_RESERVE);
-    assert_eq!(acd.offered_to(id).as_deref(), Some("ana"));
-    acd.close_by(
-        id,
-        Actor::Supervisor {
-            supervisor: supervisor_id(),
-        },
-    )
-    .unwrap();
-    let last = acd.conversation(id).items.last().unwrap();
-    assert!(matches!(last.kind, ItemKind::Closed { .. }));
 }
 
 #[test]

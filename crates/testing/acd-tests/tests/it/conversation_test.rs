@@ -4,7 +4,6 @@ use acd::command::*;
 use acd::conversation::{Ending, Phase};
 use acd::event::Event;
 use acd::refusal::Refusal;
-use acd::reply::CommandResult;
 use acd::testing::*;
 use acd::transcript::{ItemKind, NoticeKind, RequeueReason};
 use types::ids::*;
@@ -474,69 +473,6 @@ fn remarks_are_numbered_separately_from_transcript() {
         acd.submit(Command::Note(note)),
         Err(Refusal::NotAllowed { .. })
     ));
-}
-
-#[test]
-fn continuation_keeps_owner_capacity_and_deduplication() {
-    let mut acd = TestAcd::new();
-    acd.log_in("ana");
-    let id = acd.open_and_accept("zoe");
-    while !acd.conversation(id).is_full() {
-        let send = acd.send_command(id, Actor::Customer, "m");
-        acd.index += 1;
-        let entry = Entry {
-            at: CellTime(acd.now_ms),
-            wall_ms: 1,
-            command: Command::Send(send),
-        };
-        acd.cell
-            .apply(LogIndex(acd.index), &entry)
-            .reply
-            .unwrap_or_else(|refusal| panic!("{refusal}"));
-    }
-    let epoch = acd.epoch(id);
-    let send = acd.send_command(id, Actor::Customer, "one too many");
-    let Ok(CommandResult::Sent(sent)) = acd.submit(Command::Send(send.clone())) else {
-        panic!("refused")
-    };
-    assert_ne!(sent.conversation, id);
-    assert_eq!(sent.sequence, Sequence(1));
-    let next = acd.conversation(sent.conversation);
-    assert_eq!(
-        (next.previous, next.owner_epoch),
-        (Some(id), OwnerEpoch(epoch.0 + 1))
-    );
-    assert_eq!(acd.owner(sent.conversation).as_deref(), Some("ana"));
-    assert_eq!(acd.used_units("ana"), 25);
-    assert!(
-        acd.last_events
-            .iter()
-            .any(|event| matches!(event, Event::Continued { from, .. } if *from == id))
-    );
-    assert_eq!(
-        acd.submit(Command::Send(send)),
-        Ok(CommandResult::Sent(sent)),
-        "the retry gets the original reply"
-    );
-    let later = acd.customer_sends(id, "by the old name");
-    assert_eq!(later.conversation, sent.conversation);
-}
-
-#[test]
-fn conversation_is_continued_at_one_mebibyte() {
-    let mut acd = TestAcd::new();
-    let id = acd.open("zoe");
-    let text = "x".repeat(64 * 1_024);
-    let targets: Vec<ConversationId> = (0..17)
-        .map(|_| acd.customer_sends(id, &text).conversation)
-        .collect();
-    assert!(targets[..15].iter().all(|target| *target == id));
-    assert_ne!(targets[16], id);
-    assert_eq!(
-        acd.queued_ids("sales"),
-        [targets[16]],
-        "the continuation inherits the queue position"
-    );
 }
 
 #[test]

@@ -322,29 +322,20 @@ fn new_login_does_not_release_earlier_reservation() {
     );
 }
 
-/// Sends a message from the owning agent to the conversation or, if it became full, to the one that
-/// continues it.
-fn agent_sends_to_latest(pair: &mut CellPair, id: ConversationId, text: &str) -> acd::reply::Sent {
-    let latest = pair.east.conversation(id).continued_to.unwrap_or(id);
-    pair.east.agent_sends(latest, text)
-}
-
 #[test]
-fn continuation_keeps_remote_agent() {
+fn large_conversation_keeps_remote_agent() {
     let mut pair = with_ana();
     let id = pair.active("ann");
     let big = "x".repeat(60_000);
-    let last = (0..20)
-        .map(|_| agent_sends_to_latest(&mut pair, id, &big))
-        .last();
-    let next = last.unwrap().conversation;
-    assert_ne!(next, id);
-    assert_eq!(pair.east.owner(next).as_deref(), Some("ana"));
+    for _ in 0..20 {
+        assert_eq!(pair.east.agent_sends(id, &big).conversation, id);
+    }
+    assert_eq!(pair.east.owner(id).as_deref(), Some("ana"));
     pair.exchange();
     assert_eq!(pair.west.used_units("ana"), 25);
-    let by = pair.east.owner_actor(next);
-    pair.east.close_by(next, by).unwrap();
-    pair.east.finish_wrap_up(next).unwrap();
+    let by = pair.east.owner_actor(id);
+    pair.east.close_by(id, by).unwrap();
+    pair.east.finish_wrap_up(id).unwrap();
     pair.exchange();
     assert_eq!(pair.west.used_units("ana"), 0);
 }

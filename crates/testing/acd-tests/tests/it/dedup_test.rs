@@ -112,36 +112,31 @@ fn refusal_is_not_cached_and_retry_is_evaluated_again() {
 }
 
 #[test]
-fn full_idempotency_table_refuses_only_that_caller_role() {
+fn full_idempotency_table_refuses_only_that_caller() {
     let mut acd = TestAcd::new();
     acd.log_in("ana");
     let id = acd.open_and_accept("zoe");
-    let note = |acd: &mut TestAcd, author| {
-        let request_id = acd.next_request_id();
-        acd.submit(Command::Note(Note {
-            conversation: id,
-            request_id,
-            author,
-            body: Body::plaintext("n"),
-        }))
-    };
     // The accept already used the agent's first idempotency record.
     for n in 1..64 {
         acd.now_ms += 1_000;
-        let author = acd.owner_actor(id);
-        note(&mut acd, author).unwrap_or_else(|refusal| panic!("{n}: {refusal}"));
+        let done = if n % 2 == 1 {
+            acd.hold(id)
+        } else {
+            acd.resume(id)
+        };
+        done.unwrap_or_else(|refusal| panic!("{n}: {refusal}"));
     }
-    let author = acd.owner_actor(id);
     assert_eq!(
-        note(&mut acd, author.clone()),
+        acd.resume(id),
         Err(Refusal::TooManyRequests {
             retry_after_ms: 600_000 - 63_000
         })
     );
-    note(&mut acd, supervisor()).unwrap();
+    let resume = acd.owner_action(id, supervisor());
+    acd.submit(Command::Resume(resume)).unwrap();
     acd.agent_sends(id, "messages have no row");
     acd.now_ms += 600_000 - 63_000;
-    note(&mut acd, author).unwrap();
+    acd.hold(id).unwrap();
 }
 
 #[test]
@@ -160,58 +155,4 @@ fn retried_close_gets_original_reply_despite_stale_epoch() {
     let first = acd.submit(Command::Close(close.clone()));
     assert_eq!(first, Ok(CommandResult::Nothing));
     assert_eq!(acd.submit(Command::Close(close)), first);
-}
-
-/// Sends messages until the conversation is full and continues in a new one, and returns the new
-/// one's ID.
-fn fill(acd: &mut TestAcd, id: ConversationId) -> ConversationId {
-    let long = "x".repeat(65_536);
-    loop {
-        let sent = acd.customer_sends(id, &long);
-        if sent.conversation != id {
-            return sent.conversation;
-        }
-    }
-}
-
-#[test]
-fn message_id_is_deduplicated_across_two_continuations() {
-    let mut acd = TestAcd::new();
-    let first = acd.open("zoe");
-    let send = acd.send_command(first, Actor::Customer, "only once");
-    let sent = acd.submit(Command::Send(send.clone())).unwrap();
-    let second = fill(&mut acd, first);
-    let third = fill(&mut acd, second);
-    let before = acd.conversation(third).items.len();
-    for named in [first, second, third] {
-        let mut again = send.clone();
-        again.conversation = named;
-        assert_eq!(acd.submit(Command::Send(again)), Ok(sent.clone()));
-    }
-    assert_eq!(acd.conversation(third).items.len(), before);
-}
-
-#[test]
-fn defect_via_old_id_quarantines_the_continuation() {
-    let mut acd = TestAcd::new();
-    let first = acd.open("zoe");
-    let second = fill(&mut acd, first);
-    let text = IN_DECIDE;
-    acd.try_send(first, Actor::Customer, text).unwrap_err();
-    assert!(acd.conversation(second).quarantined.is_some());
-    assert!(acd.conversation(first).quarantined.is_none());
-}
-
-#[test]
-fn offer_ended_by_continuation_applies_next_status() {
-    let mut acd = TestAcd::new();
-    acd.log_in("ana");
-    let first = acd.open("zoe");
-    let lunch = AgentStatus::NotReady {
-        reason: "lunch".into(),
-    };
-    let set = acd.status_command("ana", lunch.clone());
-    acd.submit(Command::SetNextStatus(set)).unwrap();
-    fill(&mut acd, first);
-    assert_eq!(acd.state().agent(&agent("ana")).unwrap().status, lunch);
 }

@@ -47,6 +47,7 @@ mod returning_test;
 mod routing_config_test;
 mod shift_test;
 mod simultaneous_offers_test;
+mod size_limits_test;
 mod snapshot_test;
 mod supervisor_cross_cell_test;
 mod supervisor_test;

@@ -472,14 +472,11 @@ fn supervisors_have_separate_idempotency_quota() {
     let mut acd = TestAcd::new();
     acd.log_in("ana");
     let id = acd.open_and_accept("zoe");
-    for _ in 0..REQUESTS_MAX {
-        let note = Note {
-            conversation: id,
-            request_id: acd.next_request_id(),
-            author: supervisor(),
-            body: Body::plaintext("look"),
-        };
-        acd.submit(Command::Note(note)).unwrap();
+    for _ in 0..REQUESTS_MAX / 2 {
+        for command in [Command::Hold, Command::Resume] {
+            let action = acd.owner_action(id, supervisor());
+            acd.submit(command(action)).unwrap();
+        }
     }
     let refused = acd.requeue(id);
     assert!(matches!(refused, Err(Refusal::TooManyRequests { .. })));
@@ -513,15 +510,10 @@ fn reason_is_limited_to_1_kib_and_full_conversation_does_not_block_action() {
         note: Some(Body::plaintext(&"x".repeat(1_025))),
     }));
     assert_eq!(noted, long);
-    // Sixteen messages of 64 KiB fill the conversation exactly.
-    let first = "hello".len();
-    for n in 0..16 {
-        let bytes = 65_536 - if n == 0 { first } else { 0 };
-        acd.try_send(id, Actor::Customer, &"x".repeat(bytes))
-            .unwrap();
-    }
+    crate::size_limits_test::fill_with_text(&mut acd, id);
+    let notes = acd.conversation(id).remarks.len();
     acd.requeue(id).unwrap();
-    assert_eq!(remarks(&acd, id), []);
+    assert_eq!(acd.conversation(id).remarks.len(), notes);
     let decision = last_decision(&acd, id);
     assert_eq!(
         decision.directive,

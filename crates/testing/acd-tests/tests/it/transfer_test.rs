@@ -232,27 +232,6 @@ fn waiting_for_agent_with_too_little_capacity_is_refused() {
 }
 
 #[test]
-fn transfer_note_counts_toward_conversation_size() {
-    let mut acd = TestAcd::new();
-    acd.log_in("ana");
-    let id = acd.open_and_accept("zoe");
-    let mut refused = Ok(acd::reply::CommandResult::Nothing);
-    for _ in 0..17 {
-        let request_id = acd.next_request_id();
-        refused = acd.submit(Command::Transfer(Transfer {
-            conversation: id,
-            request_id,
-            by: supervisor(),
-            target: TransferTarget::Queue(queue("billing")),
-            note: Some(types::ids::Body::plaintext(&"x".repeat(65_536))),
-        }));
-    }
-    assert!(matches!(refused, Err(Refusal::FieldTooLong { .. })));
-    let found = acd.conversation(id);
-    assert!(found.message_bytes <= acd::conversation::MESSAGE_BYTES_MAX);
-}
-
-#[test]
 fn capped_boost_is_restored_in_next_queue() {
     let mut acd = TestAcd::with(|plan| {
         plan.queues.get_mut(&queue("billing")).unwrap().boost_max_ms = 1_000;

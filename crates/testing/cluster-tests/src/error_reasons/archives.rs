@@ -1,6 +1,8 @@
 //! Refusals caused by archive failures: archived conversations become unreadable, and eventually
 //! new conversations are refused.
 
+use acd::archive::ENDED_BYTES_MAX;
+use acd::conversation::CUSTOMER_LIMIT;
 use futures::StreamExt;
 use grpc::api::v1::conversation_service_client::ConversationServiceClient;
 use platform::memory;
@@ -18,9 +20,8 @@ use crate::stubs::{Stubs, opening};
 
 /// The maximum message size.
 const TEXT_BYTES: usize = 64 * 1024;
-/// Enough messages to exceed the 64 MiB limit on closed conversations that await archiving. A
-/// conversation holds 1 MiB and then continues in a new one.
-const TEXTS: usize = 1_100;
+/// The number of maximum-size messages that fit in a conversation after a short first one.
+const TEXTS: usize = CUSTOMER_LIMIT.bytes as usize / TEXT_BYTES - 1;
 /// Number of concurrent sends.
 const CONCURRENCY: usize = 16;
 
@@ -52,8 +53,7 @@ pub(super) async fn trigger_reasons() -> ObservedReasons {
     }
     observed.expect_refusal(R::ArchiveUnreachable, read(&mut node, &id).await);
 
-    let talks = node.open_conversation("bob").await;
-    fill_archive_backlog(&node.channel, &talks).await;
+    fill_archive_backlog(&mut node, &mut observed).await;
     let request = OpenRequest {
         request_id: node.id(),
         ..opening("eve")
@@ -68,15 +68,19 @@ pub(super) async fn trigger_reasons() -> ObservedReasons {
 /// Opens and closes a conversation, then waits until it is evicted to the archive.
 async fn archived_conversation(node: &mut Stubs, dev: &DevCluster, customer: &str) -> String {
     let id = node.open_conversation(customer).await;
+    close(node, &id).await;
+    sleep(SEAL_WAIT).await;
+    evicted(dev, &id).await;
+    id
+}
+
+async fn close(node: &mut Stubs, id: &str) {
     let close = CloseRequest {
-        conversation_id: id.clone(),
+        conversation_id: id.to_owned(),
         request_id: node.id(),
         ..CloseRequest::default()
     };
     node.customers.close(close).await.unwrap();
-    sleep(SEAL_WAIT).await;
-    evicted(dev, &id).await;
-    id
 }
 
 async fn read(
@@ -90,8 +94,23 @@ async fn read(
     node.customers.get_transcript(request).await
 }
 
-/// Sends more data from one customer than the archive backlog allows.
-async fn fill_archive_backlog(channel: &Channel, id: &str) {
+/// Fills and closes conversations until they exceed the size of the archive backlog.
+async fn fill_archive_backlog(node: &mut Stubs, observed: &mut ObservedReasons) {
+    for number in 0..ENDED_BYTES_MAX.div_ceil((TEXTS * TEXT_BYTES) as u64) {
+        let id = node.open_conversation(&format!("bob{number}")).await;
+        fill_conversation(&node.channel, &id).await;
+        let one_more = SendRequest {
+            conversation_id: id.clone(),
+            request_id: node.id(),
+            text: "x".repeat(TEXT_BYTES),
+            ..SendRequest::default()
+        };
+        observed.expect_refusal(R::ConversationFull, node.customers.send(one_more).await);
+        close(node, &id).await;
+    }
+}
+
+async fn fill_conversation(channel: &Channel, id: &str) {
     let text = "x".repeat(TEXT_BYTES);
     let sending = (0..TEXTS).map(|number| {
         let request = SendRequest {

@@ -359,9 +359,6 @@ fn end_as_read(state: &ConversationModelState, last: u64, ended: Option<bool>) -
 struct SequenceIndex<'h> {
     by_id: BTreeMap<&'h str, (&'h str, u64)>,
     by_sequence: BTreeMap<&'h str, BTreeMap<u64, &'h str>>,
-    /// Conversations that continue under a new ID. A close request for one of them may have ended
-    /// its continuation instead.
-    continued: BTreeSet<&'h str>,
 }
 
 /// Returns the client-generated message ID of a `send` or `open` call.
@@ -393,15 +390,6 @@ impl<'h> SequenceIndex<'h> {
                 for (sequence, id) in shown(call) {
                     sequences.insert(&call.conversation, sequence, id)?;
                 }
-                if call.value["goes_on"] == true {
-                    sequences.continued.insert(&call.conversation);
-                }
-            }
-            if let Some(named) = call.args["to"]
-                .as_str()
-                .filter(|to| *to != call.conversation)
-            {
-                sequences.continued.insert(named);
             }
         }
         Ok(sequences)
@@ -539,10 +527,7 @@ impl<'h> SequenceIndex<'h> {
                 epoch: epoch?,
                 transfers: true,
             }),
-            ("close" | "end", Outcome::Ok) if !self.continued.contains(&*call.conversation) => {
-                Some(ConversationOp::End { epoch })
-            }
-            ("close" | "end", Outcome::Ok) => Some(ConversationOp::Ended),
+            ("close" | "end", Outcome::Ok) => Some(ConversationOp::End { epoch }),
             _ => None,
         }
     }

@@ -56,7 +56,7 @@ pub struct Call {
     /// - A stored message has its `sequence`, an accept its `epoch`, a login its `session`, and a
     ///   refusal its `reason`.
     /// - A read has `messages` as (sequence number, ID) pairs, the `last` sequence number, the
-    ///   owner `epoch`, and the flags `ended` and `goes_on` (continued under a new ID).
+    ///   owner `epoch`, and the flag `ended`.
     /// - `queues` has each queue's `paused` state, and `agents` has each agent's `session` (0 if
     ///   logged out) and `ready` status. Both list unreachable cells in `missing`.
     /// - `list` has `conversations`, each with `ended` and `epoch`. `whole` is true if it includes

@@ -396,7 +396,6 @@ pub async fn reply(
     let called_us = ctx.now_us();
     let done = handle.reply(id, epoch, text).await;
     match &done {
-        // Use the ID from the response, because a full conversation continues under a new ID.
         Ok(done) => ctx.record_acknowledged(&done.conversation_id, done.sequence, &done.request_id),
         Err(failed) => ctx.record_if_refused(id, &failed.request_id, &failed.error),
     }

@@ -150,8 +150,7 @@ pub async fn open(ctx: &ClientCtx, request: OpenRequest) -> Option<OpenResponse>
     None
 }
 
-/// A customer's read position in a conversation. It follows a full conversation that continues
-/// under a new ID.
+/// A customer's read position in a conversation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StreamPosition {
     /// The ID of the conversation.
@@ -178,11 +177,6 @@ impl StreamPosition {
                 self.cursor = readers::item(ctx, &self.id, self.cursor, &item)
             }
             ConversationEvent::Summary(summary) => self.state = summary.state(),
-            ConversationEvent::Continued { conversation_id } => {
-                self.id = conversation_id;
-                self.cursor = 0;
-                self.state = ConversationState::Unspecified;
-            }
             _ => {}
         }
     }
@@ -380,11 +374,11 @@ async fn write(ctx: &ClientCtx, writer: &ConversationWriter, id: &str, text: &st
 }
 
 pub(super) fn record_acknowledged(ctx: &ClientCtx, id: &str, called_us: u64, sent: &SendResponse) {
-    ctx.record_acknowledged(&sent.conversation_id, sent.sequence, &sent.request_id);
-    let args = json!({ "id": sent.request_id, "to": id });
+    ctx.record_acknowledged(id, sent.sequence, &sent.request_id);
+    let args = json!({ "id": sent.request_id });
     let value = json!({ "sequence": sent.sequence });
     let end = (Outcome::Ok, value);
-    ctx.record_call("send", &sent.conversation_id, args, called_us, end);
+    ctx.record_call("send", id, args, called_us, end);
 }
 
 /// Records a failed send. If an isolated site stored the message earlier for later delivery, the

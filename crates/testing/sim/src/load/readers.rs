@@ -8,7 +8,7 @@ use client::Transcript;
 use client::api::transcript_item::Content;
 use client::api::{
     ConversationState, ConversationSummary, ListConversationsRequest, ListConversationsResponse,
-    TranscriptItem, conversation_change,
+    TranscriptItem,
 };
 use platform::Env;
 use serde_json::{Map, Value, json};
@@ -130,13 +130,7 @@ fn value_of_list(listed: &ListConversationsResponse) -> Value {
 /// Converts a transcript to its JSON form in the history.
 fn value_of_transcript(transcript: &Transcript, last: u64, found: &[(u64, String)]) -> Value {
     let summary = &transcript.conversation;
-    let is_continued = transcript.items.iter().any(|item| {
-        let Some(Content::Change(changed)) = &item.content else {
-            return false;
-        };
-        changed.kind() == conversation_change::Kind::Continued
-    });
-    json!({ "last": last, "messages": found, "ended": has_ended(summary), "goes_on": is_continued, "epoch": summary.owner_epoch,
+    json!({ "last": last, "messages": found, "ended": has_ended(summary), "epoch": summary.owner_epoch,
         "position": summary.position, "queue": summary.queue })
 }
 
