@@ -9,7 +9,9 @@ mod watch;
 
 use proto_api::v1::{self as api, LeaseState};
 
-use crate::args::{AgentArgs, AgentCommand, AgentMoveArgs, AgentSetArgs, OutputFormat};
+use crate::args::{
+    AgentArgs, AgentCommand, AgentMoveArgs, AgentSetArgs, AgentSignOutArgs, OutputFormat,
+};
 use crate::connection::CliConnection;
 use crate::error::{self, CliError, Exit};
 use crate::json;
@@ -37,6 +39,7 @@ pub async fn run(args: AgentArgs, terminal: Terminal) -> Result<Exit, CliError> 
         }
         AgentCommand::Set(args) => set_status(args, terminal).await,
         AgentCommand::Move(args) => move_agent(args, terminal).await,
+        AgentCommand::SignOut(args) => sign_out(args, terminal).await,
     }
 }
 
@@ -120,6 +123,25 @@ async fn set_status(args: AgentSetArgs, terminal: Terminal) -> Result<Exit, CliE
     match conn.output {
         OutputFormat::Json => json::print("SetAgentStatusResponse", &response)?,
         OutputFormat::Table => eprintln!("{agent} is now {status_label}"),
+    }
+    Ok(Exit::Ok)
+}
+
+async fn sign_out(args: AgentSignOutArgs, terminal: Terminal) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.conn)?;
+    let agent = prefix::agent(&conn, args.name, ResolveMode::for_change(args.yes)).await?;
+    let question = format!("Sign out agent {agent} and requeue their conversations?");
+    terminal.confirm(&question, args.yes)?;
+    let request = api::SignOutAgentRequest {
+        agent: agent.clone(),
+        supervisor: current_user(),
+        reason: args.reason,
+        request_id: args.idempotency.request_id,
+    };
+    let response = conn.client.supervisor().sign_out_agent(request).await?;
+    match conn.output {
+        OutputFormat::Json => json::print("SignOutAgentResponse", &response)?,
+        OutputFormat::Table => eprintln!("signed out {agent}"),
     }
     Ok(Exit::Ok)
 }

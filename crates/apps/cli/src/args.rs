@@ -15,7 +15,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
-pub use agent::{AgentArgs, AgentCommand, AgentMoveArgs};
+pub use agent::{AgentArgs, AgentCommand, AgentMoveArgs, AgentSignOutArgs};
 pub use cli_kit::OutputFormat;
 pub use cluster::{
     CellArgs, CellCommand, DrainArgs, DrillArgs, DrillCommand, DrillEndArgs, DrillSiteArgs,

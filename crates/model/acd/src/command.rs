@@ -80,6 +80,8 @@ pub enum Command {
     SetNextStatus(SetStatus),
     /// Temporarily changes an agent's team, pool or skills. Sent by a supervisor.
     ReassignAgent(ReassignAgent),
+    /// Ends an agent's session on behalf of a supervisor.
+    SignOutAgent(SignOutAgent),
     /// Changes the recorded liveness of an agent's client (the presence lease). Proposed by the
     /// leader.
     Lease(Lease),
@@ -198,6 +200,7 @@ impl Command {
             | Self::SetStatus(_)
             | Self::SetNextStatus(_)
             | Self::ReassignAgent(_)
+            | Self::SignOutAgent(_)
             | Self::Lease(_)
             | Self::AckOffer(_)
             | Self::Accept(_)
@@ -408,6 +411,19 @@ pub struct LogOut {
     pub session: Session,
     /// The device to sign out, or `None` to end the whole session.
     pub device: Option<DeviceId>,
+}
+
+/// The command with which a supervisor ends an agent's session on all devices.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SignOutAgent {
+    /// The agent to sign out, who must be signed in.
+    pub agent: AgentId,
+    /// The idempotency key of the request.
+    pub request_id: RequestId,
+    /// The supervisor who signs the agent out.
+    pub supervisor: StaffId,
+    /// The reason to record, at most 1 KiB.
+    pub reason: String,
 }
 
 /// The command that sets an agent's status. Sent by the agent or a supervisor.

@@ -519,6 +519,18 @@ impl Conversation {
         hold.reason == HoldReason::ByAgent && self.last_author().is_none_or(is_customer)
     }
 
+    /// Returns true if the conversation is on hold and resumes without a request from its agent:
+    /// it was held because they were lost, or the customer has written since the hold began.
+    pub(crate) fn is_due_to_resume(&self) -> bool {
+        let Phase::OnHold(hold) = &self.phase else {
+            return false;
+        };
+        let newest_first = self.items.iter().rev();
+        let mut on_hold =
+            newest_first.take_while(|item| !matches!(item.kind, ItemKind::Held { .. }));
+        hold.reason == HoldReason::AgentLost || on_hold.any(|item| item.message().is_some())
+    }
+
     /// Returns the conversation's rank within its priority class. Lower is served first, and the
     /// value is constant while it waits.
     pub fn rank(&self) -> i64 {

@@ -254,7 +254,7 @@ impl RemoteAgentCriteria {
     pub(crate) fn only_agent(&self) -> Option<&AgentId> {
         match &self.selector {
             AgentSelector::Named(agent) => Some(agent),
-            AgentSelector::Any | AgentSelector::Owner(_) => None,
+            _ => None,
         }
     }
 }
@@ -276,8 +276,11 @@ pub enum AgentSelector {
     Any,
     /// The specific agent that the conversation is waiting for.
     Named(AgentId),
-    /// The agent who owns the conversation and is resuming it from hold.
+    /// The agent who owns the conversation and asked to resume it from hold.
     Owner(AgentId),
+    /// The agent who owns a conversation on hold that resumes without their request, because the
+    /// customer wrote or the agent reconnected. They must be able to take new work.
+    Returning(AgentId),
 }
 
 /// The reply of the agent's cell to a remote agent request.
@@ -619,9 +622,7 @@ impl State {
     pub(crate) fn may_become_available(&self, criteria: &RemoteAgentCriteria) -> bool {
         if let Some(name) = criteria.only_agent() {
             let agent = self.agents.get(name);
-            return agent.is_some_and(|agent| {
-                agent.is_present() && criteria.residency.allows(&agent.profile.site)
-            });
+            return agent.is_some_and(|agent| self.may_wait_for(agent, criteria.work()));
         }
         let work = (
             &criteria.queue,
@@ -641,6 +642,9 @@ impl State {
         let selector = match (only_agent, conversation.is_waiting()) {
             (None, _) => AgentSelector::Any,
             (Some(agent), true) => AgentSelector::Named(agent.clone()),
+            (Some(agent), false) if conversation.is_due_to_resume() => {
+                AgentSelector::Returning(agent.clone())
+            }
             (Some(agent), false) => AgentSelector::Owner(agent.clone()),
         };
         let prefer = match &conversation.phase {

@@ -9,6 +9,7 @@ mod checkpoint;
 mod classify;
 mod close;
 mod cross_cell;
+mod eligibility;
 mod handling;
 mod intake;
 mod leader;
@@ -75,6 +76,7 @@ pub(crate) fn decide(
         Command::SetStatus(set) => agent::set_status(batch, set),
         Command::SetNextStatus(set) => agent::set_next_status(batch, set),
         Command::ReassignAgent(action) => agent::reassign_agent(batch, action),
+        Command::SignOutAgent(action) => agent::sign_out(batch, action),
         Command::Lease(lease) => lease::lease(batch, lease),
         Command::AckOffer(shown) => offer::shown(batch, shown),
         Command::Accept(accept) => offer::accept(batch, accept),

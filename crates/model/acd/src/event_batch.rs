@@ -370,11 +370,12 @@ impl<'a> EventBatch<'a> {
     }
 
     /// Returns the preference for a conversation that should return to `agent`. It waits
-    /// exclusively for a limited time if the agent is on duty, reachable and ready.
+    /// exclusively for a limited time if the agent is reachable, ready and may serve it.
     pub(crate) fn preference_for(&self, conversation: &Conversation, agent: &AgentId) -> Waiting {
-        let waits = self
-            .pending_agent(agent)
-            .is_some_and(|found| found.is_on_duty() && found.is_reachable() && found.wants_work());
+        let work = self.state.work_of(conversation);
+        let waits = self.pending_agent(agent).is_some_and(|found| {
+            found.is_reachable() && found.wants_work() && self.state.may_wait_for(found, work)
+        });
         let ms = self
             .state
             .rules(conversation)

@@ -29,6 +29,7 @@ mod no_outage_penalty;
 mod offers_match_epoch;
 mod one_owner_per_epoch;
 mod one_state;
+mod only_eligible_get_work;
 mod overtakes_bounded;
 mod paused_offers_nothing;
 mod queue_position_kept;
@@ -54,6 +55,7 @@ use no_outage_penalty::NoOutagePenalty;
 use offers_match_epoch::OffersMatchEpoch;
 use one_owner_per_epoch::OneOwnerPerEpoch;
 use one_state::OneState;
+use only_eligible_get_work::OnlyEligibleGetWork;
 use overtakes_bounded::OvertakesBounded;
 use paused_offers_nothing::PausedOffersNothing;
 use queue_position_kept::QueuePositionKept;
@@ -97,6 +99,7 @@ fn all_invariants(from: Option<&State>) -> Vec<Box<dyn Invariant>> {
         Box::new(WithinCapacity::default()),
         Box::new(WithinContractLimit::default()),
         Box::new(WorkConserving),
+        Box::new(OnlyEligibleGetWork),
     ]
 }
 

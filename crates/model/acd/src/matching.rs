@@ -283,8 +283,9 @@ impl State {
         );
         !is_skipped(conversation, name)
             && !self.is_paused(&conversation.queue)
-            && self.may_serve_at(&agent.profile.site, conversation)
-            && can_take(self, agent, &found.load, &conversation.channel).is_ok()
+            && self
+                .check_can_take(agent, &found.load, self.work_of(conversation))
+                .is_ok()
     }
 
     /// Builds the match for a chosen agent, including the data for its routing decision.

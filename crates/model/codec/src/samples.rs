@@ -416,6 +416,16 @@ fn cross_cell_commands() -> BoxedStrategy<Command> {
     .boxed()
 }
 
+/// Builds a sign-out from the fields that it shares with a reassignment.
+fn sign_out(sample: ReassignAgent) -> Command {
+    Command::SignOutAgent(acd::command::SignOutAgent {
+        agent: sample.agent,
+        request_id: sample.request_id,
+        supervisor: sample.supervisor,
+        reason: sample.reason,
+    })
+}
+
 fn reassignments() -> impl Strategy<Value = ReassignAgent> {
     let pool = proptest::option::of(pools());
     let skills = proptest::collection::btree_map(names(), (0_u8..6).prop_map(Level), 0..3);
@@ -473,6 +483,7 @@ fn agent_commands() -> BoxedStrategy<Command> {
         set_statuses().prop_map(Command::SetStatus),
         set_statuses().prop_map(Command::SetNextStatus),
         reassignments().prop_map(Command::ReassignAgent),
+        reassignments().prop_map(sign_out),
         (names(), any::<u64>(), states, any::<bool>()).prop_map(
             |(agent, session, state, our_fault)| {
                 Command::Lease(Lease {
@@ -669,6 +680,7 @@ fn agent_requirements() -> impl Strategy<Value = RemoteAgentCriteria> {
         Just(AgentSelector::Any),
         names().prop_map(AgentSelector::Named),
         names().prop_map(AgentSelector::Owner),
+        names().prop_map(AgentSelector::Returning),
     ];
     let selector = (selector, proptest::option::of(names()), vec(names(), 0..4));
     let position = (priorities(), any::<u64>());

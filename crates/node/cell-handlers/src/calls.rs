@@ -92,6 +92,15 @@ pub(super) fn declare_supervisor_actions(handlers: &mut Handlers<LeaderHandler>)
             Box::pin(leader.commit_converted(convert::set_agent_status(request.clone())))
         },
     );
+    handlers.routed::<SignOutAgentRequest>(
+        |request| {
+            validate::supervisor::sign_out_agent(request)?;
+            Ok(Target::Agent(request.agent.clone()))
+        },
+        |leader, request, _| {
+            Box::pin(leader.commit_converted(convert::sign_out_agent(request.clone())))
+        },
+    );
     handlers.routed::<ReassignAgentRequest>(
         |request| {
             validate::supervisor::reassign_agent(request)?;

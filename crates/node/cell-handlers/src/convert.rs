@@ -31,5 +31,6 @@ pub(crate) use summaries::{
     conversation_summary, phase_agent, redact_for_customer, warning,
 };
 pub use supervisor::{
-    assign, pause, reassign_agent, requeue, resume, set_agent_status, transfer, unquarantine,
+    assign, pause, reassign_agent, requeue, resume, set_agent_status, sign_out_agent, transfer,
+    unquarantine,
 };

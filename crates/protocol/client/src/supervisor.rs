@@ -87,6 +87,8 @@ impl Supervisor {
         /// Sets an agent's status to not ready, or back to ready if a supervisor had set it to not
         /// ready.
         set_agent_status(api::SetAgentStatusRequest) -> api::SetAgentStatusResponse, Changes;
+        /// Ends an agent's session on all devices and requeues their conversations.
+        sign_out_agent(api::SignOutAgentRequest) -> api::SignOutAgentResponse, Changes;
         /// Temporarily overrides the team, pool or skills that the routing configuration gives an
         /// agent.
         reassign_agent(api::ReassignAgentRequest) -> api::ReassignAgentResponse, Changes;

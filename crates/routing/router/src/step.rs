@@ -513,7 +513,7 @@ fn action(inputs: &RouterInputs<'_>, due: CrossCellMessage) -> RouterAction {
                     }
                     // No other agent could serve it sooner, so its full wait counts in that agent's
                     // personal queue.
-                    AgentSelector::Named(_) | AgentSelector::Owner(_) => 0,
+                    _ => 0,
                 };
                 place.waited_ms = waited_ms.saturating_sub(less_ms);
             }

@@ -150,6 +150,7 @@ fn convert_at_leader(call: &ForwardCall) -> Option<Result<Command, Refusal>> {
         AssignConversationRequest::PATH => convert::assign(call.request()?),
         UnquarantineConversationRequest::PATH => convert::unquarantine(call.request()?),
         SetAgentStatusRequest::PATH => convert::set_agent_status(call.request()?),
+        SignOutAgentRequest::PATH => convert::sign_out_agent(call.request()?),
         ReassignAgentRequest::PATH => convert::reassign_agent(call.request()?),
         PauseQueueRequest::PATH => convert::pause(call.request()?),
         ResumeQueueRequest::PATH => convert::resume(call.request()?),

@@ -55,6 +55,26 @@ pub enum AgentCommand {
     /// The change lasts until the agent logs out or a new routing configuration is applied.
     /// Settings that you do not specify stay the same.
     Move(AgentMoveArgs),
+    /// Sign an agent out on all devices and requeue their conversations.
+    ///
+    /// The agent can sign in again unless they were removed from the routing configuration.
+    SignOut(AgentSignOutArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct AgentSignOutArgs {
+    /// Agent name or unique prefix.
+    pub name: String,
+    /// Reason for the sign-out. It is recorded and shown to other users.
+    #[arg(long, value_name = "TEXT", value_parser = parse_reason)]
+    pub reason: String,
+    /// Skip the confirmation prompt.
+    #[arg(long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub idempotency: IdempotencyArgs,
+    #[command(flatten)]
+    pub conn: ConnectionArgs,
 }
 
 #[derive(Debug, Args)]

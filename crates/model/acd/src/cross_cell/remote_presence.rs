@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Reservation;
-use crate::command::{LeaseState, RemoteAgentPresence};
+use crate::command::{AgentStatus, LeaseState, RemoteAgentPresence};
 use crate::conversation::Phase;
 use crate::state::State;
 use crate::transcript::HoldReason;
@@ -31,6 +31,9 @@ pub struct RemoteAgentSession {
 impl State {
     /// Returns a presence report for each reserved local agent who is unresponsive, signed out, in
     /// a newer session or off shift, paired with the cell that holds the reservations.
+    ///
+    /// An agent who is present but may no longer be offered a conversation is reported as
+    /// `Suspect` for it, which rescinds an open offer and leaves accepted work alone.
     pub(super) fn absence_reports(
         &self,
         now: CellTime,
@@ -58,10 +61,13 @@ impl State {
         by_session
             .into_iter()
             .map(move |((cell, agent_session), offers)| {
-                let away = RemoteAgentPresence {
+                let mut away = RemoteAgentPresence {
                     offers,
                     ..self.presence_report(agent_session, now)
                 };
+                if away.state == LeaseState::Alive {
+                    away.state = LeaseState::Suspect;
+                }
                 (cell, away)
             })
     }
@@ -116,7 +122,10 @@ impl State {
         let record = self.agents.get(&slot.agent);
         record.is_none_or(|record| {
             let is_alive = record.lease == LeaseState::Alive && !record.is_off_shift();
-            record.session != Some(slot.session) || !is_alive
+            let may_be_offered = record.status == AgentStatus::Ready
+                && !record.retired
+                && self.is_skilled_for(&record.profile, &slot.queue);
+            record.session != Some(slot.session) || !is_alive || !may_be_offered
         })
     }
 

@@ -3,12 +3,12 @@
 //! Invariants: reconnecting never changes a not-ready status to ready, and a device with a stale
 //! session is refused. Agent leases are handled in `lease`.
 
-use super::lease::{end_session, mark_alive, release_waiting, rescind_offers};
+use super::lease::{end_session, mark_alive, release_waiting, rescind_offers, withdraw_unskilled};
 use super::{RETRY_MS, check_length, check_session, clear_missed_offers};
 use crate::agent::{AssignmentOverride, DEVICES_MAX, StatusOverride};
 use crate::command::{
     ASSIGNMENT_SKILLS_MAX, AgentAssignment, AgentStatus, LeaseState, LogIn, LogOut, ReassignAgent,
-    SetStatus,
+    SetStatus, SignOutAgent,
 };
 use crate::event::IdempotencyScope;
 use crate::event_batch::{EventBatch, IdempotentRequest};
@@ -79,7 +79,8 @@ pub(super) fn log_in(batch: &mut EventBatch<'_>, log_in: &LogIn) -> Result<Comma
             agent: name.clone(),
         })?;
     let current = record.session;
-    if record.retired && current.is_none() {
+    // A removed agent may reconnect to finish their work, but only on a device that is signed in.
+    if record.retired && (current.is_none() || !record.devices.contains(&log_in.device)) {
         return Err(Refusal::AgentNotFound {
             agent: name.clone(),
         });
@@ -187,6 +188,54 @@ pub(super) fn log_out(
         Some(_) => batch.record_reply(remembered, &done)?,
         None => batch.record_final_reply(remembered, &done),
     }
+    Ok(done)
+}
+
+/// Ends an agent's session on behalf of a supervisor. The agent's record shows the supervisor and
+/// the reason until the next sign-in.
+pub(super) fn sign_out(
+    batch: &mut EventBatch<'_>,
+    action: &SignOutAgent,
+) -> Result<CommandResult, Refusal> {
+    let name = &action.agent;
+    let rows = idempotency_records(batch.state, name)?;
+    let principal = Principal::Supervisor(action.supervisor.clone());
+    let hash = Fingerprint::new("sign out").text(&action.reason).hash();
+    if let Some(done) = find_reply(rows, &principal, &action.request_id, hash)? {
+        return Ok(done);
+    }
+    check_length(
+        "reason",
+        action.reason.len(),
+        super::supervisor::SUPERVISOR_REASON_BYTES_MAX,
+    )?;
+    let agent = batch.pending_agent(name);
+    if agent.is_none_or(|agent| agent.session.is_none()) {
+        return Err(Refusal::AgentNotLoggedIn {
+            agent: name.clone(),
+        });
+    }
+    end_session(batch, name);
+    let now = batch.now();
+    if let Some(agent) = batch.agent_mut(name) {
+        let set_by = StatusOverride {
+            supervisor: action.supervisor.clone(),
+            reason: action.reason.as_str().into(),
+            chosen: agent.status.clone(),
+            next_status: None,
+        };
+        let reason = "signed out".to_owned();
+        agent.set_status(
+            AgentStatus::NotReady { reason },
+            Some(Box::new(set_by)),
+            now,
+        );
+    }
+    let done = CommandResult::Nothing;
+    batch.record_reply(
+        request(rows, name, principal, &action.request_id, hash),
+        &done,
+    )?;
     Ok(done)
 }
 
@@ -447,6 +496,10 @@ pub(super) fn reassign_agent(
     let assignment = merged_assignment(batch, action);
     validate_assignment(batch, action, &assignment)?;
     let config_version = batch.state.meta.config_version;
+    let plan = batch.state.routing_config();
+    if let Some(configured) = plan.and_then(|plan| plan.agents.get(name)) {
+        withdraw_unskilled(batch, name, &assignment.apply_to(configured));
+    }
     if let Some(agent) = batch.agent_mut(name) {
         agent.assignment_override = (assignment != AgentAssignment::default()).then(|| {
             Box::new(AssignmentOverride {

@@ -16,7 +16,6 @@ use mutants::mutant;
 use super::offer::record_miss;
 use super::{RETRY_MS, clear_missed_offers, find, wrong_state};
 use crate::agent::Agent;
-use crate::capacity::check_capacity;
 use crate::cell_selection::CellSelection;
 use crate::command::{ReleaseReservation, RemoteRequestAnswered, RequestRemoteAgent, Reserve};
 use crate::conversation::{Conversation, Exclusivity, Phase, Waiting};
@@ -357,9 +356,7 @@ pub(super) fn reserve(
     }
     let answer = match &slot {
         Some(slot) => slot.reply(),
-        None if is_target_present(state, &request.criteria.selector) => {
-            ReservationReply::NoAgentAvailable
-        }
+        None if is_target_present(state, &request.criteria) => ReservationReply::NoAgentAvailable,
         None => ReservationReply::AgentAbsent,
     };
     batch.push(Event::ReservationAnswered {
@@ -406,7 +403,7 @@ fn queue_position(state: &State, asked: &Reserve) -> Option<QueuedRemoteRequest>
     let (offer, needs) = (asked.offer, &asked.criteria);
     let place = needs
         .queue_priority
-        .filter(|_| !matches!(needs.selector, AgentSelector::Owner(_)))?;
+        .filter(|_| matches!(needs.selector, AgentSelector::Any | AgentSelector::Named(_)))?;
     let last = eviction_candidate(state, asked);
     let is_full = last.is_some_and(|(_, last)| last.key.priority <= place.priority);
     if is_full || !state.may_become_available(needs) {
@@ -451,16 +448,16 @@ fn select_reservation(state: &State, asked: &Reserve) -> Result<Option<Reservati
     }
     let chosen = match &needs.selector {
         AgentSelector::Any => select_available_agent(state, needs),
-        AgentSelector::Named(name) => {
-            let units = state
-                .units_available_for(name, &needs.queue, &needs.channel)
-                .ok();
-            let agent = state.agents.get(name);
-            let agent = agent.filter(|agent| needs.residency.allows(&agent.profile.site));
-            agent
-                .and_then(|agent| Some((&**agent, units?, RoutingAlternatives::single_candidate())))
+        AgentSelector::Named(name) | AgentSelector::Returning(name) => {
+            select_named_agent(state, name, |agent| {
+                state
+                    .check_can_take(agent, &state.load_of(name), needs.work())
+                    .ok()
+            })
         }
-        AgentSelector::Owner(name) => select_resuming_agent(state, asked, name),
+        AgentSelector::Owner(name) => select_named_agent(state, name, |agent| {
+            state.check_can_resume(agent, needs.work()).ok()
+        }),
     };
     Ok(chosen.and_then(|(agent, units, others)| {
         Some(Reservation {
@@ -479,34 +476,33 @@ fn select_reservation(state: &State, asked: &Reserve) -> Result<Option<Reservati
 /// The selected agent, the capacity units to reserve, and the other agents that were considered.
 type SelectedAgent<'s> = (&'s Agent, u32, RoutingAlternatives);
 
-/// Selects the named agent to resume their conversation on hold, if they are reachable and have
-/// capacity.
+/// Selects the named agent if `units` returns the capacity units to reserve for them.
 ///
 /// This cell's routing configuration decides whether the agent's site satisfies the residency
 /// restriction, because the conversation's cell may not have adopted that version yet.
-fn select_resuming_agent<'s>(
+fn select_named_agent<'s>(
     state: &'s State,
-    asked: &Reserve,
     name: &AgentId,
+    units: impl Fn(&Agent) -> Option<u32>,
 ) -> Option<SelectedAgent<'s>> {
-    let agent = state.agents.get(name).filter(|agent| {
-        agent.is_reachable() && asked.criteria.residency.allows(&agent.profile.site)
-    })?;
-    let units = check_capacity(state, agent, &state.load_of(name), &asked.criteria.channel).ok()?;
-    Some((agent, units, RoutingAlternatives::single_candidate()))
+    let agent: &Agent = state.agents.get(name)?;
+    Some((
+        agent,
+        units(agent)?,
+        RoutingAlternatives::single_candidate(),
+    ))
 }
 
 /// Returns true if the requested agent is present, so that it makes sense to wait until they have
 /// capacity. Always true for a request for any agent.
-fn is_target_present(state: &State, who: &AgentSelector) -> bool {
-    let is = |name, there: fn(&Agent) -> bool| {
-        let agent = state.agents.get(name);
-        agent.is_some_and(|agent| there(agent))
-    };
-    match who {
+fn is_target_present(state: &State, needs: &RemoteAgentCriteria) -> bool {
+    match &needs.selector {
         AgentSelector::Any => true,
-        AgentSelector::Named(name) => is(name, Agent::is_present),
-        AgentSelector::Owner(name) => is(name, Agent::is_reachable),
+        AgentSelector::Named(_) => state.may_become_available(needs),
+        AgentSelector::Owner(name) | AgentSelector::Returning(name) => state
+            .agents
+            .get(name)
+            .is_some_and(|agent| agent.is_reachable()),
     }
 }
 

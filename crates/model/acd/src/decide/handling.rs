@@ -14,7 +14,7 @@ use super::{
     author_of, cached_result, check_body, check_length, check_not_quarantined, check_ownership,
     check_session, check_unsealed, clear_missed_offers, find, request, supervisor, wrong_state,
 };
-use crate::capacity::{Load, check_capacity};
+use crate::capacity::Load;
 use crate::command::{Actor, CustomerPresence, Note, OwnerAction, Unquarantine};
 use crate::conversation::{
     Active, Closed, Conversation, CustomerDisconnect, Ending, OnHold, Phase,
@@ -25,9 +25,9 @@ use crate::event_batch::EventBatch;
 use crate::fingerprint::Fingerprint;
 use crate::refusal::Refusal;
 use crate::reply::{CommandResult, Owned};
-use crate::routing_decisions::{Exclusion, RoutingMethod};
+use crate::routing_decisions::RoutingMethod;
 use crate::state::State;
-use crate::transcript::{Author, HoldReason, Item, ItemKind, RemarkItem};
+use crate::transcript::{Author, HoldReason, Item, ItemKind, RemarkItem, RequeueReason};
 use types::ids::{AgentId, ChannelId};
 use types::routing_config::WrapUpMode;
 
@@ -188,7 +188,15 @@ pub(super) fn resume(
     match batch.state.remote_agent_of(conversation) {
         Some(guest) => request_resume(batch, conversation, guest)?,
         None => {
-            let units = units_to_resume(batch, conversation, hold)?;
+            let (state, name) = (batch.state, &hold.agent);
+            let agent = batch.pending_agent(name).ok_or(Refusal::AgentNotFound {
+                agent: name.clone(),
+            })?;
+            let work = state.work_of(conversation);
+            let units = match action.by {
+                Actor::Agent { .. } => state.check_can_resume(agent, work)?,
+                _ => state.check_can_take(agent, &batch.load(name), work)?,
+            };
             resume_handling(batch, conversation, hold, units);
         }
     }
@@ -203,37 +211,24 @@ pub(super) fn resume(
     Ok(done)
 }
 
-/// Returns the capacity units needed to resume a conversation on hold, or a refusal if the owner is
-/// unreachable or at capacity.
-pub(super) fn units_to_resume(
-    batch: &EventBatch<'_>,
+/// Gives a conversation on hold back to its local owner, who did not ask for it. If they may not be
+/// given work now, requeues it with its age. `load` includes the conversations already resumed in
+/// this step.
+pub(super) fn resume_or_requeue(
+    batch: &mut EventBatch<'_>,
     conversation: &Conversation,
     hold: &OnHold,
-) -> Result<u32, Refusal> {
-    units_to_resume_with_load(batch, conversation, hold, &batch.load(&hold.agent))
-}
-
-/// Returns the capacity units needed to resume a conversation on hold on top of `load`, or a
-/// refusal if the owner is unreachable or at capacity.
-pub(super) fn units_to_resume_with_load(
-    batch: &EventBatch<'_>,
-    conversation: &Conversation,
-    hold: &OnHold,
-    load: &Load,
-) -> Result<u32, Refusal> {
-    let name = &hold.agent;
-    let agent = batch
-        .pending_agent(name)
-        .ok_or_else(|| Refusal::AgentNotFound {
-            agent: name.clone(),
-        })?;
-    if !agent.is_reachable() {
-        return Err(Refusal::AgentUnreachable {
-            agent: name.clone(),
-        });
+    load: &mut Load,
+) {
+    let (state, agent) = (batch.state, batch.pending_agent(&hold.agent));
+    let work = state.work_of(conversation);
+    if let Some(units) = agent.and_then(|agent| state.check_can_take(agent, load, work).ok()) {
+        resume_handling(batch, conversation, hold, units);
+        load.take(&conversation.channel, units);
+    } else {
+        let waiting = batch.preference_for(conversation, &hold.agent);
+        batch.requeue(conversation, RequeueReason::AgentBusy, waiting);
     }
-    check_capacity(batch.state, agent, load, &conversation.channel)
-        .map_err(|_: Exclusion| capacity_refusal(batch.state, name, &conversation.channel))
 }
 
 /// Builds the refusal for an agent who cannot take more work, either because of the outsourcer

@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 
 use mutants::mutant;
 
-use super::handling::{awaits_customer, put_on_hold, resume_handling, units_to_resume_with_load};
+use super::handling::{awaits_customer, put_on_hold, resume_or_requeue};
 use super::{find, offer};
 use crate::agent::Shift;
-use crate::capacity::{Load, can_take};
+use crate::capacity::Load;
 use crate::command::{Lease, LeaseState, SetShift};
 use crate::conversation::{Active, Conversation, Ending, Exclusivity, OnHold, Phase, Waiting};
 use crate::cross_cell::ReservationOutcome;
@@ -24,7 +24,7 @@ use crate::reply::CommandResult;
 use crate::state::State;
 use crate::transcript::{Author, HoldReason, RequeueReason};
 use types::ids::{AgentId, Body, CellTime, ConversationId, LogIndex};
-use types::routing_config::OnAgentLost;
+use types::routing_config::{AgentProfile, OnAgentLost};
 
 /// Minimum number of agent heartbeat intervals that a new leader waits before it expires any
 /// agent's presence lease.
@@ -219,6 +219,26 @@ pub(super) fn rescind_offers(batch: &mut EventBatch<'_>, names: &[&AgentId]) {
     }
 }
 
+/// Rescinds an agent's offers, and releases the conversations that wait for them, in the queues
+/// that their new `profile` may not serve.
+pub(super) fn withdraw_unskilled(
+    batch: &mut EventBatch<'_>,
+    name: &AgentId,
+    profile: &AgentProfile,
+) {
+    let state = batch.state;
+    let is_unskilled = |found: &Conversation| !state.is_skilled_for(profile, &found.queue);
+    let held = state.local_conversations(name);
+    for conversation in held.filter_map(|index| state.conversations.get(index)) {
+        if let Phase::Offered(offered) = &conversation.phase
+            && is_unskilled(conversation)
+        {
+            offer::rescind(batch, conversation, offered, &[name]);
+        }
+    }
+    release_waiting_where(batch, name, is_unskilled);
+}
+
 /// Selects which conversations stop waiting for a specific agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ReleaseScope {
@@ -375,7 +395,7 @@ pub(super) fn handle_owner_lost_on_hold(
 }
 
 /// Marks an agent as alive again, and resumes the conversations that were held for them as far as
-/// their capacity allows.
+/// they may be given work.
 pub(super) fn mark_alive(batch: &mut EventBatch<'_>, name: &AgentId) {
     let lease = batch
         .pending_agent(name)
@@ -415,13 +435,9 @@ fn is_offered_due_to_absence(state: &State, conversation: &Conversation, name: &
     let mut newest_first = conversation.routing_decisions.iter().rev();
     let last = newest_first.find(|one| one.chosen.is_some());
     let by_person = last.is_some_and(|last| last.method.is_by_name());
-    // A newer routing configuration may no longer allow the agent's site to serve this customer.
-    let agent = state.agents.get(name);
-    let may_serve = agent.is_some_and(|one| state.may_serve_at(&one.profile.site, conversation));
     was_owner
         && !already_offered
         && !by_person
-        && may_serve
         && !is_skipped(conversation, name)
         && !state.is_paused(&conversation.queue)
 }
@@ -441,7 +457,7 @@ fn reclaim_offered(batch: &mut EventBatch<'_>, name: &AgentId, mut load: Load) {
         if !is_offered_due_to_absence(state, conversation, name) {
             continue;
         }
-        if let Ok(units) = can_take(state, &agent, &load, &conversation.channel) {
+        if let Ok(units) = state.check_can_take(&agent, &load, state.work_of(conversation)) {
             load.take(&conversation.channel, units);
             batch.end_offers(conversation, offered, OfferOutcome::Rescinded);
             let waiting = batch.preference_for(conversation, name);
@@ -451,23 +467,6 @@ fn reclaim_offered(batch: &mut EventBatch<'_>, name: &AgentId, mut load: Load) {
                 conversation.owner_epoch,
             );
         }
-    }
-}
-
-/// Resumes a conversation on hold if the agent has capacity for it, and requeues it otherwise.
-/// `load` includes the conversations already resumed in this step.
-fn resume_or_requeue(
-    batch: &mut EventBatch<'_>,
-    conversation: &Conversation,
-    hold: &OnHold,
-    load: &mut Load,
-) {
-    if let Ok(units) = units_to_resume_with_load(batch, conversation, hold, load) {
-        resume_handling(batch, conversation, hold, units);
-        load.take(&conversation.channel, units);
-    } else {
-        let waiting = batch.preference_for(conversation, &hold.agent);
-        batch.requeue(conversation, RequeueReason::AgentBusy, waiting);
     }
 }
 
@@ -482,8 +481,10 @@ pub(super) fn set_shift(batch: &mut EventBatch<'_>, set: &SetShift) -> CommandRe
     {
         return CommandResult::Nothing;
     }
-    if set.shift == Shift::Ending {
-        release_waiting(batch, name, ReleaseScope::All);
+    if set.shift != Shift::Over {
+        release_waiting_where(batch, name, |conversation| {
+            set.shift == Shift::Ending || set.no_time_queues.contains(&conversation.queue)
+        });
     }
     if set.shift == Shift::Over {
         let state = batch.state;

@@ -6,6 +6,7 @@
 //! that conversation. The `topology` crate validates configurations, and `evolve::routing_config`
 //! applies them.
 
+use super::eligibility::is_skilled;
 use super::handling::end_wrap_up;
 use super::lease::{ReleaseScope, release_waiting, release_waiting_where};
 use super::offer::rescind;
@@ -75,8 +76,20 @@ fn violates_residency(
     !residency.allows(&profile.site)
 }
 
+/// Returns true if an agent's site and skills allow them to be offered a conversation under the new
+/// routing configuration.
+fn may_serve(
+    (state, plan): (&State, &RoutingConfig),
+    conversation: &Conversation,
+    profile: &AgentProfile,
+) -> bool {
+    let last_rules = || state.queue_config(state.meta.config_version, &conversation.queue);
+    let rules = plan.queues.get(&conversation.queue).or_else(last_rules);
+    is_skilled(profile, rules) && !violates_residency((state, plan), conversation, profile)
+}
+
 /// Rescinds open offers to local agents who were removed from the configuration and to any agent
-/// who would violate residency. The offers of one conversation are rescinded together.
+/// who would violate residency or lack the skills. The offers of one conversation are rescinded together.
 fn rescind_invalid_offers(batch: &mut EventBatch<'_>, plan: &RoutingConfig) {
     let state = batch.state;
     for conversation in state.all_offered() {
@@ -89,8 +102,7 @@ fn rescind_invalid_offers(batch: &mut EventBatch<'_>, plan: &RoutingConfig) {
             let profile = effective_profile(state, plan, name);
             let is_removed = is_in_test_trace && !plan.agents.contains_key(*name);
             is_removed
-                || profile
-                    .is_some_and(|found| violates_residency((state, plan), conversation, found))
+                || profile.is_some_and(|found| !may_serve((state, plan), conversation, found))
         });
         let ended: Vec<&AgentId> = ended.collect();
         rescind(batch, conversation, offered, &ended);
@@ -138,7 +150,7 @@ fn release_unservable(batch: &mut EventBatch<'_>, plan: &RoutingConfig) {
         release_waiting_where(batch, name, |conversation: &Conversation| {
             let channel = plan.channels.get(&conversation.channel);
             let channel = channel.unwrap_or(&UNKNOWN_CHANNEL);
-            violates_residency((state, plan), conversation, profile)
+            !may_serve((state, plan), conversation, profile)
                 || !can_ever_hold(channel, profile, &conversation.channel)
         });
     }

@@ -16,7 +16,7 @@ use crate::event::{CounterDelta, Event};
 use crate::event_batch::EventBatch;
 use crate::refusal::Refusal;
 use crate::reply::{CommandResult, Sent};
-use crate::transcript::{Author, HoldReason, ItemKind, Message, RequeueReason};
+use crate::transcript::{Author, HoldReason, ItemKind, Message};
 use types::ids::Body;
 
 pub(super) fn send(batch: &mut EventBatch<'_>, send: &Send) -> Result<CommandResult, Refusal> {
@@ -148,15 +148,6 @@ fn on_customer_message(batch: &mut EventBatch<'_>, conversation: &Conversation) 
     {
         return;
     }
-    // An agent whose shift is over may still be logged in.
-    let is_off = batch
-        .pending_agent(&hold.agent)
-        .is_some_and(|agent| agent.is_off_shift());
-    match super::handling::units_to_resume(batch, conversation, hold) {
-        Ok(units) if !is_off => super::handling::resume_handling(batch, conversation, hold, units),
-        _ => {
-            let waiting = batch.preference_for(conversation, &hold.agent);
-            batch.requeue(conversation, RequeueReason::AgentBusy, waiting);
-        }
-    }
+    let mut load = batch.load(&hold.agent);
+    super::handling::resume_or_requeue(batch, conversation, hold, &mut load);
 }

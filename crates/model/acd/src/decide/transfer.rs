@@ -3,13 +3,14 @@
 //! Invariant: after every step, the conversation has exactly one owner or is in exactly one queue.
 //! Remote agent requests are in `cross_cell`.
 
+use super::eligibility::{Work, check_residency};
 use super::intake::{active_queue_rules, check_not_full, check_queue};
 use super::{
     RETRY_MS, author_of, cached_result, check_body, check_length, check_not_quarantined,
     check_ownership, check_session, clear_missed_offers, find, request, supervisor, wrong_state,
 };
 use crate::agent::{Agent, Shift};
-use crate::capacity::{can_ever_hold, can_take, is_eligible};
+use crate::capacity::{can_ever_hold, can_take};
 use crate::command::{Actor, AgentTarget, Command, Transfer, TransferTarget};
 use crate::conversation::{Conversation, Exclusivity, Phase, Waiting};
 use crate::event::{CounterDelta, Event};
@@ -23,6 +24,7 @@ use crate::routing_decisions::{Exclusion, RoutingAlternatives, RoutingDirective,
 use crate::state::State;
 use crate::transcript::ItemKind;
 use types::ids::{AgentId, ChannelId, QueueId};
+use types::routing_config::Residency;
 
 /// Time in milliseconds that a conversation transferred to an available remote agent waits for the
 /// reservation. This is the timeout of a remote agent request plus a margin.
@@ -244,11 +246,11 @@ pub(super) fn route_to_named_agent(
     to: &AgentTarget,
 ) -> Result<DirectRouting, Refusal> {
     let state = batch.state;
-    // Conversations never wait for an agent whose shift is ending or over.
+    // Conversations never wait for an agent who has too little of their shift left.
     let is_off_shift = state
         .agents
         .get(&to.agent)
-        .is_some_and(|agent| agent.shift != Shift::On);
+        .is_some_and(|agent| agent.shift != Shift::On || !agent.has_time_for(&conversation.queue));
     let free = supervisor::check_not_paused(state, conversation, to)
         .and_then(|()| check_target(batch, conversation, to));
     let held = match free {
@@ -367,8 +369,7 @@ pub(super) fn check_may_serve(
     let agent = find_agent(state, name)?;
     let holds = match &conversation.phase {
         Phase::Offered(offered) => offered.to_agent(name).is_some(),
-        Phase::Active(active) => active.agent == *name,
-        _ => false,
+        phase => phase.owner() == Some(name),
     };
     if holds {
         return Err(Refusal::NotAllowed {
@@ -376,20 +377,12 @@ pub(super) fn check_may_serve(
             action: "target the agent who already has the conversation",
         });
     }
-    let site = &agent.profile.site;
-    if !state.may_serve_at(site, conversation) {
-        return Err(Refusal::AgentOutsideResidency {
-            agent: name.clone(),
-            site: site.clone(),
-            residency: state.residency_of(&conversation.account).clone(),
-        });
+    let work = state.work_of(conversation);
+    // A remote agent's own cell has checked the rest. A supervisor may have reassigned them there.
+    match to.is_remote(state.meta.cell) {
+        true => check_residency(agent, work),
+        false => state.check_qualified(agent, work),
     }
-    check_logged_in_and_skilled(
-        state,
-        agent,
-        &conversation.queue,
-        to.is_remote(state.meta.cell),
-    )
 }
 
 fn find_agent<'s>(state: &'s State, name: &AgentId) -> Result<&'s Agent, Refusal> {
@@ -399,34 +392,6 @@ fn find_agent<'s>(state: &'s State, name: &AgentId) -> Result<&'s Agent, Refusal
         .ok_or_else(|| Refusal::AgentNotFound {
             agent: name.clone(),
         })
-}
-
-/// Checks that an agent is logged in and has the skills for a queue. Remote agents are skipped:
-/// their own cell has checked them, and a supervisor may have reassigned them there.
-fn check_logged_in_and_skilled(
-    state: &State,
-    agent: &Agent,
-    queue: &QueueId,
-    is_remote: bool,
-) -> Result<(), Refusal> {
-    if is_remote {
-        return Ok(());
-    }
-    if agent.session.is_none() {
-        return Err(Refusal::AgentNotLoggedIn {
-            agent: agent.name.clone(),
-        });
-    }
-    let rules = state.queue_config(state.meta.config_version, queue);
-    let requires = rules.map_or(&[][..], |rules| rules.final_requirements());
-    if is_eligible(agent, requires) {
-        Ok(())
-    } else {
-        Err(Refusal::AgentNotSkilled {
-            agent: agent.name.clone(),
-            queue: queue.clone(),
-        })
-    }
 }
 
 /// Returns the capacity units that the conversation needs from the target agent, or the reason for
@@ -441,31 +406,14 @@ fn check_target(
     if to.is_remote(state.meta.cell) {
         return Ok(0);
     }
-    let (agent, channel) = (find_agent(state, &to.agent)?, &conversation.channel);
-    match can_take(state, agent, &state.load_of(&agent.name), channel) {
-        Err(Exclusion::Contract) if state.shares_contract_with(agent, conversation) => {
-            Ok(state.channel(channel).cost)
-        }
-        _ => available_units(state, agent, channel),
+    let (agent, work) = (find_agent(state, &to.agent)?, state.work_of(conversation));
+    let load = state.load_of(&agent.name);
+    let only_contract_is_full = agent.has_time_for(work.queue)
+        && can_take(state, agent, &load, work.channel) == Err(Exclusion::Contract);
+    if only_contract_is_full && state.shares_contract_with(agent, conversation) {
+        return Ok(state.channel(work.channel).cost);
     }
-}
-
-/// Returns the capacity units that one more conversation on `channel` needs, or a refusal if the
-/// local agent cannot take it.
-fn available_units(state: &State, agent: &Agent, channel: &ChannelId) -> Result<u32, Refusal> {
-    let name = &agent.name;
-    let load = state.load_of(name);
-    can_take(state, agent, &load, channel).map_err(|reason| match reason {
-        Exclusion::AtCapacity | Exclusion::Contract => {
-            super::handling::capacity_refusal(state, name, channel)
-        }
-        Exclusion::Unreachable => Refusal::AgentUnreachable {
-            agent: name.clone(),
-        },
-        _ => Refusal::AgentNotReady {
-            agent: name.clone(),
-        },
-    })
+    state.check_can_take(agent, &load, work)
 }
 
 impl State {
@@ -510,8 +458,12 @@ impl State {
         channel: &ChannelId,
     ) -> Result<u32, Refusal> {
         let agent = find_agent(self, name)?;
-        check_logged_in_and_skilled(self, agent, queue, false)?;
-        available_units(self, agent, channel)
+        let work = Work {
+            queue,
+            channel,
+            residency: Residency::ANYWHERE,
+        };
+        self.check_can_take(agent, &self.load_of(name), work)
     }
 
     /// Checks whether another cell may transfer a conversation to an agent of this cell.

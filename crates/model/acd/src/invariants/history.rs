@@ -199,6 +199,7 @@ fn label(command: &Command) -> &'static str {
         Command::LogOut(_) => "log out",
         Command::SetStatus(_) => "set status",
         Command::SetNextStatus(_) => "set next status",
+        Command::SignOutAgent(_) => "sign out agent",
         Command::ReassignAgent(_) => "reassign agent",
         Command::Lease(_) => "lease",
         Command::AckOffer(_) => "offer shown",

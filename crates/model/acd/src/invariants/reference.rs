@@ -103,6 +103,15 @@ pub fn requires<'s>(
     last
 }
 
+/// Returns true if an agent meets the requirements of the last overflow step of the conversation's
+/// queue, which apply when the agent is chosen by name.
+pub fn is_skilled(state: &State, agent: &Agent, conversation: &Conversation) -> bool {
+    rules(state, state.meta.config_version, conversation).is_none_or(|rules| {
+        let last = rules.overflow.last();
+        meets_requirements(agent, last.map_or(&rules.requires, |step| &step.requires))
+    })
+}
+
 /// Returns true if an agent would accept new work, regardless of capacity.
 pub(crate) fn is_ready(agent: &Agent) -> bool {
     let is_connected =

@@ -59,6 +59,8 @@ pub enum InvariantKind {
     /// A conversation uses the capacity of another cell's agent exactly while that cell has it
     /// reserved for the conversation, and a released reservation uses none.
     RemoteRequestsConsistent,
+    /// An agent is given work only while they are configured, ready, on shift and skilled.
+    OnlyEligibleGetWork,
 }
 
 impl fmt::Display for InvariantKind {
@@ -86,6 +88,7 @@ impl fmt::Display for InvariantKind {
                 "a sealed conversation is immutable and removed only after archiving"
             }
             Self::NoOutagePenalty => "outages never count against customers or agents",
+            Self::OnlyEligibleGetWork => "only eligible agents are given work",
             Self::MemoryBounded => "memory is bounded",
             Self::RemoteRequestsConsistent => "every remote agent request is released",
         })

@@ -154,6 +154,11 @@ impl ShadowState {
             .chain(kept.flat_map(|kept| kept.iter().copied()))
     }
 
+    /// Returns true if the conversation is on hold.
+    pub(super) fn is_on_hold(&self, index: LogIndex) -> bool {
+        self.on_hold.contains_key(&index)
+    }
+
     /// Updates the on-hold indexes for a conversation that enters `phase`.
     fn update_on_hold(&mut self, index: LogIndex, phase: &Phase) {
         if let Some(before) = self.on_hold.remove(&index)

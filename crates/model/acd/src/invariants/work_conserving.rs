@@ -137,12 +137,11 @@ fn could_be_offered(
     (agent, held): (&Agent, &dyn Fn() -> AgentWorkload),
 ) -> bool {
     let fits = || match reference::exclusive_agent(found) {
-        Some(only) => *only == agent.name,
-        None => {
-            reference::meets_requirements(agent, requires) && reference::fits_in_shift(agent, found)
-        }
+        Some(only) => *only == agent.name && reference::is_skilled(state, agent, found),
+        None => reference::meets_requirements(agent, requires),
     };
     reference::is_ready(agent)
+        && reference::fits_in_shift(agent, found)
         && fits()
         && reference::is_available(state, agent, &held(), &found.channel)
         && reference::satisfies_residency(state, state.meta.config_version, (agent, found))

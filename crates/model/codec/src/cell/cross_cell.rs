@@ -159,6 +159,9 @@ pub fn reserve_to_wire(request: &Reserve) -> pb::ReserveAgent {
         AgentSelector::Any => None,
         AgentSelector::Named(agent) => Some(pb::reserve_agent::Target::Named(agent.to_string())),
         AgentSelector::Owner(agent) => Some(pb::reserve_agent::Target::Owner(agent.to_string())),
+        AgentSelector::Returning(agent) => {
+            Some(pb::reserve_agent::Target::Returning(agent.to_string()))
+        }
     };
     pb::ReserveAgent {
         offer: Some(offer_to_wire(request.offer)),
@@ -204,6 +207,9 @@ pub fn reserve(stored: &pb::ReserveAgent) -> DecodeResult<Reserve> {
                 None => AgentSelector::Any,
                 Some(pb::reserve_agent::Target::Named(agent)) => {
                     AgentSelector::Named(name(agent, "reserve_agent.named")?)
+                }
+                Some(pb::reserve_agent::Target::Returning(agent)) => {
+                    AgentSelector::Returning(name(agent, "reserve_agent.returning")?)
                 }
                 Some(pb::reserve_agent::Target::Owner(agent)) => {
                     AgentSelector::Owner(name(agent, "reserve_agent.owner")?)

@@ -57,6 +57,7 @@ fn command(stored: &Stored) -> DecodeResult<Command> {
         Stored::Rate(cmd) => Command::Rate(rate(cmd)?),
         Stored::HandOff(cmd) => Command::HandOff(hand_off(cmd)?),
         Stored::LogIn(cmd) => Command::LogIn(log_in(cmd)?),
+        Stored::SignOutAgent(cmd) => Command::SignOutAgent(sign_out_agent(cmd)?),
         Stored::LogOut(cmd) => Command::LogOut(log_out(cmd)?),
         Stored::SetStatus(cmd) => Command::SetStatus(set_status(cmd)?),
         Stored::SetNextStatus(cmd) => Command::SetNextStatus(set_status(cmd)?),
@@ -335,6 +336,15 @@ fn log_out(stored: &pb::LogOut) -> DecodeResult<LogOut> {
         request_id: request_id(stored.request_id.as_ref())?,
         session: Session(stored.session),
         device: optional_name(stored.device.as_ref(), "device")?,
+    })
+}
+
+fn sign_out_agent(stored: &pb::SignOutAgent) -> DecodeResult<acd::command::SignOutAgent> {
+    Ok(acd::command::SignOutAgent {
+        agent: name(&stored.agent, "agent")?,
+        request_id: request_id(stored.request_id.as_ref())?,
+        supervisor: name(&stored.supervisor, "supervisor")?,
+        reason: stored.reason.clone(),
     })
 }
 

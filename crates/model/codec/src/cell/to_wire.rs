@@ -56,6 +56,7 @@ fn command(command: &Command) -> Stored {
         Command::Rate(cmd) => Stored::Rate(rate(cmd)),
         Command::HandOff(cmd) => Stored::HandOff(hand_off(cmd)),
         Command::LogIn(cmd) => Stored::LogIn(log_in(cmd)),
+        Command::SignOutAgent(cmd) => Stored::SignOutAgent(sign_out_agent(cmd)),
         Command::LogOut(cmd) => Stored::LogOut(log_out(cmd)),
         Command::SetStatus(cmd) => Stored::SetStatus(set_status(cmd)),
         Command::SetNextStatus(cmd) => Stored::SetNextStatus(set_status(cmd)),
@@ -289,6 +290,15 @@ fn log_out(log_out: &LogOut) -> pb::LogOut {
         request_id: Some(request_id_to_wire(&log_out.request_id)),
         session: log_out.session.0,
         device: log_out.device.as_ref().map(ToString::to_string),
+    }
+}
+
+fn sign_out_agent(action: &acd::command::SignOutAgent) -> pb::SignOutAgent {
+    pb::SignOutAgent {
+        agent: action.agent.to_string(),
+        request_id: Some(request_id_to_wire(&action.request_id)),
+        supervisor: action.supervisor.to_string(),
+        reason: action.reason.clone(),
     }
 }
 

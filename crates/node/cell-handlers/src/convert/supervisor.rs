@@ -5,11 +5,11 @@
 
 use acd::command::{
     Actor, AgentAssignment, AgentStatus, AgentTarget, Assign, Command, QueueAction, ReassignAgent,
-    Requeue, SetStatus, Transfer, TransferTarget, Unquarantine,
+    Requeue, SetStatus, SignOutAgent, Transfer, TransferTarget, Unquarantine,
 };
 use proto_api::v1::{
     AssignConversationRequest, PauseQueueRequest, ReassignAgentRequest, Refusal,
-    RequeueConversationRequest, ResumeQueueRequest, SetAgentStatusRequest,
+    RequeueConversationRequest, ResumeQueueRequest, SetAgentStatusRequest, SignOutAgentRequest,
     SupervisorServiceTransferConversationRequest, UnquarantineConversationRequest,
     supervisor_service_transfer_conversation_request,
 };
@@ -92,6 +92,16 @@ pub fn set_agent_status(request: SetAgentStatusRequest) -> Result<Command, Refus
         session: None,
         supervisor: Some(supervisor_id(&request.supervisor)?),
         status: choice,
+        reason: request.reason,
+    }))
+}
+
+/// Builds the command that signs an agent out.
+pub fn sign_out_agent(request: SignOutAgentRequest) -> Result<Command, Refusal> {
+    Ok(Command::SignOutAgent(SignOutAgent {
+        agent: agent_name(&request.agent)?,
+        request_id: validate::parse_request_id(&request.request_id)?,
+        supervisor: supervisor_id(&request.supervisor)?,
         reason: request.reason,
     }))
 }

@@ -7,8 +7,8 @@ use acd::command::ASSIGNMENT_SKILLS_MAX;
 use proto_api::v1::{
     AssignConversationRequest, EndConversationRequest, PauseQueueRequest, ReassignAgentRequest,
     Refusal, RequeueConversationRequest, ResumeQueueRequest, SetAgentStatusRequest,
-    SupervisorServiceTransferConversationRequest, UnquarantineConversationRequest,
-    supervisor_service_transfer_conversation_request,
+    SignOutAgentRequest, SupervisorServiceTransferConversationRequest,
+    UnquarantineConversationRequest, supervisor_service_transfer_conversation_request,
 };
 use types::ids::{ConversationId, IdError};
 use types::routing_config::{LEVEL_MAX, Pool};
@@ -80,6 +80,12 @@ pub fn set_agent_status(request: &SetAgentStatusRequest) -> Result<(), Refusal> 
     let intent = request.status.as_ref();
     let intent = intent.ok_or_else(|| field_invalid("status", IdError::Empty))?;
     max_bytes("status.reason", &intent.reason, limits::SHORT_BYTES_MAX)?;
+    common_fields(&request.request_id, &request.supervisor, &request.reason)
+}
+
+/// Validates a request to sign an agent out.
+pub fn sign_out_agent(request: &SignOutAgentRequest) -> Result<(), Refusal> {
+    name("agent", &request.agent)?;
     common_fields(&request.request_id, &request.supervisor, &request.reason)
 }
 

@@ -61,6 +61,7 @@ methods! {
     assign_conversation(AssignConversationRequest) -> AssignConversationResponse;
     unquarantine_conversation(UnquarantineConversationRequest) -> UnquarantineConversationResponse;
     set_agent_status(SetAgentStatusRequest) -> SetAgentStatusResponse;
+    sign_out_agent(SignOutAgentRequest) -> SignOutAgentResponse;
     reassign_agent(ReassignAgentRequest) -> ReassignAgentResponse;
     pause_queue(PauseQueueRequest) -> PauseQueueResponse;
     resume_queue(ResumeQueueRequest) -> ResumeQueueResponse;

@@ -1,0 +1,137 @@
+//! The check that decides whether a specific agent may be given a conversation.
+//!
+//! Invariant: every path that picks an agent by name uses `State::check_can_take`: transfers,
+//! assignments, personal queues, last-agent routing, returns from hold and reconnects, in this cell
+//! and on behalf of others. Shared queues apply the same conditions through the index of available
+//! agents. Only an agent who resumes their own conversation is exempt; see `check_can_resume`.
+
+use super::handling::capacity_refusal;
+use crate::agent::Agent;
+use crate::capacity::{Load, can_take, check_capacity};
+use crate::conversation::Conversation;
+use crate::cross_cell::RemoteAgentCriteria;
+use crate::refusal::Refusal;
+use crate::routing_decisions::Exclusion;
+use crate::state::State;
+use types::ids::{AgentId, ChannelId, QueueId};
+use types::routing_config::{AgentProfile, QueueConfig, Residency};
+
+/// The properties of a conversation that determine which agents may take it.
+#[derive(Clone, Copy)]
+pub(crate) struct Work<'a> {
+    pub(crate) queue: &'a QueueId,
+    pub(crate) channel: &'a ChannelId,
+    pub(crate) residency: &'a Residency,
+}
+
+impl RemoteAgentCriteria {
+    pub(crate) fn work(&self) -> Work<'_> {
+        Work {
+            queue: &self.queue,
+            channel: &self.channel,
+            residency: &self.residency,
+        }
+    }
+}
+
+/// Returns true if a profile meets the requirements of a queue's last overflow step, which admits
+/// the most agents.
+pub(super) fn is_skilled(profile: &AgentProfile, rules: Option<&QueueConfig>) -> bool {
+    let requires = rules.map_or(&[][..], |rules| rules.final_requirements());
+    requires.iter().all(|one| one.is_met_by(profile))
+}
+
+/// Refuses an agent whose site may not serve the work.
+pub(super) fn check_residency(agent: &Agent, work: Work<'_>) -> Result<(), Refusal> {
+    if work.residency.allows(&agent.profile.site) {
+        return Ok(());
+    }
+    Err(Refusal::AgentOutsideResidency {
+        agent: agent.name.clone(),
+        site: agent.profile.site.clone(),
+        residency: work.residency.clone(),
+    })
+}
+
+impl State {
+    /// Describes a conversation of this cell for the checks in this module.
+    pub(crate) fn work_of<'a>(&'a self, conversation: &'a Conversation) -> Work<'a> {
+        Work {
+            queue: &conversation.queue,
+            channel: &conversation.channel,
+            residency: self.residency_of(&conversation.account),
+        }
+    }
+
+    /// Returns true if a profile may serve `queue` under the active routing configuration.
+    pub(crate) fn is_skilled_for(&self, profile: &AgentProfile, queue: &QueueId) -> bool {
+        is_skilled(profile, self.queue_config(self.meta.config_version, queue))
+    }
+
+    /// Checks the conditions that waiting for a local agent does not change: they are configured,
+    /// at an allowed site, signed in and skilled.
+    pub(crate) fn check_qualified(&self, agent: &Agent, work: Work<'_>) -> Result<(), Refusal> {
+        let name = || agent.name.clone();
+        if agent.retired {
+            return Err(Refusal::AgentNotFound { agent: name() });
+        }
+        check_residency(agent, work)?;
+        if agent.session.is_none() {
+            return Err(Refusal::AgentNotLoggedIn { agent: name() });
+        }
+        if !self.is_skilled_for(&agent.profile, work.queue) {
+            return Err(Refusal::AgentNotSkilled {
+                agent: name(),
+                queue: work.queue.clone(),
+            });
+        }
+        Ok(())
+    }
+
+    /// Returns the capacity units that a local agent would use for the work on top of `load`, or
+    /// the reason why they may not be given it now.
+    pub(crate) fn check_can_take(
+        &self,
+        agent: &Agent,
+        load: &Load,
+        work: Work<'_>,
+    ) -> Result<u32, Refusal> {
+        self.check_qualified(agent, work)?;
+        let units = match agent.has_time_for(work.queue) {
+            true => can_take(self, agent, load, work.channel),
+            false => Err(Exclusion::OffShift),
+        };
+        units.map_err(|reason| self.exclusion_refusal(&agent.name, work.channel, reason))
+    }
+
+    /// Like `check_can_take`, for an agent who asks to resume their own conversation. This is not
+    /// new work, so their status and skills do not matter.
+    pub(crate) fn check_can_resume(&self, agent: &Agent, work: Work<'_>) -> Result<u32, Refusal> {
+        check_residency(agent, work)?;
+        let units = if !agent.is_reachable() {
+            Err(Exclusion::Unreachable)
+        } else if agent.is_off_shift() {
+            Err(Exclusion::OffShift)
+        } else {
+            check_capacity(self, agent, &self.load_of(&agent.name), work.channel)
+        };
+        units.map_err(|reason| self.exclusion_refusal(&agent.name, work.channel, reason))
+    }
+
+    /// Returns true if a local agent could take the work later in their current session, so that
+    /// it may wait for them.
+    pub(crate) fn may_wait_for(&self, agent: &Agent, work: Work<'_>) -> bool {
+        agent.is_present()
+            && agent.has_time_for(work.queue)
+            && self.check_qualified(agent, work).is_ok()
+    }
+
+    fn exclusion_refusal(&self, name: &AgentId, channel: &ChannelId, reason: Exclusion) -> Refusal {
+        let agent = name.clone();
+        match reason {
+            Exclusion::AtCapacity | Exclusion::Contract => capacity_refusal(self, name, channel),
+            Exclusion::Unreachable => Refusal::AgentUnreachable { agent },
+            _ => Refusal::AgentNotReady { agent },
+        }
+    }
+}

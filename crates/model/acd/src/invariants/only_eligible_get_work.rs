@@ -1,0 +1,87 @@
+//! Invariant: a local agent gets an offer, or a conversation back from hold that they did not ask
+//! for, only while they are configured, ready, on shift and skilled.
+//!
+//! Presence, capacity, residency and contracts have their own invariants.
+
+use super::InvariantKind;
+use super::framework::{AppliedEntry, CheckResult, Invariant, ViolationSubject, violated};
+use super::reference;
+use super::shadow::ShadowState;
+use crate::agent::{Agent, Shift};
+use crate::command::{Actor, Command};
+use crate::conversation::{Conversation, Phase};
+use crate::event::Event;
+use crate::state::State;
+
+#[derive(Default)]
+pub(super) struct OnlyEligibleGetWork;
+
+impl Invariant for OnlyEligibleGetWork {
+    fn on_event(
+        &mut self,
+        known: &ShadowState,
+        at: &AppliedEntry<'_>,
+        event: &Event,
+    ) -> CheckResult {
+        let by_owner = matches!(
+            &at.entry.command,
+            Command::Resume(action) if matches!(action.by, Actor::Agent { .. })
+        );
+        let (id, name) = match event {
+            Event::OfferMade(made) => (made.conversation, &made.agent),
+            Event::PhaseChanged {
+                conversation,
+                phase: Phase::Active(active),
+                ..
+            } if !by_owner && known.is_on_hold(conversation.index) => {
+                (*conversation, &active.agent)
+            }
+            _ => return Ok(()),
+        };
+        let state = at.state;
+        let found = state.conversation(id);
+        let local = found.filter(|found| state.remote_agent_of(found).is_none());
+        match local.zip(state.agents.get(name)) {
+            Some((found, agent)) if !is_eligible(state, agent, found) => {
+                let what =
+                    format!("conversation {id} was given to agent {name}, who may not take it");
+                let about = ViolationSubject::ConversationAndAgent(id, name.clone());
+                violated(InvariantKind::OnlyEligibleGetWork, about, what)
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+fn is_eligible(state: &State, agent: &Agent, found: &Conversation) -> bool {
+    let rules = reference::rules(state, found.class_config_version, found);
+    let is_skilled = reference::is_skilled(state, agent, found)
+        || reference::meets_requirements(agent, reference::requires(rules, found));
+    !agent.retired
+        && agent.wants_work()
+        && agent.shift == Shift::On
+        && reference::fits_in_shift(agent, found)
+        && is_skilled
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::fixtures::*;
+    use super::*;
+    use crate::command::AgentStatus;
+
+    #[test]
+    fn detects_resume_for_agent_who_is_not_ready() {
+        let mut acd = crate::testing::TestAcd::new();
+        acd.log_in("ana");
+        let id = acd.open_and_accept("ann");
+        acd.hold(id).unwrap();
+        let send = acd.send_command(id, Actor::Customer, "hello?");
+        let mut fixture = EntryFixture::apply(&mut acd, Command::Send(send));
+        assert_eq!(fixture.check_with(OnlyEligibleGetWork), Ok(()));
+        let reason = "lunch".to_owned();
+        agent_mut(&mut fixture.after, "ana").status = AgentStatus::NotReady { reason };
+        let found = fixture.check_with(OnlyEligibleGetWork);
+        assert_eq!(rule_of(found), Some(InvariantKind::OnlyEligibleGetWork));
+    }
+}
