@@ -1,7 +1,7 @@
 //! The agent record: session, status, presence, shift and missed-offer backoff.
 //!
-//! The record is a plain value. Capacity in use is derived from the agent's conversations and is
-//! never stored here. See `capacity` for eligibility and free capacity.
+//! The record is a plain value. Capacity in use is derived from the agent's conversations and
+//! detached wrap-ups. See `capacity` for eligibility and free capacity.
 
 use std::sync::Arc;
 
@@ -12,16 +12,19 @@ use super::hourly_usage::HandledMinute;
 use super::idempotency::IdempotencyRecord;
 use super::occupancy::OccupancyDay;
 use types::ids::{
-    AgentId, CellTime, ChannelId, DeviceId, LogIndex, QueueId, RoutingConfigVersion, Session,
-    SiteId, StaffId,
+    AgentId, CellTime, ChannelId, ConversationId, DeviceId, LogIndex, OfferId, QueueId,
+    RoutingConfigVersion, Sequence, Session, SiteId, StaffId,
 };
-use types::routing_config::AgentProfile;
+use types::routing_config::{AgentProfile, WrapUpMode};
 
 /// Maximum number of devices in one session: enough for a desktop, a phone, a spare and a few that
 /// never signed out. The oldest device is evicted first.
 pub const DEVICES_MAX: usize = 8;
 /// The prefix of the device IDs that simulated agents use.
 const SYNTHETIC_DEVICE_PREFIX: &str = "synthetic-";
+/// Maximum number of detached wrap-ups per agent. Each uses capacity, so only conversations that end
+/// on hold can add up to this many. Further ones skip wrap-up.
+pub const DETACHED_WRAP_UPS_MAX: usize = 64;
 
 /// The stored state of one agent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -94,6 +97,57 @@ pub struct Agent {
     /// Set when the agent moves to another cell: the index of the control group entry that last
     /// assigned them to this cell. Signing in here again requires a newer assignment.
     pub departed_placement: Option<LogIndex>,
+    /// The agent's wrap-ups for conversations of this cell that they no longer own, oldest first.
+    pub wrap_ups: Vec<DetachedWrapUp>,
+}
+
+/// Wrap-up for a conversation that has left the agent, for example by a transfer. It uses capacity
+/// until it ends.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct DetachedWrapUp {
+    /// The conversation that the agent handled.
+    pub conversation: ConversationId,
+    /// The last transcript item from the time when the agent owned the conversation.
+    pub last_sequence: Sequence,
+    /// The queue whose statistics include the wrap-up time.
+    pub queue: QueueId,
+    /// The customer's site.
+    pub site: SiteId,
+    /// The conversation's channel.
+    pub channel: ChannelId,
+    /// When wrap-up started.
+    pub since: CellTime,
+    /// The number of capacity units in use.
+    pub units: u32,
+    /// The wrap-up mode, which determines how wrap-up may end.
+    pub mode: WrapUpMode,
+    /// Wrap-up ends automatically after this many milliseconds, if the mode has a time limit.
+    pub limit_ms: u64,
+    /// Whether the conversation is test traffic, which statistics leave out.
+    pub synthetic: bool,
+    /// Set if the agent is signed in to another cell.
+    pub remote: Option<RemoteWrapUp>,
+}
+
+/// Links a remote agent's detached wrap-up to its reservation in the agent's cell.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub struct RemoteWrapUp {
+    /// The remote agent request that reserves the capacity.
+    pub request: OfferId,
+    /// The agent's session in their own cell.
+    pub session: Session,
+}
+
+impl DetachedWrapUp {
+    /// Returns when the wrap-up ends automatically, or `None` if only the agent can end it.
+    pub fn due_at(&self) -> Option<CellTime> {
+        (self.mode != WrapUpMode::Mandatory).then(|| self.since.plus_ms(self.limit_ms))
+    }
+
+    /// Returns the remote agent request that reserves the capacity, if the agent is remote.
+    pub fn request(&self) -> Option<OfferId> {
+        self.remote.map(|remote| remote.request)
+    }
 }
 
 /// The state of an agent's shift.
@@ -215,6 +269,7 @@ impl Agent {
             requests: Vec::new(),
             deadline: None,
             departed_placement: None,
+            wrap_ups: Vec::new(),
         }
     }
 

@@ -23,6 +23,7 @@ use std::sync::Arc;
 use mutants::mutant;
 use serde::Serialize;
 
+use super::agent::DetachedWrapUp;
 use super::cell_selection::CellSelection;
 use super::command::{ReleaseReservation, RemoteAgentPresence, Reserve};
 use super::conversation::{Conversation, Phase};
@@ -107,6 +108,29 @@ pub enum RemoteRequestStage {
     /// The reserved agent is no longer needed, and the agent's cell has not yet confirmed that it
     /// freed their capacity.
     Releasing(ReservationOutcome),
+    /// The request belongs to an agent's detached wrap-up rather than to the conversation.
+    WrapUp {
+        /// The agent who is in wrap-up.
+        agent: AgentId,
+        /// Whether the agent's cell has reserved the capacity. False at first for a conversation
+        /// that was on hold.
+        reserved: bool,
+    },
+}
+
+impl RemoteRequestStage {
+    /// Returns true if the agent's cell holds capacity for the request and needs no message.
+    pub fn is_reserved(&self) -> bool {
+        matches!(self, Self::Reserved | Self::WrapUp { reserved: true, .. })
+    }
+
+    /// Returns the agent if the request asks for the capacity of their wrap-up and has no reply yet.
+    pub(crate) fn unreserved_wrap_up(&self) -> Option<&AgentId> {
+        match self {
+            Self::WrapUp { agent, reserved } if !reserved => Some(agent),
+            _ => None,
+        }
+    }
 }
 
 /// How the reservation of an agent for another cell's conversation ended. The agent's cell uses
@@ -198,6 +222,9 @@ pub struct Reservation {
     pub since: CellTime,
     /// The other agents of this cell that were considered, kept to explain the routing decision.
     pub alternatives: Arc<RoutingAlternatives>,
+    /// Whether the reservation was made for wrap-up after a hold, and so may exceed the agent's
+    /// capacity.
+    pub for_wrap_up: bool,
 }
 
 /// The criteria that a remote agent must meet to serve a conversation.
@@ -281,6 +308,9 @@ pub enum AgentSelector {
     /// The agent who owns a conversation on hold that resumes without their request, because the
     /// customer wrote or the agent reconnected. They must be able to take new work.
     Returning(AgentId),
+    /// The agent who owes wrap-up for a conversation that left them while on hold. Their capacity
+    /// is reserved even if it is exhausted.
+    WrapUp(AgentId),
 }
 
 /// The reply of the agent's cell to a remote agent request.
@@ -579,7 +609,16 @@ impl State {
                     );
                     due.extend(request.map(CrossCellMessage::Reserve));
                 }
-                RemoteRequestStage::Reserved => {}
+                RemoteRequestStage::WrapUp {
+                    agent,
+                    reserved: false,
+                } => {
+                    due.extend(
+                        self.reserve_for_wrap_up(offer, agent)
+                            .map(CrossCellMessage::Reserve),
+                    );
+                }
+                RemoteRequestStage::Reserved | RemoteRequestStage::WrapUp { .. } => {}
                 RemoteRequestStage::Releasing(end) => {
                     due.push(CrossCellMessage::Release(ReleaseReservation {
                         offer,
@@ -632,6 +671,58 @@ impl State {
         self.has_agent_on_duty(work, DutyLevel::Ready, &criteria.skipped_agents)
     }
 
+    /// Returns the detached wrap-up of `agent` that the request belongs to.
+    fn wrap_up_with_request(&self, agent: &AgentId, offer: OfferId) -> Option<&DetachedWrapUp> {
+        let mut all = self.agents.get(agent)?.wrap_ups.iter();
+        all.find(|one| one.request() == Some(offer))
+    }
+
+    /// Returns the agent and session whose capacity a request has reserved, if any.
+    fn reserved_agent(
+        &self,
+        offer: OfferId,
+        request: &RemoteAgentRequest,
+    ) -> Option<RemoteAgentSession> {
+        let (agent, session) = match &request.stage {
+            RemoteRequestStage::Reserved => {
+                let guest = self.remote_agent(request.conversation)?;
+                (&guest.agent, guest.session)
+            }
+            RemoteRequestStage::WrapUp {
+                agent,
+                reserved: true,
+            } => (
+                agent,
+                self.wrap_up_with_request(agent, offer)?.remote?.session,
+            ),
+            _ => return None,
+        };
+        let agent = agent.clone();
+        Some(RemoteAgentSession { agent, session })
+    }
+
+    fn reserve_for_wrap_up(&self, offer: OfferId, agent: &AgentId) -> Option<Reserve> {
+        let wrap_up = self.wrap_up_with_request(agent, offer)?;
+        let requests = self.cross_cell.remote_requests.get(&offer.agent_cell)?;
+        Some(Reserve {
+            offer,
+            released_below: requests.released_below(),
+            criteria: RemoteAgentCriteria {
+                conversation: wrap_up.conversation,
+                queue: wrap_up.queue.clone(),
+                channel: wrap_up.channel.clone(),
+                config_version: self.meta.config_version,
+                overflow_steps: 0,
+                residency: Residency::default(),
+                selector: AgentSelector::WrapUp(agent.clone()),
+                prefer: None,
+                skipped_agents: Vec::new(),
+                queue_priority: None,
+                max_cost_ms: None,
+            },
+        })
+    }
+
     fn reserve_command(
         &self,
         (offer, claim): (OfferId, &RemoteAgentRequest),
@@ -655,7 +746,7 @@ impl State {
             RemoteRequestStage::Pending { selection, .. } => {
                 selection.as_ref().map(|selection| selection.query)
             }
-            RemoteRequestStage::Reserved | RemoteRequestStage::Releasing(_) => None,
+            _ => None,
         };
         let passed = conversation.skipped_agents.iter();
         Some(Reserve {

@@ -332,13 +332,15 @@ fn add_abandon_timeout(state: &State, conversation: &Conversation, first: &mut E
 }
 
 /// Returns an agent's earliest deadline: the end of a pause in offers (after a missed offer or
-/// after sign-in), or when handled conversations stop counting toward an hourly contract limit.
+/// after sign-in), the end of a detached wrap-up, or when handled conversations stop counting toward
+/// an hourly contract limit.
 pub(crate) fn agent_due(agent: &Agent) -> Option<CellTime> {
     let pauses = agent.backoffs.iter().map(|pause| pause.until);
     let hour = agent.hourly_usage.first().map(|part| part.expires_at());
     pauses
         .chain(agent.ramp)
         .chain(hour)
+        .chain(agent.wrap_ups.iter().filter_map(|one| one.due_at()))
         .filter(|until| *until > CellTime(0))
         .min()
 }

@@ -24,6 +24,7 @@ mod send;
 mod supervisor;
 mod timeouts;
 mod transfer;
+mod wrap_up;
 
 pub use intake::queue_for;
 pub(crate) use offer::clear_ended_spikes;

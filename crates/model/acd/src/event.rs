@@ -436,6 +436,18 @@ pub enum Event {
         /// How the reservation ended.
         outcome: ReservationOutcome,
     },
+    /// A remote agent request now belongs to a detached wrap-up, or the agent's cell has reserved
+    /// capacity for such a request. Not published.
+    RemoteWrapUpChanged {
+        /// The ID of the remote agent request, which is created if it does not exist.
+        offer: OfferId,
+        /// The conversation that the agent handled.
+        conversation: ConversationId,
+        /// The agent who is in wrap-up.
+        agent: AgentId,
+        /// Whether the agent's cell has reserved the capacity.
+        reserved: bool,
+    },
 }
 
 /// The details of a new offer.

@@ -299,13 +299,16 @@ impl<'a> EventBatch<'a> {
 
     /// Frees an agent from a conversation, whether or not they handled it. If it was their last
     /// conversation, their next status takes effect. A synthetic conversation never counts as
-    /// handled.
+    /// handled. Does nothing if the agent stays in wrap-up for it.
     pub(crate) fn agent_done(
         &mut self,
         conversation: &Conversation,
         name: &AgentId,
         handled: bool,
     ) {
+        if self.has_detached_wrap_up(conversation) {
+            return;
+        }
         let handled = handled && !conversation.synthetic;
         if let Some(offer) = self.state.reserved_request(conversation) {
             // The agent's record is in another cell, so release the reservation instead.
@@ -322,6 +325,18 @@ impl<'a> EventBatch<'a> {
             return;
         }
         self.free_local_agent(name, handled);
+    }
+
+    /// Returns true if this step has started a detached wrap-up for the conversation's owner.
+    pub(crate) fn has_detached_wrap_up(&self, conversation: &Conversation) -> bool {
+        let owner = conversation.phase.owner();
+        let owner = owner.and_then(|name| self.pending_agent(name));
+        owner.is_some_and(|agent| {
+            agent
+                .wrap_ups
+                .iter()
+                .any(|one| one.conversation == conversation.id)
+        })
     }
 
     /// Updates a local agent's record after one of their conversations stops using capacity.

@@ -65,6 +65,7 @@ pub(crate) fn evolve(state: &mut State, event: &Event) {
         | Event::RemoteAgentReserved { .. }
         | Event::RemoteRequestEnded { .. }
         | Event::RemoteRequestReleased { .. }
+        | Event::RemoteWrapUpChanged { .. }
         | Event::ReservationAnswered { .. }
         | Event::RemoteRequestQueued { .. }
         | Event::ReservationReleased { .. } => state.evolve_cross_cell(event),

@@ -610,9 +610,11 @@ impl State {
         self.indexes = CellIndexes::default();
         let agents: Vec<Arc<Agent>> = self.agents.values().cloned().collect();
         for agent in &agents {
-            self.indexes
-                .agents
-                .insert(agent.name.clone(), AgentIndex::default());
+            let mut index = AgentIndex::default();
+            for wrap_up in &agent.wrap_ups {
+                index.load.take(&wrap_up.channel, wrap_up.units);
+            }
+            self.indexes.agents.insert(agent.name.clone(), index);
             if let Some(at) = agent.deadline {
                 self.indexes
                     .agent_deadlines

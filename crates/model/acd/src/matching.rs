@@ -202,6 +202,7 @@ impl State {
             units: self.channel(&request.channel).cost,
             since: self.meta.now,
             alternatives: Arc::new(alternatives),
+            for_wrap_up: false,
         })
     }
 

@@ -681,6 +681,7 @@ fn agent_requirements() -> impl Strategy<Value = RemoteAgentCriteria> {
         names().prop_map(AgentSelector::Named),
         names().prop_map(AgentSelector::Owner),
         names().prop_map(AgentSelector::Returning),
+        names().prop_map(AgentSelector::WrapUp),
     ];
     let selector = (selector, proptest::option::of(names()), vec(names(), 0..4));
     let position = (priorities(), any::<u64>());

@@ -73,6 +73,60 @@ async fn agent_accepts_offer_replies_and_closes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn transferred_conversation_stays_in_wrap_up_without_later_messages() {
+    let node = TestCell::start_with(|plan| {
+        for queue in plan.queues.values_mut() {
+            queue.wrap_up = WrapUpMode::Mandatory;
+        }
+    })
+    .await;
+    let (mut ana, id, owner_epoch) = agent_with_conversation(&node, "ana").await;
+    let _bo = TestAgent::log_in(&node, "bo", "device-bo").await;
+    ana.send_action(Action::Transfer(TransferConversationRequest {
+        request_id: "t1".into(),
+        conversation_id: id.clone(),
+        owner_epoch,
+        target: Some(transfer_conversation_request::Target::ToAgent("bo".into())),
+        ..Default::default()
+    }));
+    until!(ana.next(), AgentResponse::Summary(summary) if summary.state() == ConversationState::WrapUp);
+    let sent = node
+        .call(a_send(&id, "m1", "for bo"))
+        .await
+        .expect("stored");
+    let mut phone = TestAgent::log_in(&node, "ana", "phone").await;
+    let assigned = until!(phone.next(), AgentResponse::Conversation(assigned) => assigned);
+    let summary = assigned.conversation.expect("a summary");
+    assert_eq!(summary.state(), ConversationState::WrapUp);
+    assert!(assigned.items.last().expect("a transcript").sequence < sent.sequence);
+    phone.send_action(Action::FinishWrapUp(FinishWrapUpRequest {
+        request_id: "f1".into(),
+        conversation_id: id.clone(),
+        owner_epoch,
+        ..Default::default()
+    }));
+    let gone = until!(ana.next(), AgentResponse::Removed(gone) => gone);
+    assert_eq!(gone.conversation_id, id);
+}
+
+#[tokio::test(start_paused = true)]
+async fn supervisor_signs_agent_out_and_the_reason_is_shown() {
+    let node = TestCell::start().await;
+    let _ana = TestAgent::log_in(&node, "ana", "d1").await;
+    let sign_out = SignOutAgentRequest {
+        agent: "ana".into(),
+        request_id: "s1".into(),
+        supervisor: "mia".into(),
+        reason: "left the desk".into(),
+    };
+    node.call(sign_out).await.expect("signed out");
+    let listed = node.call(ListAgentsRequest::default()).await;
+    let agents = listed.expect("listed").agents;
+    let ana = agents.iter().find(|one| one.agent == "ana").expect("ana");
+    assert_eq!((ana.session, &*ana.status_set_reason), (0, "left the desk"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn stale_actions_are_refused_and_return_the_draft() {
     let node = TestCell::start().await;
     let mut ana = TestAgent::log_in(&node, "ana", "d1").await;

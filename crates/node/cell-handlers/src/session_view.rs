@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use acd::State;
+use acd::agent::DetachedWrapUp;
 use acd::conversation::{Conversation, Phase};
 use acd::event::Event;
 use acd::queue_stats::OfferOutcome;
@@ -99,6 +100,15 @@ impl AgentSessionView {
             return out.extend(self.agent_summary(state));
         }
         for id in self.assigned.keys() {
+            if let Some(wrap_up) = state.detached_wrap_up(&self.agent, *id) {
+                let at = StateAt::at_last_entry(state);
+                out.push(Response::Summary(convert::wrap_up_summary(
+                    at,
+                    &self.agent,
+                    wrap_up,
+                )));
+                continue;
+            }
             let found = state.conversation(*id);
             let summary =
                 |found| convert::conversation_summary(StateAt::at_last_entry(state), found);
@@ -127,12 +137,52 @@ impl AgentSessionView {
         self.assigned.contains_key(&id)
     }
 
-    /// Returns the conversations that are assigned or offered to the agent.
+    /// Returns the conversations that are assigned or offered to the agent, or that they are
+    /// wrapping up.
     pub(crate) fn conversation_ids(&self, state: &State) -> Vec<ConversationId> {
-        state
-            .agent_view(&self.agent)
-            .map(|view| view.conversations)
-            .unwrap_or_default()
+        let Some(view) = state.agent_view(&self.agent) else {
+            return Vec::new();
+        };
+        let wrap_ups = view.agent.wrap_ups.iter().map(|one| one.conversation);
+        let all: BTreeSet<_> = view.conversations.iter().copied().chain(wrap_ups).collect();
+        all.into_iter().collect()
+    }
+
+    /// Emits a conversation in a detached wrap-up: its summary if it was sent before, and otherwise
+    /// also the transcript and notes up to the start of the wrap-up. The stream keeps such a
+    /// conversation assigned, but shows nothing that is written in it afterward.
+    fn emit_detached(&mut self, state: &State, wrap_up: &DetachedWrapUp, out: &mut AgentResponses) {
+        let id = wrap_up.conversation;
+        let summary = convert::wrap_up_summary(StateAt::at_last_entry(state), &self.agent, wrap_up);
+        if self.assigned.contains_key(&id) {
+            self.emit_new_items(state, id, out);
+            return out.push(Response::Summary(summary));
+        }
+        let progress = SentProgress {
+            items: 0,
+            notes: 0,
+            since: wrap_up.since,
+            speakers: state
+                .conversation(id)
+                .map(|found| AuthorCache::for_conversation(found))
+                .unwrap_or_default(),
+        };
+        self.assigned.insert(id, progress);
+        let mut assigned = AssignedConversation {
+            conversation: Some(summary),
+            ..AssignedConversation::default()
+        };
+        let mut history = AgentResponses::new();
+        self.emit_unsent(state, id, PART_BYTES, &mut history);
+        self.partly_sent.insert(id);
+        for response in history {
+            match response {
+                Response::Item(found) => assigned.items.extend(found.item),
+                Response::Note(found) => assigned.notes.extend(found.note),
+                _ => {}
+            }
+        }
+        out.push(Response::Conversation(assigned));
     }
 
     /// Emits one entry of the stream's initial list of work: the conversation if it is assigned to
@@ -144,6 +194,12 @@ impl AgentSessionView {
         part: SnapshotSection,
         out: &mut AgentResponses,
     ) {
+        if let Some(wrap_up) = state
+            .detached_wrap_up(&self.agent, id)
+            .filter(|_| part == SnapshotSection::Assigned)
+        {
+            return self.emit_detached(state, wrap_up, out);
+        }
         let Some(conversation) = state.conversation(id) else {
             return;
         };
@@ -181,21 +237,8 @@ impl AgentSessionView {
             } => {
                 self.offer_ended(*offer, *conversation, *outcome, out);
             }
-            Event::AgentChanged { agent } if agent.name == self.agent && self.session.is_some() => {
-                // The event may predate this login, so read the current session from the state.
-                let current = state.agent(&self.agent).and_then(|found| found.session);
-                if current != self.session {
-                    return Err(SessionEnded {
-                        current: current.unwrap_or_default(),
-                    });
-                }
-                // The end of wrap-up produces only an agent event, so recheck every assigned
-                // conversation.
-                let assigned: Vec<_> = self.assigned.keys().copied().collect();
-                for id in assigned {
-                    self.remove_if_unassigned(state, id, out);
-                }
-                out.extend(self.agent_summary_if_changed(state));
+            Event::AgentChanged { agent } if agent.name == self.agent => {
+                return self.on_agent_changed(state, out);
             }
             Event::ReservationAnswered { .. } if self.session.is_some() => {
                 out.extend(self.agent_summary_if_changed(state));
@@ -219,6 +262,30 @@ impl AgentSessionView {
                 self.on_conversation_changed(state, *conversation, out)
             }
             _ => {}
+        }
+        Ok(())
+    }
+
+    /// Emits updates for a change to the agent's record. Fails if the stream's session has ended.
+    fn on_agent_changed(
+        &mut self,
+        state: &State,
+        out: &mut AgentResponses,
+    ) -> Result<(), SessionEnded> {
+        // The event may predate this login, so read the current session from the state.
+        let current = state.agent(&self.agent).and_then(|found| found.session);
+        if self.session.is_some() && current != self.session {
+            return Err(SessionEnded {
+                current: current.unwrap_or_default(),
+            });
+        }
+        // The end of wrap-up produces only an agent event, so recheck every assigned conversation.
+        let assigned: Vec<_> = self.assigned.keys().copied().collect();
+        for id in assigned {
+            self.remove_if_unassigned(state, id, out);
+        }
+        if self.session.is_some() {
+            out.extend(self.agent_summary_if_changed(state));
         }
         Ok(())
     }
@@ -255,6 +322,9 @@ impl AgentSessionView {
         id: ConversationId,
         out: &mut AgentResponses,
     ) {
+        if let Some(wrap_up) = state.detached_wrap_up(&self.agent, id) {
+            return self.emit_detached(state, wrap_up, out);
+        }
         self.remove_if_unassigned(state, id, out);
         let Some(conversation) = state.conversation(id) else {
             return;
@@ -320,7 +390,7 @@ impl AgentSessionView {
         // If the agent has lost the conversation in the meantime, an event reports that next.
         let owner = state.conversation(id).and_then(|found| found.phase.owner());
         let before = out.len();
-        if owner == Some(&self.agent) {
+        if owner == Some(&self.agent) || state.detached_wrap_up(&self.agent, id).is_some() {
             self.emit_unsent(state, id, PART_BYTES, out);
         }
         if out.len() > before {
@@ -341,13 +411,17 @@ impl AgentSessionView {
         budget: usize,
         out: &mut AgentResponses,
     ) {
+        let left = state.detached_wrap_up(&self.agent, id);
         let (Some(progress), Some(conversation)) =
             (self.assigned.get_mut(&id), state.conversation(id))
         else {
             return;
         };
         let name = |agent: &AgentId| convert::agent_display_name(state, agent);
-        for item in convert::items_within(conversation, progress.items, budget) {
+        let items = convert::items_within(conversation, progress.items, budget);
+        for item in
+            items.take_while(|item| left.is_none_or(|left| item.sequence <= left.last_sequence))
+        {
             let item = convert::item(&item, &mut progress.speakers, name);
             progress.items = item.sequence;
             out.push(Response::Item(ConversationItem {
@@ -355,7 +429,8 @@ impl AgentSessionView {
                 item: Some(item),
             }));
         }
-        for note in convert::notes_within(conversation, progress.notes, budget) {
+        let notes = convert::notes_within(conversation, progress.notes, budget);
+        for note in notes.take_while(|note| left.is_none_or(|left| note.at <= left.since)) {
             let note = convert::note(note, &mut progress.speakers, name);
             progress.notes = note.number;
             out.push(Response::Note(ConversationNote {
@@ -371,7 +446,7 @@ impl AgentSessionView {
         id: ConversationId,
         out: &mut AgentResponses,
     ) {
-        if !self.assigned.contains_key(&id) {
+        if !self.assigned.contains_key(&id) || state.detached_wrap_up(&self.agent, id).is_some() {
             return;
         }
         let conversation = state.conversation(id);
@@ -380,7 +455,9 @@ impl AgentSessionView {
         }
         // The agent may read a closed conversation to its end, but not what is written after a
         // transfer.
-        if conversation.is_some_and(|found| found.phase.is_over()) {
+        let is_last_agent =
+            |found: &Conversation| convert::phase_agent(&found.phase) == Some(&self.agent);
+        if conversation.is_some_and(|found| found.phase.is_over() && is_last_agent(found)) {
             self.emit_new_items(state, id, out);
         }
         let progress = self.assigned.remove(&id);

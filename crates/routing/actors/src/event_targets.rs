@@ -151,6 +151,7 @@ pub(crate) fn target_conversation(cell: &Cell, command: &Command) -> Option<Conv
         Command::Accept(accept) => &accept.offer,
         Command::Decline(decline) => &decline.offer,
         Command::AckOffer(offer) => offer,
+        command if cell.state().finishes_detached_wrap_up(command) => return None,
         command => return command.conversation(),
     };
     cell.state().conversation_of(offer.offer)

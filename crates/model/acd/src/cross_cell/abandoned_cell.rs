@@ -88,7 +88,10 @@ impl State {
 
     fn end_request_command(&self, offer: OfferId, request: &RemoteAgentRequest) -> Option<Command> {
         match &request.stage {
-            RemoteRequestStage::Pending { .. } => {
+            RemoteRequestStage::Pending { .. }
+            | RemoteRequestStage::WrapUp {
+                reserved: false, ..
+            } => {
                 let reply = ReservationReply::AgentAbsent;
                 Some(Command::RemoteRequestAnswered(RemoteRequestAnswered {
                     offer,
@@ -96,8 +99,8 @@ impl State {
                 }))
             }
             RemoteRequestStage::Releasing(_) => Some(Command::RemoteRequestReleased(offer)),
-            RemoteRequestStage::Reserved => {
-                let guest = self.remote_agent(request.conversation)?;
+            RemoteRequestStage::Reserved | RemoteRequestStage::WrapUp { .. } => {
+                let guest = self.reserved_agent(offer, request)?;
                 self.agent_gone_command(&guest.agent, guest.session, vec![offer])
             }
         }

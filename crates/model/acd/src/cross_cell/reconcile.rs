@@ -8,8 +8,7 @@
 use std::collections::BTreeMap;
 
 use super::{
-    InboundReservations, RemoteAgentCriteria, RemoteAgentSession, RemoteRequestStage, Reservation,
-    ReservationOutcome,
+    InboundReservations, RemoteAgentCriteria, RemoteAgentSession, Reservation, ReservationOutcome,
 };
 use crate::command::{Command, LeaseState, ReleaseReservation, RemoteAgentPresence};
 use crate::conversation::{Conversation, Phase};
@@ -194,17 +193,10 @@ impl State {
     /// Returns the numbers of the requests that have a reservation in `other`, grouped by agent.
     fn reserved_requests_to(&self, other: CellId) -> BTreeMap<RemoteAgentSession, Vec<u64>> {
         let mut by_agent = BTreeMap::<RemoteAgentSession, Vec<u64>>::new();
-        let requests = self.cross_cell.remote_requests.get(&other).into_iter();
-        let live = requests.flat_map(|peer| &peer.live);
-        for (n, request) in
-            live.filter(|(_, request)| request.stage == RemoteRequestStage::Reserved)
-        {
-            if let Some(guest) = self.remote_agent(request.conversation) {
-                let agent_session = RemoteAgentSession {
-                    agent: guest.agent.clone(),
-                    session: guest.session,
-                };
-                by_agent.entry(agent_session).or_default().push(*n);
+        let all = self.cross_cell.all_remote_requests(self.meta.cell);
+        for (offer, request) in all.filter(|(offer, _)| offer.agent_cell == other) {
+            if let Some(agent_session) = self.reserved_agent(offer, request) {
+                by_agent.entry(agent_session).or_default().push(offer.n);
             }
         }
         by_agent

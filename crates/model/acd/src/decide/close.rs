@@ -3,14 +3,13 @@
 //! Invariant: ending a conversation leaves no open offer, reserved capacity or owner behind,
 //! regardless of its phase and of who ends it. Wrap-up is completed in `handling`.
 
-use mutants::mutant;
-
+use super::wrap_up::{self, Exit};
 use super::{
     author_of, cached_result, check_length, check_not_quarantined, check_ownership, check_unsealed,
     clear_missed_offers, find, request, supervisor, wrong_state,
 };
 use crate::command::{Actor, Close, Rate};
-use crate::conversation::{Active, Closed, Conversation, Ending, OnHold, Phase, Rating, WrapUp};
+use crate::conversation::{Closed, Conversation, Ending, OnHold, Phase, Rating};
 use crate::event::{CounterDelta, Event};
 use crate::event_batch::{EventBatch, next_epoch};
 use crate::fingerprint;
@@ -20,7 +19,6 @@ use crate::reply::CommandResult;
 use crate::routing_decisions::RoutingMethod;
 use crate::transcript::{Author, ItemKind};
 use types::ids::CellTime;
-use types::routing_config::WrapUpMode;
 
 /// Maximum length in bytes of a close reason.
 const REASON_BYTES_MAX: usize = 1_024;
@@ -51,11 +49,15 @@ pub(super) fn close(batch: &mut EventBatch<'_>, close: &Close) -> Result<Command
             let abandoned_at = conversation.disconnect.map_or(batch.now(), |gone| gone.at);
             abandon_with_reason(batch, conversation, abandoned_at, reason);
         }
-        Phase::Active(active) => {
-            let wrap_up_requested = close.wrap_up && !matches!(close.by, Actor::Customer);
-            end_active(batch, conversation, active, (by, reason), wrap_up_requested)?;
+        phase => {
+            let by_owner = matches!(close.by, Actor::Agent { .. });
+            let requested = close.wrap_up && close.by != Actor::Customer;
+            let exit = match by_owner || matches!(phase, Phase::Active(_)) {
+                true => Exit::Close { requested },
+                false => Exit::Other,
+            };
+            close_into_wrap_up(batch, conversation, (by, reason), exit);
         }
-        _ => end_with_reason(batch, conversation, Ending::Closed, (by, reason)),
     }
     if let Actor::Supervisor { supervisor } = &close.by {
         let ordered = supervisor::supervisor_order(supervisor, &close.reason, None);
@@ -117,13 +119,14 @@ fn abandon_with_reason(
     );
 }
 
-/// Ends a conversation without wrap-up.
+/// Ends a conversation because a timer expired.
 pub(super) fn end(
     batch: &mut EventBatch<'_>,
     conversation: &Conversation,
     how: Ending,
     by: Author,
 ) {
+    wrap_up::start_detached(batch, conversation, Exit::Other);
     end_with_reason(batch, conversation, how, (by, None));
 }
 
@@ -169,12 +172,7 @@ fn end_with_reason(
     }
     match &conversation.phase {
         Phase::Active(active) => batch.agent_done(conversation, &active.agent, true),
-        // A conversation on hold has no reservation of its remote agent, so there is nothing to
-        // report to that cell.
-        Phase::OnHold(_) if batch.state.remote_agent_of(conversation).is_some() => {}
-        Phase::OnHold(hold) if !conversation.synthetic => {
-            count_handled_on_hold(batch, hold, by_owner)
-        }
+        Phase::OnHold(hold) => count_handled_on_hold(batch, conversation, hold, by_owner),
         _ => {}
     }
     batch.push(Event::Ended {
@@ -183,13 +181,26 @@ fn end_with_reason(
     });
 }
 
-/// Counts a conversation that ends while on hold as handled, and updates the agent's idle time. No
+/// Counts a conversation that leaves its agent on hold as handled, and updates their idle time. No
 /// capacity is freed, because the hold already freed it.
 ///
 /// If the agent ends it, their idle time starts now. If another party or the hold timeout ends it
 /// and the agent had replied, their idle time starts at the beginning of the hold, unless they have
 /// handled other work since.
-fn count_handled_on_hold(batch: &mut EventBatch<'_>, hold: &OnHold, by_owner: bool) {
+pub(super) fn count_handled_on_hold(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    hold: &OnHold,
+    by_owner: bool,
+) {
+    // Wrap-up counts the conversation when it ends. A remote agent has no reservation on hold, so
+    // there is nothing to report to their cell.
+    if conversation.synthetic
+        || batch.has_detached_wrap_up(conversation)
+        || batch.state.remote_agent_of(conversation).is_some()
+    {
+        return;
+    }
     let now = batch.now();
     let by_hour = batch.state.has_hourly_limit(&hold.agent);
     if let Some(agent) = batch.agent_mut(&hold.agent) {
@@ -205,46 +216,26 @@ fn count_handled_on_hold(batch: &mut EventBatch<'_>, hold: &OnHold, by_owner: bo
     }
 }
 
-/// Ends an active conversation. It closes for the customer, and the agent enters wrap-up if the
-/// queue's wrap-up mode calls for it.
-fn end_active(
+/// Closes a conversation for the customer. Its agent, if any, enters wrap-up if the queue's wrap-up
+/// mode calls for it.
+fn close_into_wrap_up(
     batch: &mut EventBatch<'_>,
     conversation: &Conversation,
-    active: &Active,
     (by, reason): (Author, Option<&str>),
-    wrap_up_requested: bool,
-) -> Result<(), Refusal> {
-    let rules = batch.rules(conversation)?;
-    let wanted = match rules.wrap_up {
-        WrapUpMode::OnRequest => wrap_up_requested,
-        WrapUpMode::Mandatory => true,
-        _ => rules.timers.wrap_up_ms > 0,
+    exit: Exit,
+) {
+    // The wrap-up phase needs a remote agent's reservation, which a hold has released.
+    let guest = batch.state.remote_agent_of(conversation);
+    let can_stay = guest.is_none_or(|guest| guest.request_number.is_some());
+    let Some(wrap_up) = wrap_up::owed(batch, conversation, exit).filter(|_| can_stay) else {
+        wrap_up::start_detached(batch, conversation, exit);
+        return end_with_reason(batch, conversation, Ending::Closed, (by, reason));
     };
-    // An agent who is logged out skips wrap-up.
-    let is_logged_in = batch.state.reserved_request(conversation).is_some()
-        || batch
-            .pending_agent(&active.agent)
-            .is_some_and(|agent| agent.session.is_some());
-    if !wanted || !is_logged_in {
-        end_with_reason(batch, conversation, Ending::Closed, (by, reason));
-        return Ok(());
-    }
-    let epoch = next_epoch(conversation.owner_epoch);
+    let (epoch, agent) = (next_epoch(conversation.owner_epoch), wrap_up.agent.clone());
     batch.end_work(conversation);
     batch.push_item(conversation, closed_item(by, reason));
-    let wrap_up = WrapUp {
-        agent: active.agent.clone(),
-        since: batch.now(),
-        units: match mutant!(WrapUpWithoutUnits) {
-            true => 0,
-            false => active.units,
-        },
-        mode: rules.wrap_up,
-        limit_ms: rules.timers.wrap_up_ms,
-    };
     batch.set_phase(conversation, Phase::WrapUp(wrap_up), epoch);
-    batch.set_owner(conversation, Some(active.agent.clone()), epoch);
-    Ok(())
+    batch.set_owner(conversation, Some(agent), epoch);
 }
 
 pub(super) fn rate(batch: &mut EventBatch<'_>, rate: &Rate) -> Result<CommandResult, Refusal> {

@@ -33,7 +33,7 @@ use crate::reply::CommandResult;
 use crate::routing_decisions::{RoutingAlternatives, RoutingMethod};
 use crate::state::State;
 use crate::transcript::{Author, HoldReason, RequeueReason};
-use types::ids::{AgentId, OfferId};
+use types::ids::{AgentId, CellId, OfferId};
 
 /// Retry delay in milliseconds for a remote agent request that this cell refuses because it is too
 /// busy.
@@ -71,7 +71,22 @@ fn remote_request(
     action: &RequestRemoteAgent,
     only: Option<AgentId>,
 ) -> Result<(), Refusal> {
-    let agent_cell = action.agent_cell;
+    let offer = next_request_id(batch, action.agent_cell)?;
+    batch.push(Event::RemoteRequestStarted {
+        offer,
+        conversation: action.conversation,
+        only_agent: only,
+        queued: action.queued,
+        selection: action.selection.clone(),
+    });
+    Ok(())
+}
+
+/// Returns the ID for a new request to `agent_cell`, or a refusal if too many are open.
+pub(super) fn next_request_id(
+    batch: &EventBatch<'_>,
+    agent_cell: CellId,
+) -> Result<OfferId, Refusal> {
     let of_cell = batch.state.cross_cell.remote_requests.get(&agent_cell);
     let of_this_step = batch.events.iter().filter(|event| match event {
         Event::RemoteRequestStarted { offer, .. } => offer.agent_cell == agent_cell,
@@ -84,21 +99,13 @@ fn remote_request(
             retry_after_ms: RETRY_MS,
         });
     }
-    let offer = OfferId {
+    Ok(OfferId {
         cell: batch.state.meta.cell,
         agent_cell,
         n: of_cell.map_or(0, |of_cell| of_cell.last_number)
             + started as u64
             + u64::from(!mutant!(ClaimNumberTwice)),
-    };
-    batch.push(Event::RemoteRequestStarted {
-        offer,
-        conversation: action.conversation,
-        only_agent: only,
-        queued: action.queued,
-        selection: action.selection.clone(),
-    });
-    Ok(())
+    })
 }
 
 /// Requests capacity from a remote agent's cell so that the agent can resume a conversation on
@@ -132,6 +139,9 @@ pub(super) fn handle_response(
     let Some(remote_request) = state.cross_cell.remote_request(offer) else {
         return CommandResult::Nothing;
     };
+    if let Some(agent) = remote_request.stage.unreserved_wrap_up() {
+        super::wrap_up::on_reservation_reply(batch, (agent, offer), &message.reply);
+    }
     let RemoteRequestStage::Pending {
         only_agent,
         selection,
@@ -271,6 +281,9 @@ fn handle_agent_unavailable(
 /// the meantime.
 pub(super) fn abandon_request(batch: &mut EventBatch<'_>, offer: OfferId) -> CommandResult {
     let remote_request = batch.state.cross_cell.remote_request(offer);
+    if let Some(agent) = remote_request.and_then(|request| request.stage.unreserved_wrap_up()) {
+        super::wrap_up::end_detached(batch, agent, |one| one.request() == Some(offer));
+    }
     if let Some(RemoteRequestStage::Pending { only_agent, .. }) =
         remote_request.map(|remote_request| &remote_request.stage)
     {
@@ -440,7 +453,8 @@ fn select_reservation(state: &State, asked: &Reserve) -> Result<Option<Reservati
     let is_known = state
         .routing_config()
         .is_some_and(|plan| plan.queues.contains_key(&needs.queue));
-    if !is_known || state.meta.config_version < needs.config_version {
+    let for_wrap_up = matches!(needs.selector, AgentSelector::WrapUp(_));
+    if !for_wrap_up && (!is_known || state.meta.config_version < needs.config_version) {
         return Err(Refusal::RoutingConfigBehind {
             version: state.meta.config_version.0,
             retry_after_ms: RETRY_MS,
@@ -455,6 +469,9 @@ fn select_reservation(state: &State, asked: &Reserve) -> Result<Option<Reservati
                     .ok()
             })
         }
+        AgentSelector::WrapUp(name) => select_named_agent(state, name, |agent| {
+            (!agent.is_off_shift()).then(|| state.channel(&needs.channel).cost)
+        }),
         AgentSelector::Owner(name) => select_named_agent(state, name, |agent| {
             state.check_can_resume(agent, needs.work()).ok()
         }),
@@ -469,6 +486,7 @@ fn select_reservation(state: &State, asked: &Reserve) -> Result<Option<Reservati
             units,
             since: state.meta.now,
             alternatives: Arc::new(others),
+            for_wrap_up,
         })
     }))
 }
@@ -498,6 +516,7 @@ fn select_named_agent<'s>(
 fn is_target_present(state: &State, needs: &RemoteAgentCriteria) -> bool {
     match &needs.selector {
         AgentSelector::Any => true,
+        AgentSelector::WrapUp(_) => false,
         AgentSelector::Named(_) => state.may_become_available(needs),
         AgentSelector::Owner(name) | AgentSelector::Returning(name) => state
             .agents

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use mutants::mutant;
 
 use super::cross_cell::request_resume;
+use super::wrap_up::{check_may_finish, finish_detached};
 use super::{
     author_of, cached_result, check_body, check_length, check_not_quarantined, check_ownership,
     check_session, check_unsealed, clear_missed_offers, find, request, supervisor, wrong_state,
@@ -29,7 +30,6 @@ use crate::routing_decisions::RoutingMethod;
 use crate::state::State;
 use crate::transcript::{Author, HoldReason, Item, ItemKind, RemarkItem, RequeueReason};
 use types::ids::{AgentId, ChannelId};
-use types::routing_config::WrapUpMode;
 
 pub(super) fn presence(
     batch: &mut EventBatch<'_>,
@@ -301,6 +301,9 @@ pub(super) fn finish_wrap_up(
     batch: &mut EventBatch<'_>,
     action: &OwnerAction,
 ) -> Result<CommandResult, Refusal> {
+    if let Some(done) = finish_detached(batch, action)? {
+        return Ok(done);
+    }
     let conversation = find(batch.state, action.conversation)?;
     let hash = Fingerprint::new("finish").hash();
     if let Some(done) = cached_result(conversation, &action.by, &action.request_id, hash)? {
@@ -309,7 +312,7 @@ pub(super) fn finish_wrap_up(
     let Phase::WrapUp(wrap_up) = &conversation.phase else {
         return Err(wrong_state(conversation));
     };
-    let by_agent = match &action.by {
+    match &action.by {
         // Closing already raised the epoch and the owner can no longer change, so checking the
         // session is enough.
         Actor::Agent { agent, session, .. } => {
@@ -321,25 +324,16 @@ pub(super) fn finish_wrap_up(
                 });
             }
             clear_missed_offers(batch, agent);
-            true
+            let ends_at = wrap_up.since.plus_ms(wrap_up.limit_ms);
+            check_may_finish(conversation.id, (wrap_up.mode, ends_at), batch.now())?;
         }
-        Actor::Supervisor { .. } => false,
+        Actor::Supervisor { .. } => {}
         Actor::Customer | Actor::Bot { .. } => {
             return Err(Refusal::NotAllowed {
                 actor: "customer",
                 action: "finish wrap-up",
             });
         }
-    };
-    let remaining_ms = wrap_up
-        .since
-        .plus_ms(wrap_up.limit_ms)
-        .since_ms(batch.now());
-    if by_agent && wrap_up.mode == WrapUpMode::TimeBoxedWithoutExit && remaining_ms > 0 {
-        return Err(Refusal::WrapUpNotOver {
-            conversation: conversation.id,
-            remaining_ms,
-        });
     }
     end_wrap_up(batch, conversation);
     let done = CommandResult::Nothing;

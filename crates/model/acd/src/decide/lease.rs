@@ -534,6 +534,7 @@ pub(super) fn end_session(batch: &mut EventBatch<'_>, name: &AgentId) {
 fn hand_over(batch: &mut EventBatch<'_>, name: &AgentId) {
     rescind_offers(batch, &[name]);
     release_waiting(batch, name, ReleaseScope::All);
+    super::wrap_up::end_detached(batch, name, |one| one.remote.is_none());
     let state = batch.state;
     for conversation in conversations_of(batch, name)
         .into_iter()

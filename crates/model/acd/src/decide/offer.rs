@@ -142,6 +142,10 @@ pub(super) fn accept(
         });
     }
     clear_missed_offers(batch, &offer_ref.agent);
+    // An agent who takes a conversation back does its wrap-up once, when it next leaves them.
+    if let Some(earlier) = batch.state.detached_wrap_up(&offer.agent, conversation.id) {
+        super::wrap_up::end_detached(batch, &offer.agent, |one| one == earlier);
+    }
     let epoch = match mutant!(AcceptKeepsEpoch) {
         true => conversation.owner_epoch,
         false => next_epoch(conversation.owner_epoch),

@@ -30,6 +30,12 @@ pub(super) fn away(batch: &mut EventBatch<'_>, away: &RemoteAgentPresence) -> Co
         }
     }
     update_kept_conversations(batch, away);
+    if away.state == LeaseState::Gone {
+        super::wrap_up::end_detached(batch, &away.agent, |one| {
+            one.request()
+                .is_some_and(|offer| away.offers.contains(&offer))
+        });
+    }
     CommandResult::Nothing
 }
 

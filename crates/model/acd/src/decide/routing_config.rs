@@ -10,6 +10,7 @@ use super::eligibility::is_skilled;
 use super::handling::end_wrap_up;
 use super::lease::{ReleaseScope, release_waiting, release_waiting_where};
 use super::offer::rescind;
+use super::wrap_up::end_detached;
 use crate::capacity::can_ever_hold;
 use crate::conversation::{Conversation, Exclusivity, Phase, Waiting};
 use crate::event::{Alarm, Event};
@@ -118,6 +119,10 @@ fn requeue_residency_violations(batch: &mut EventBatch<'_>, plan: &RoutingConfig
         let Some(profile) = effective_profile(state, plan, name) else {
             continue;
         };
+        end_detached(batch, name, |one| {
+            let found = state.conversation(one.conversation);
+            found.is_some_and(|found| violates_residency((state, plan), found, profile))
+        });
         let has = index.conversations.iter();
         let found = has.filter_map(|index| state.conversations.get(index));
         for conversation in found.filter(|found| violates_residency((state, plan), found, profile))

@@ -9,6 +9,7 @@ use super::transfer::{
     DirectRouting, check_may_serve, detach_from_agents, direct_match, route_to_named_agent,
     wait_for_agent,
 };
+use super::wrap_up::{self, Exit};
 use super::{cached_result, check_length, check_not_quarantined, find, request, wrong_state};
 use crate::command::{Actor, AgentTarget, Assign, QueueAction, Requeue};
 use crate::conversation::{Conversation, Exclusivity, Phase, SkippedAgent, Waiting};
@@ -118,6 +119,7 @@ fn return_to_queue(batch: &mut EventBatch<'_>, conversation: &Conversation) -> R
             if let Some(agent) = phase.owner() {
                 exclude_agent(batch, conversation, agent)?;
             }
+            wrap_up::start_detached(batch, conversation, Exit::Other);
             batch.requeue(conversation, RequeueReason::BySupervisor, waiting);
         }
     }

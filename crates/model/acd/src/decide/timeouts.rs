@@ -37,8 +37,8 @@ pub(crate) fn fire_deadline(batch: &mut EventBatch<'_>, subject: &DeadlineSubjec
     }
 }
 
-/// Ends an agent's expired pauses in offers (after a missed offer or after sign-in), and drops
-/// counts of handled conversations that are older than one hour.
+/// Ends an agent's expired pauses in offers (after a missed offer or after sign-in) and detached
+/// wrap-ups, and drops counts of handled conversations that are older than one hour.
 fn expire_agent_timers(batch: &mut EventBatch<'_>, name: &AgentId) {
     let now = batch.now();
     if let Some(agent) = batch.agent_mut(name) {
@@ -50,6 +50,7 @@ fn expire_agent_timers(batch: &mut EventBatch<'_>, name: &AgentId) {
         }
         agent.expire_hourly_usage(now);
     }
+    super::wrap_up::end_detached(batch, name, |one| one.due_at().is_some_and(|at| at <= now));
 }
 
 fn fire_timer(batch: &mut EventBatch<'_>, conversation: &Conversation, timer: Timer, tick: &Tick) {

@@ -3,8 +3,10 @@
 //! Invariant: after every step, the conversation has exactly one owner or is in exactly one queue.
 //! Remote agent requests are in `cross_cell`.
 
+use super::close::count_handled_on_hold;
 use super::eligibility::{Work, check_residency};
 use super::intake::{active_queue_rules, check_not_full, check_queue};
+use super::wrap_up::{self, Exit};
 use super::{
     RETRY_MS, author_of, cached_result, check_body, check_length, check_not_quarantined,
     check_ownership, check_session, clear_missed_offers, find, request, supervisor, wrong_state,
@@ -123,11 +125,13 @@ fn check_may_transfer(
 /// Ends the conversation's current offers or handling. The caller must set the next phase.
 pub(super) fn detach_from_agents(batch: &mut EventBatch<'_>, conversation: &Conversation) {
     batch.end_work(conversation);
+    wrap_up::start_detached(batch, conversation, Exit::Other);
     match &conversation.phase {
         Phase::Offered(offered) => {
             batch.end_offers(conversation, offered, OfferOutcome::Rescinded);
         }
         Phase::Active(active) => batch.agent_done(conversation, &active.agent, true),
+        Phase::OnHold(hold) => count_handled_on_hold(batch, conversation, hold, false),
         _ => {}
     }
 }
@@ -410,7 +414,9 @@ fn check_target(
     let load = state.load_of(&agent.name);
     let only_contract_is_full = agent.has_time_for(work.queue)
         && can_take(state, agent, &load, work.channel) == Err(Exclusion::Contract);
-    if only_contract_is_full && state.shares_contract_with(agent, conversation) {
+    // The previous agent's wrap-up would keep counting toward the contract.
+    let frees_previous = wrap_up::owed(batch, conversation, Exit::Other).is_none();
+    if only_contract_is_full && frees_previous && state.shares_contract_with(agent, conversation) {
         return Ok(state.channel(work.channel).cost);
     }
     state.check_can_take(agent, &load, work)

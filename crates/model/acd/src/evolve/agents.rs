@@ -47,6 +47,7 @@ impl State {
             self.indexes.classes.profiles_changed();
             self.indexes.staffing.config_changed();
         }
+        self.update_wrap_up_load(&mut record);
         Arc::make_mut(&mut self.agents).insert(name.clone(), Arc::new(record));
         self.reindex_agent(name);
         if assignment_changed {
@@ -74,6 +75,27 @@ impl State {
                 }
                 self.refresh_deadline(index);
             }
+        }
+    }
+
+    /// Replaces the stored record's detached wrap-ups with those of `record` in the agent's load,
+    /// and adds the duration of those that ended to the agent's handle time.
+    fn update_wrap_up_load(&mut self, record: &mut Agent) {
+        let before = self.agents.get(&record.name);
+        let Some(before) = before.filter(|before| before.wrap_ups != record.wrap_ups) else {
+            return;
+        };
+        let index = self.indexes.agents.entry(record.name.clone()).or_default();
+        for old in &before.wrap_ups {
+            index.load.free(&old.channel, old.units);
+            let mut remaining = record.wrap_ups.iter();
+            if !old.synthetic && remaining.all(|new| new.conversation != old.conversation) {
+                let ms = self.meta.now.since_ms(old.since);
+                record.worked_ms = record.worked_ms.saturating_add(ms);
+            }
+        }
+        for new in &record.wrap_ups {
+            index.load.take(&new.channel, new.units);
         }
     }
 

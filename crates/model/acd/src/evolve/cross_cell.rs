@@ -31,6 +31,9 @@ impl State {
                     selection: selection.clone(),
                 };
                 self.start_remote_request(*offer, conversation.index, stage);
+                self.indexes
+                    .pending_requests
+                    .insert(conversation.index, *offer);
             }
             Event::RemoteAgentReserved {
                 offer,
@@ -51,6 +54,19 @@ impl State {
             }
             Event::RemoteRequestEnded { offer, outcome } => {
                 self.end_remote_request(*offer, *outcome)
+            }
+            Event::RemoteWrapUpChanged {
+                offer,
+                conversation,
+                agent,
+                reserved,
+            } => {
+                let (agent, reserved) = (agent.clone(), *reserved);
+                self.set_wrap_up_request(
+                    *offer,
+                    conversation.index,
+                    RemoteRequestStage::WrapUp { agent, reserved },
+                );
             }
             Event::RemoteRequestReleased { offer } => self.remove_remote_request(*offer),
             Event::ReservationAnswered {
@@ -86,8 +102,24 @@ impl State {
         let of_cell = of_cell.or_default();
         of_cell.last_number = of_cell.last_number.max(offer.n);
         of_cell.live.insert(offer.n, remote_request);
-        self.indexes.pending_requests.insert(conversation, offer);
         self.indexes.requests_to_send.insert(offer);
+    }
+
+    /// Starts or updates the request of a detached wrap-up. A request that was reserved for the
+    /// conversation is taken from it, so that the next phase change does not release it.
+    fn set_wrap_up_request(
+        &mut self,
+        offer: OfferId,
+        conversation: LogIndex,
+        stage: RemoteRequestStage,
+    ) {
+        let Some(request) = self.cross_cell.remote_request(offer) else {
+            return self.start_remote_request(offer, conversation, stage);
+        };
+        if request.stage == RemoteRequestStage::Reserved {
+            self.cross_cell_mut().remote_agents.remove(&conversation);
+        }
+        self.set_request_stage(offer, stage);
     }
 
     fn set_request_stage(&mut self, offer: OfferId, stage: RemoteRequestStage) {
@@ -98,7 +130,7 @@ impl State {
         let remote_request = of_cell.and_then(|of_cell| of_cell.live.get_mut(&offer.n));
         if let Some(remote_request) = remote_request {
             let conversation = remote_request.conversation;
-            let is_due = stage != RemoteRequestStage::Reserved;
+            let is_due = !stage.is_reserved();
             remote_request.stage = stage;
             match is_due {
                 true => self.indexes.requests_to_send.insert(offer),
@@ -305,7 +337,7 @@ impl State {
                     .pending_requests
                     .insert(remote_request.conversation, offer);
             }
-            if remote_request.stage != RemoteRequestStage::Reserved {
+            if !remote_request.stage.is_reserved() {
                 self.indexes.requests_to_send.insert(offer);
             }
         }

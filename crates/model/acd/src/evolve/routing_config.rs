@@ -180,7 +180,7 @@ impl State {
             }
             let index = self.indexes.agents.get(name);
             let busy = index.is_some_and(|index| !index.is_idle());
-            if busy || record.session.is_some() {
+            if busy || record.session.is_some() || !record.wrap_ups.is_empty() {
                 Arc::make_mut(record).retired = true;
             } else {
                 gone.push(name.clone());

@@ -6,7 +6,7 @@ use super::framework::{
     AppliedEntry, CheckResult, FullState, Invariant, ViolationSubject, violated,
 };
 use super::shadow::ShadowState;
-use crate::agent::DEVICES_MAX;
+use crate::agent::{DETACHED_WRAP_UPS_MAX, DEVICES_MAX};
 use crate::archive::LINGERING_MAX;
 use crate::conversation::{Conversation, ENTRIES_MAX, Phase, SKIPPED_AGENTS_MAX, STAFF_LIMIT};
 use crate::hourly_usage::MINUTES_MAX;
@@ -37,6 +37,12 @@ impl Invariant for MemoryBounded {
         for agent in state.agents.values() {
             let name = &agent.name;
             check_limit(name, "devices", agent.devices.len(), DEVICES_MAX)?;
+            check_limit(
+                name,
+                "wrap-ups",
+                agent.wrap_ups.len(),
+                DETACHED_WRAP_UPS_MAX,
+            )?;
             check_limit(name, "requests", agent.requests.len(), ROWS_MAX)?;
             check_limit(
                 name,

@@ -40,12 +40,23 @@ pub fn work(state: &State) -> BTreeMap<AgentId, AgentWorkload> {
             Phase::Bot | Phase::Queued(_) | Phase::OnHold(_) | Phase::Closed(_) => {}
         }
     }
+    for agent in state.agents().filter(|agent| !agent.wrap_ups.is_empty()) {
+        all.entry(agent.name.clone())
+            .or_default()
+            .extend(detached_work(agent));
+    }
     let slots = state.cross_cell.reservations.values();
     for slot in slots.flat_map(|of_cell| of_cell.live.values()) {
         let cell_for_agent = all.entry(slot.agent.clone()).or_default();
         cell_for_agent.push((slot.channel.clone(), slot.units));
     }
     all
+}
+
+/// Returns the capacity that an agent's detached wrap-ups use.
+pub(crate) fn detached_work(agent: &Agent) -> AgentWorkload {
+    let all = agent.wrap_ups.iter();
+    all.map(|one| (one.channel.clone(), one.units)).collect()
 }
 
 /// Returns the total number of units in use.

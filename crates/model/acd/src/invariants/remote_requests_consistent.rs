@@ -21,6 +21,7 @@ impl Invariant for RemoteRequestsConsistent {
     fn check_state(&self, whole: &FullState<'_>) -> CheckResult {
         check_requests(whole.state)?;
         check_remote_agents(whole.state)?;
+        check_wrap_ups(whole.state)?;
         check_reservations(whole.state)
     }
 }
@@ -59,7 +60,10 @@ fn check_requests(state: &State) -> CheckResult {
                 ),
             );
         }
-        let live = !matches!(claim.stage, RemoteRequestStage::Releasing(_));
+        let live = matches!(
+            claim.stage,
+            RemoteRequestStage::Pending { .. } | RemoteRequestStage::Reserved
+        );
         if live && !wanted.insert(index) {
             return fail(
                 ViolationSubject::Cell,
@@ -108,6 +112,26 @@ fn check_remote_agents(state: &State) -> CheckResult {
                 "the conversation at index {} has a remote agent but no longer exists",
                 index.0
             ),
+        ),
+    }
+}
+
+/// Checks that each detached wrap-up of a remote agent has its own request, and the reverse.
+fn check_wrap_ups(state: &State) -> CheckResult {
+    let requests = state.cross_cell.all_remote_requests(state.meta.cell);
+    let requested = requests.filter_map(|(offer, request)| match &request.stage {
+        RemoteRequestStage::WrapUp { agent, .. } => Some((offer, agent)),
+        _ => None,
+    });
+    let stored = state.agents().flat_map(|agent| {
+        let all = agent.wrap_ups.iter();
+        all.filter_map(move |one| Some((one.request()?, &agent.name)))
+    });
+    match requested.collect::<BTreeSet<_>>() == stored.collect() {
+        true => Ok(()),
+        false => fail(
+            ViolationSubject::Cell,
+            "the wrap-ups of remote agents do not match their requests",
         ),
     }
 }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::leader_history::LeaderHistory;
 use super::reference::{self, AgentWorkload};
+use crate::agent::Agent;
 use crate::conversation::{Conversation, Exclusivity, Phase};
 use crate::cross_cell::Reservation;
 use crate::event::Event;
@@ -98,6 +99,8 @@ pub(super) struct ShadowState {
     reservations: BTreeMap<OfferId, AgentId>,
     /// The reservations of each agent, with their channel and units.
     reservations_by_agent: BTreeMap<AgentId, BTreeMap<OfferId, (ChannelId, u32)>>,
+    /// The capacity that each agent's detached wrap-ups use. Agents with none are omitted.
+    wrap_ups: BTreeMap<AgentId, AgentWorkload>,
     /// The cell time after the last processed entry.
     pub(super) now: CellTime,
     /// The history of leader changes.
@@ -115,11 +118,15 @@ impl ShadowState {
             on_hold_by_agent: BTreeMap::new(),
             reservations: BTreeMap::new(),
             reservations_by_agent: BTreeMap::new(),
+            wrap_ups: BTreeMap::new(),
             now: state.now(),
             leaders: LeaderHistory::from_state(state),
         };
         for found in state.conversations() {
             known.track(found);
+        }
+        for agent in state.agents() {
+            known.track_wrap_ups(agent);
         }
         for (offer, slot) in state.cross_cell.all_reservations(state.meta.cell) {
             known.add_reservation(offer, slot);
@@ -137,8 +144,23 @@ impl ShadowState {
         let held = self.work.get(agent).into_iter().flat_map(BTreeMap::values);
         let slots = self.reservations_by_agent.get(agent).into_iter();
         held.chain(slots.flat_map(BTreeMap::values))
+            .chain(self.wrap_ups.get(agent).into_iter().flatten())
             .cloned()
             .collect()
+    }
+
+    /// Returns the number of an agent's detached wrap-ups.
+    pub(super) fn wrap_up_count(&self, agent: &AgentId) -> usize {
+        self.wrap_ups.get(agent).map_or(0, Vec::len)
+    }
+
+    fn track_wrap_ups(&mut self, agent: &Agent) {
+        match agent.wrap_ups.is_empty() {
+            true => self.wrap_ups.remove(&agent.name),
+            false => self
+                .wrap_ups
+                .insert(agent.name.clone(), reference::detached_work(agent)),
+        };
     }
 
     /// Returns the agent of a reservation held for another cell.
@@ -212,6 +234,7 @@ impl ShadowState {
         match event {
             Event::LeaderStarted { .. } => self.leaders.apply_event(event, self.now),
             Event::Opened { conversation } => self.track(conversation),
+            Event::AgentChanged { agent } => self.track_wrap_ups(agent),
             Event::OfferMade(made) => {
                 let now = self.now;
                 if let Some(seen) = self.tracked.get_mut(&made.conversation.index) {

@@ -1,5 +1,6 @@
 //! Invariant: no entry that reserves capacity units takes an agent over their capacity. The units
 //! equal the channel's cost at the time of reservation and stay the same until the agent is done.
+//! Only wrap-up after a hold may exceed the capacity.
 //!
 //! Capacity and cost come from the agent's own cell, which is checked when it creates a
 //! reservation. The conversation's cell may be on an older or newer routing configuration when it
@@ -31,7 +32,12 @@ impl Invariant for WithinCapacity {
         let mut local_agents = after.work.iter().filter(|(name, _)| !is_remote(name));
         local_agents.try_for_each(|(name, work)| {
             let units_before = before.work.get(name).map_or(0, reference::units);
-            check_capacity(after.state, name, (units_before, reference::units(work)))
+            let used = reference::units(work);
+            // Computing the wrap-up units scans the state, so do it only for an apparent violation.
+            check_capacity(after.state, name, (units_before, used)).or_else(|_| {
+                let used = used.saturating_sub(wrap_up_units(after.state, name));
+                check_capacity(after.state, name, (units_before, used))
+            })
         })
     }
 
@@ -50,6 +56,7 @@ impl Invariant for WithinCapacity {
             reservation: Some(slot),
             ..
         } = event
+            && !slot.for_wrap_up
         {
             self.record_usage(known, &slot.agent);
         }
@@ -65,7 +72,8 @@ impl Invariant for WithinCapacity {
         let taken = seen.map_or(&[][..], |seen| &seen.taken);
         check_units(at.state, *conversation, taken, phase)?;
         let found = at.state.conversation(*conversation);
-        if found.is_some_and(|found| at.state.remote_agent_of(found).is_none()) {
+        let is_local = found.is_some_and(|found| at.state.remote_agent_of(found).is_none());
+        if is_local && !matches!(phase, Phase::WrapUp(_)) {
             phase
                 .capacity_users()
                 .for_each(|(agent, _)| self.record_usage(known, agent));
@@ -96,6 +104,26 @@ impl WithinCapacity {
             self.units_before.insert(agent.clone(), units_before);
         }
     }
+}
+
+/// Returns the units that an agent uses for wrap-up.
+fn wrap_up_units(state: &State, name: &AgentId) -> u64 {
+    let attached = state
+        .conversations()
+        .filter_map(|found| match &found.phase {
+            Phase::WrapUp(wrap_up) if wrap_up.agent == *name => Some(wrap_up.units),
+            _ => None,
+        });
+    let detached = state.agents.get(name).into_iter();
+    let detached = detached
+        .flat_map(|agent| &agent.wrap_ups)
+        .map(|one| one.units);
+    let slots = state.cross_cell.all_reservations(state.meta.cell);
+    let slots = slots.filter(|(_, slot)| slot.for_wrap_up && slot.agent == *name);
+    let all = attached
+        .chain(detached)
+        .chain(slots.map(|(_, slot)| slot.units));
+    all.map(u64::from).sum()
 }
 
 fn check_capacity(state: &State, name: &AgentId, (units_before, used): (u64, u64)) -> CheckResult {

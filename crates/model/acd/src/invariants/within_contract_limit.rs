@@ -1,5 +1,6 @@
 //! Invariant: no entry that gives work to outsourced agents takes their site over its contract
 //! limit. Agents keep work that exceeds the limit only because the contract or their pool changed.
+//! Wrap-up after a hold may also exceed it.
 
 use std::collections::BTreeMap;
 
@@ -8,6 +9,7 @@ use super::framework::{
     AppliedEntry, CheckResult, Invariant, TouchedRecords, ViolationSubject, violated,
 };
 use super::shadow::ShadowState;
+use crate::conversation::Phase;
 use crate::event::Event;
 use crate::state::State;
 use types::ids::{AgentId, SiteId};
@@ -18,11 +20,15 @@ pub(super) struct WithinContractLimit {
     /// The number of conversations that each site's outsourced agents had before the current entry
     /// gave them more.
     count_before: BTreeMap<SiteId, usize>,
+    /// The number of detached wrap-ups that the current entry started for each site's outsourced
+    /// agents.
+    wrap_ups_started: BTreeMap<SiteId, usize>,
 }
 
 impl Invariant for WithinContractLimit {
     fn on_entry_start(&mut self, _: &ShadowState, _: &AppliedEntry<'_>) -> CheckResult {
         self.count_before.clear();
+        self.wrap_ups_started.clear();
         Ok(())
     }
 
@@ -36,12 +42,24 @@ impl Invariant for WithinContractLimit {
             Event::ReservationAnswered {
                 reservation: Some(slot),
                 ..
-            } => self.record_count(known, at.state, &slot.agent),
+            } if !slot.for_wrap_up => self.record_count(known, at.state, &slot.agent),
+            Event::AgentChanged { agent } => {
+                let started = agent
+                    .wrap_ups
+                    .len()
+                    .saturating_sub(known.wrap_up_count(&agent.name));
+                if agent.profile.pool == Pool::Outsourcer && started > 0 {
+                    *self
+                        .wrap_ups_started
+                        .entry(agent.profile.site.clone())
+                        .or_default() += started;
+                }
+            }
             Event::PhaseChanged {
                 conversation,
                 phase,
                 ..
-            } => {
+            } if !matches!(phase, Phase::WrapUp(_)) => {
                 let found = at.state.conversation(*conversation);
                 // Remote agents are subject to their own cell's routing configuration.
                 let is_in_test_trace =
@@ -63,7 +81,8 @@ impl Invariant for WithinContractLimit {
         self.count_before
             .iter()
             .try_for_each(|(site, count_before)| {
-                let has = count_outsourced(known, at.state, site);
+                let started = self.wrap_ups_started.get(site).copied().unwrap_or(0);
+                let has = count_outsourced(known, at.state, site).saturating_sub(started);
                 match allowed(at.state, site) {
                     Some(allowed) if has > *count_before && has > allowed => {
                         let what = format!(

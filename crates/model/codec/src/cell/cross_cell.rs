@@ -159,6 +159,7 @@ pub fn reserve_to_wire(request: &Reserve) -> pb::ReserveAgent {
         AgentSelector::Any => None,
         AgentSelector::Named(agent) => Some(pb::reserve_agent::Target::Named(agent.to_string())),
         AgentSelector::Owner(agent) => Some(pb::reserve_agent::Target::Owner(agent.to_string())),
+        AgentSelector::WrapUp(agent) => Some(pb::reserve_agent::Target::WrapUp(agent.to_string())),
         AgentSelector::Returning(agent) => {
             Some(pb::reserve_agent::Target::Returning(agent.to_string()))
         }
@@ -210,6 +211,9 @@ pub fn reserve(stored: &pb::ReserveAgent) -> DecodeResult<Reserve> {
                 }
                 Some(pb::reserve_agent::Target::Returning(agent)) => {
                     AgentSelector::Returning(name(agent, "reserve_agent.returning")?)
+                }
+                Some(pb::reserve_agent::Target::WrapUp(agent)) => {
+                    AgentSelector::WrapUp(name(agent, "reserve_agent.wrap_up")?)
                 }
                 Some(pb::reserve_agent::Target::Owner(agent)) => {
                     AgentSelector::Owner(name(agent, "reserve_agent.owner")?)
@@ -331,6 +335,12 @@ pub(crate) fn outbound_requests_to_wire(
                     choice: selection.as_deref().map(cell_selection_to_wire),
                 }),
                 RemoteRequestStage::Reserved => Stored::Reserved(pb::RemoteRequestReserved {}),
+                RemoteRequestStage::WrapUp { agent, reserved } => {
+                    Stored::WrapUp(pb::RemoteRequestWrapUp {
+                        agent: agent.to_string(),
+                        reserved: *reserved,
+                    })
+                }
                 RemoteRequestStage::Releasing(end) => {
                     Stored::Releasing(reservation_outcome_to_wire(*end).into())
                 }
@@ -359,6 +369,10 @@ pub(crate) fn outbound_requests(
                 selection: shared_cell_selection(request.choice.as_ref())?,
             },
             Stored::Reserved(_) => RemoteRequestStage::Reserved,
+            Stored::WrapUp(request) => RemoteRequestStage::WrapUp {
+                agent: name(&request.agent, "remote_request.agent")?,
+                reserved: request.reserved,
+            },
             Stored::Releasing(end) => RemoteRequestStage::Releasing(reservation_outcome(*end)?),
         };
         let remote_request = RemoteAgentRequest {
@@ -400,6 +414,7 @@ pub(super) fn reservation_to_wire(number: u64, reservation: &Reservation) -> pb:
         units: reservation.units,
         since_ms: reservation.since.0,
         others: Some(alternatives_to_wire(&reservation.alternatives)),
+        for_wrap_up: reservation.for_wrap_up,
     }
 }
 
@@ -412,6 +427,7 @@ fn reservation(stored: &pb::Reservation) -> DecodeResult<Reservation> {
         channel: name(&stored.channel, "reservation.channel")?,
         units: stored.units,
         since: CellTime(stored.since_ms),
+        for_wrap_up: stored.for_wrap_up,
         alternatives: Arc::new(alternatives(stored.others.as_ref())?),
     })
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use acd::SnapshotRecord;
-use acd::agent::{Agent, ChannelBackoff, StatusOverride};
+use acd::agent::{Agent, ChannelBackoff, DetachedWrapUp, RemoteWrapUp, StatusOverride};
 use acd::archive::{ArchiveRecord, ArchivedRange};
 use acd::checkpoint::{Checkpoint, Digest};
 use acd::hourly_usage::HandledMinute;
@@ -42,7 +42,7 @@ use crate::ids::{
     bad_enum, checkpoint_hashes, conversation as conversation_id, digest, name, narrow_u8, offer,
     optional_conversation, request_id, required,
 };
-use crate::routing_config::from_wire::priority;
+use crate::routing_config::from_wire::{priority, wrap_up};
 use crate::routing_config::{agent_from_wire, queue_from_wire, residency};
 
 pub(super) type DecodeResult<T> = Result<T, CodecError>;
@@ -343,6 +343,31 @@ fn agent(stored: &pb::AgentRecord) -> DecodeResult<Agent> {
         ramp: stored.ramp_up_until_ms.map(CellTime),
         shift: shift(stored.shift)?,
         no_time_queues: blocked_queues(&stored.blocked_queues)?,
+        wrap_ups: stored
+            .wrap_ups
+            .iter()
+            .map(detached_wrap_up)
+            .collect::<DecodeResult<_>>()?,
+    })
+}
+
+fn detached_wrap_up(stored: &pb::DetachedWrapUp) -> DecodeResult<DetachedWrapUp> {
+    let request = stored.remote_request.as_ref().map(|id| offer(Some(id)));
+    let session = Session(stored.remote_session);
+    Ok(DetachedWrapUp {
+        conversation: conversation_id(stored.conversation.as_ref())?,
+        last_sequence: Sequence(stored.last_sequence),
+        queue: name(&stored.queue, "wrap_up.queue")?,
+        site: name(&stored.site, "wrap_up.site")?,
+        channel: name(&stored.channel, "wrap_up.channel")?,
+        since: CellTime(stored.since_ms),
+        units: stored.units,
+        mode: wrap_up(stored.mode)?,
+        limit_ms: stored.limit_ms,
+        synthetic: stored.synthetic,
+        remote: request
+            .transpose()?
+            .map(|request| RemoteWrapUp { request, session }),
     })
 }
 

@@ -3,7 +3,7 @@
 //! Every persistent field is written. The reverse conversion is in `cell_from_wire`.
 
 use acd::SnapshotRecord;
-use acd::agent::{Agent, ChannelBackoff, Shift, StatusOverride};
+use acd::agent::{Agent, ChannelBackoff, DetachedWrapUp, Shift, StatusOverride};
 use acd::archive::ArchivedRange;
 use acd::checkpoint::Digest;
 use acd::hourly_usage::HandledMinute;
@@ -29,7 +29,7 @@ use crate::cell::to_wire::{agent_status, lease_state, owned_buckets, versioned_r
 use crate::ids::{
     checkpoint_to_wire, conversation_to_wire, digest_to_wire, offer_to_wire, request_id_to_wire,
 };
-use crate::routing_config::to_wire::priority;
+use crate::routing_config::to_wire::{priority, wrap_up};
 use crate::routing_config::{agent_to_wire, queue_to_wire, residency_to_wire};
 
 pub(super) fn record(part: &SnapshotRecord) -> pb::CellRecord {
@@ -213,6 +213,7 @@ pub(crate) fn agent(agent: &Agent) -> pb::AgentRecord {
     pb::AgentRecord {
         profile: Some(agent_to_wire(agent.name.to_string(), &agent.profile)),
         removed: agent.retired,
+        wrap_ups: agent.wrap_ups.iter().map(detached_wrap_up).collect(),
         session: agent.session.map(|session| session.0),
         session_since_ms: agent.session_since.0,
         devices: agent.devices.iter().map(ToString::to_string).collect(),
@@ -245,6 +246,23 @@ pub(crate) fn agent(agent: &Agent) -> pb::AgentRecord {
             .assignment_override
             .as_deref()
             .map(assignment_override_to_wire),
+    }
+}
+
+fn detached_wrap_up(value: &DetachedWrapUp) -> pb::DetachedWrapUp {
+    pb::DetachedWrapUp {
+        conversation: Some(conversation_to_wire(value.conversation)),
+        last_sequence: value.last_sequence.0,
+        queue: value.queue.to_string(),
+        site: value.site.to_string(),
+        channel: value.channel.to_string(),
+        since_ms: value.since.0,
+        units: value.units,
+        mode: wrap_up(value.mode).into(),
+        limit_ms: value.limit_ms,
+        synthetic: value.synthetic,
+        remote_request: value.request().map(offer_to_wire),
+        remote_session: value.remote.map_or(0, |remote| remote.session.0),
     }
 }
 

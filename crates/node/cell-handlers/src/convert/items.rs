@@ -56,6 +56,7 @@ fn take_bytes<T>(
 }
 
 /// Caches the display names of a conversation's authors for one stream or listing.
+#[derive(Default)]
 pub(crate) struct AuthorCache {
     customer: Author,
     agents: BTreeMap<AgentId, String>,

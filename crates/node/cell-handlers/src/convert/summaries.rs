@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use acd::State;
+use acd::agent::DetachedWrapUp;
 use acd::command::{AgentStatus, LeaseState};
 use acd::conversation::{Closed, Conversation, Ending, Phase};
 use acd::event::Warning;
@@ -23,6 +24,30 @@ pub(crate) fn conversation_summary(
     let waits = matches!(found.phase, Phase::Queued(_));
     let position = waits.then(|| state.position(found.id)).flatten();
     summary_at(state, found, position.unwrap_or(0))
+}
+
+/// Returns the summary of a conversation as its previous agent sees it during a detached wrap-up.
+/// The customer's details are empty if the conversation has been archived.
+pub(crate) fn wrap_up_summary(
+    state: StateAt<'_>,
+    agent: &AgentId,
+    wrap_up: &DetachedWrapUp,
+) -> ConversationSummary {
+    let found = state.conversation(wrap_up.conversation);
+    let current = found
+        .map(|found| summary_at(state, found, 0))
+        .unwrap_or_default();
+    ConversationSummary {
+        conversation_id: wrap_up.conversation.to_string(),
+        state: ConversationState::WrapUp.into(),
+        queue: wrap_up.queue.to_string(),
+        agent: agent.to_string(),
+        // Finishing wrap-up needs an epoch, but accepts any.
+        owner_epoch: current.owner_epoch.max(1),
+        waited_ms: 0,
+        last_sequence: wrap_up.last_sequence.0,
+        ..current
+    }
 }
 
 /// Returns the summaries of several conversations, in the given order. Scans each queue once to
@@ -162,8 +187,10 @@ pub(crate) fn agent_summary(state: StateAt<'_>, name: &AgentId) -> Option<AgentS
         lease: lease(agent.session.is_some(), agent.lease).into(),
         used_units: view.load.used,
         capacity: profile.capacity,
-        conversations: u32::try_from(view.conversations.len() + view.remote_conversations)
-            .unwrap_or(u32::MAX),
+        conversations: u32::try_from(
+            view.conversations.len() + view.remote_conversations + agent.wrap_ups.len(),
+        )
+        .unwrap_or(u32::MAX),
         not_responding_channels: not_responding
             .map(|pause| pause.channel.to_string())
             .collect(),

@@ -391,7 +391,23 @@ impl<'p> Simulator<'p> {
                 reason: String::new(),
             }),
         };
-        let passed = self.propose(cells::cell_index(conversation.cell), command);
+        let (cell, previous) = (cells::cell_index(conversation.cell), self.assignee(at));
+        let passed = self.propose(cell, command);
+        // A workload has no duration for wrap-up after a transfer, so the agent finishes it at once.
+        if let Some((conversation, by)) = previous {
+            let finish = Command::FinishWrapUp(OwnerAction {
+                conversation,
+                request_id: self.next_request_id(),
+                by,
+            });
+            if self.cells[cell]
+                .cell
+                .state()
+                .finishes_detached_wrap_up(&finish)
+            {
+                let _ = self.propose(cell, finish);
+            }
+        }
         if passed.is_err() && matches!(self.customer_states[at], CustomerState::Assigned(_)) {
             let handle_ms = self.workload.customers[at].handle_ms;
             self.schedule_action(at, handle_ms, ScriptedActionKind::AgentClose);

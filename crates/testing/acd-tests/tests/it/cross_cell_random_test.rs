@@ -29,7 +29,11 @@ pub(super) struct CrossCellRun {
 impl CrossCellRun {
     pub(super) fn new() -> Self {
         Self {
-            pair: CellPair::new(),
+            // Transfers out of `billing` are followed by wrap-up, and those out of `sales` are not.
+            pair: CellPair::with(|plan| {
+                let billing = plan.queues.get_mut(&queue("billing")).unwrap();
+                billing.wrap_up = types::routing_config::WrapUpMode::TimeBoxedWithoutExit;
+            }),
             in_flight: Vec::new(),
             reserved_count: 0,
         }
@@ -168,7 +172,7 @@ impl CrossCellRun {
             (Phase::Active(_), 1) => {
                 drop(east.transfer(id, supervisor(), TransferTarget::Queue(queue("billing"))));
             }
-            (Phase::Active(_), 2 | 3) => {
+            (Phase::Active(_), 2 | 3) | (Phase::OnHold(_), 4) => {
                 let by = east.owner_actor(id);
                 drop(east.close_by(id, by));
             }

@@ -54,3 +54,5 @@ mod supervisor_test;
 mod timers_test;
 mod transfer_test;
 mod version_test;
+mod work_paths_test;
+mod wrap_up_test;

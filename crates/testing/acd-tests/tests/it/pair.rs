@@ -6,7 +6,7 @@
 
 use acd::command::*;
 use acd::cross_cell::{
-    CrossCellMessage, CrossCellState, RemoteRequestStage, ReservationReply, SharedWork, UnknownWork,
+    CrossCellMessage, CrossCellState, ReservationReply, SharedWork, UnknownWork,
 };
 use acd::reply::{CommandResult, Reply};
 use acd::testing::*;
@@ -280,7 +280,7 @@ impl CellPair {
         for (offer, remote_request) in requests.all_remote_requests(CELL) {
             let reservation = reservations.reservation(offer);
             assert!(
-                remote_request.stage != RemoteRequestStage::Reserved || reservation.is_some(),
+                !remote_request.stage.is_reserved() || reservation.is_some(),
                 "request {offer} is reserved but has no reservation"
             );
         }

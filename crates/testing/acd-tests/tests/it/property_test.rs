@@ -15,7 +15,7 @@ use super::retries::{OriginalRequest, check_retry, pick_original};
 use super::supervisor_actions::{random_queue_command, random_supervisor_command};
 use acd::command::*;
 use acd::conversation::Phase;
-use acd::invariants::{check_invariants, check_state_transition};
+use acd::invariants::{InvariantChecker, check_invariants, check_state_transition};
 use acd::testing::*;
 use acd::{Applied, Cell, State};
 use types::ids::*;
@@ -402,6 +402,7 @@ fn run_with_coverage(
     };
     acd.cell = Cell::new(CELL);
     acd.index = 0;
+    let mut checker = InvariantChecker::new(acd.state());
     let mut log = Vec::new();
     let mut applied = Vec::new();
     let mut next = Some(first);
@@ -439,6 +440,7 @@ fn run_with_coverage(
         for violation in [
             check_invariants(acd.cell.state()),
             check_state_transition(&before, acd.cell.state()),
+            checker.check(acd.cell.state(), &entry, &done),
         ] {
             violation.unwrap_or_else(|violation| panic!("{violation} after {entry:?}: {done:?}"));
         }
@@ -560,7 +562,18 @@ fn every_queue_drains_when_all_agents_are_ready() {
                     .conversations()
                     .find(|found| matches!(found.phase, Phase::WrapUp(_)))
                     .map(|found| found.id);
-                if let Some(id) = offered {
+                let detached = acd.state().agents().find_map(|agent| {
+                    Some((agent.name.to_string(), agent.wrap_ups.first()?.conversation))
+                });
+                if let Some((name, id)) = detached {
+                    let by = Actor::Agent {
+                        agent: agent(&name),
+                        session: acd.session(&name),
+                        owner_epoch: OwnerEpoch(1),
+                    };
+                    let action = acd.owner_action(id, by);
+                    acd.submit(Command::FinishWrapUp(action)).unwrap();
+                } else if let Some(id) = offered {
                     acd.accept(id);
                 } else if let Some(id) = active {
                     acd.close_by(id, supervisor()).unwrap();

@@ -26,7 +26,8 @@ impl OpenRemoteRequests {
     pub fn record_events(&mut self, events: &[Event]) {
         for event in events {
             match event {
-                Event::RemoteRequestStarted { offer, .. } => drop(self.requests.insert(*offer)),
+                Event::RemoteRequestStarted { offer, .. }
+                | Event::RemoteWrapUpChanged { offer, .. } => drop(self.requests.insert(*offer)),
                 Event::RemoteRequestReleased { offer } => drop(self.requests.remove(offer)),
                 _ => {}
             }
