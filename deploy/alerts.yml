@@ -49,6 +49,23 @@ groups:
           summary: "Raft group {{ $labels.group }} has {{ $value }} unreachable voter(s)"
           runbook: "runbook.md#voter-unreachable"
 
+      # The node's peers report the conflict, because the affected process stops.
+      - alert: NodeRolledBack
+        expr: max by (peer) (antiphon_peer_identity_conflict{kind="rolled_back"}) == 1
+        labels:
+          severity: page
+        annotations:
+          summary: "The data of node {{ $labels.peer }} was rolled back, so the node does not vote"
+          runbook: "runbook.md#node-rolled-back"
+
+      - alert: NodeDuplicated
+        expr: max by (peer) (antiphon_peer_identity_conflict{kind="duplicate_process"}) == 1
+        labels:
+          severity: ticket
+        annotations:
+          summary: "A second process was started from a copy of the data of node {{ $labels.peer }}"
+          runbook: "runbook.md#node-duplicated"
+
       - alert: NodeDown
         expr: up{job="antiphon"} == 0
         for: 30s

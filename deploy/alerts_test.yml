@@ -42,6 +42,31 @@ tests:
       - { alertname: DiskNearlyFull, eval_time: 4m, exp_alerts: [] }
       - { alertname: NodeNotReady, eval_time: 4m, exp_alerts: [] }
 
+  - name: an identity conflict raises one alert, however many peers report it
+    interval: 15s
+    input_series:
+      - series: 'antiphon_peer_identity_conflict{peer="fra-n1", kind="rolled_back", instance="sha"}'
+        values: "1x4"
+      - series: 'antiphon_peer_identity_conflict{peer="fra-n1", kind="rolled_back", instance="iad"}'
+        values: "1x4"
+      - series: 'antiphon_peer_identity_conflict{peer="iad-n1", kind="duplicate_process", instance="sha"}'
+        values: "1x4"
+    alert_rule_test:
+      - alertname: NodeRolledBack
+        eval_time: 15s
+        exp_alerts:
+          - exp_labels: { severity: page, peer: fra-n1 }
+            exp_annotations:
+              summary: "The data of node fra-n1 was rolled back, so the node does not vote"
+              runbook: "runbook.md#node-rolled-back"
+      - alertname: NodeDuplicated
+        eval_time: 15s
+        exp_alerts:
+          - exp_labels: { severity: ticket, peer: iad-n1 }
+            exp_annotations:
+              summary: "A second process was started from a copy of the data of node iad-n1"
+              runbook: "runbook.md#node-duplicated"
+
   - name: NoLeader fires only after fifteen seconds
     interval: 15s
     input_series:

@@ -44,6 +44,35 @@ pub fn truncate(data: &Path, kind: DataFile) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// The text that a node logs when it learns that its data was rolled back.
+pub const ROLLBACK_LOG_MESSAGE: &str = "was rolled back: it lacks writes";
+
+/// Copies a data directory to a sibling directory.
+///
+/// # Errors
+/// Fails if a file cannot be copied.
+pub fn copy_data(data: &Path) -> anyhow::Result<()> {
+    let mut files = Vec::new();
+    collect_files(data, &mut files);
+    for file in files {
+        let target = data.with_extension("copy").join(file.strip_prefix(data)?);
+        std::fs::create_dir_all(target.parent().context("the file has no directory")?)?;
+        std::fs::copy(&file, &target)?;
+    }
+    Ok(())
+}
+
+/// Replaces a data directory with the copy that [`copy_data`] made.
+///
+/// # Errors
+/// Fails if there is no copy.
+pub fn restore_data(data: &Path) -> anyhow::Result<()> {
+    let copy = data.with_extension("copy");
+    ensure!(copy.is_dir(), "`restore_data` needs an earlier `copy_data`");
+    std::fs::remove_dir_all(data)?;
+    Ok(std::fs::rename(copy, data)?)
+}
+
 /// Returns the text that a node logs when it detects corruption in a file of this kind, whether or
 /// not it can repair the file.
 ///

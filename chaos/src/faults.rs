@@ -249,6 +249,8 @@ impl<'g> FaultInjector<'g> {
                 FaultAction::FreeDisk { .. } => machines.disk()?.free()?,
                 FaultAction::FlipBit { file, .. } => damage::flip_bit(data, *file)?,
                 FaultAction::Truncate { file, .. } => damage::truncate(data, *file)?,
+                FaultAction::CopyData { .. } => damage::copy_data(data)?,
+                FaultAction::RestoreData { .. } => damage::restore_data(data)?,
                 _ => {}
             }
         }
@@ -335,6 +337,8 @@ impl<'g> FaultInjector<'g> {
                 format!("bit flipped in {file:?}: {}", names(node))
             }
             FaultAction::Truncate { node, file } => format!("{file:?} truncated: {}", names(node)),
+            FaultAction::CopyData { node } => format!("data copied: {}", names(node)),
+            FaultAction::RestoreData { node } => format!("data rolled back: {}", names(node)),
         }
     }
 

@@ -320,6 +320,13 @@ impl<'r> ScenarioRun<'r> {
                         .insert((name, damage::corruption_log_message(*file)));
                 }
             }
+            FaultAction::RestoreData { node } => {
+                for at in self.injector.nodes(node, roles) {
+                    let name = self.injector.cluster.nodes[at].name.clone();
+                    let damaged = &mut self.timeline.damaged;
+                    damaged.insert((name, damage::ROLLBACK_LOG_MESSAGE));
+                }
+            }
             _ => {}
         }
         let parts = self.injector.describe(&fault.what, roles);

@@ -49,6 +49,7 @@ pub(crate) const BUILT_IN: &[(&str, &str)] = embed![
     "corrupt-snapshot",
     "corrupt-archive",
     "truncated-log",
+    "disk-rollback",
     "node-replaced",
     "site-replaced",
     "node-added",

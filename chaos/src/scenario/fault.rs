@@ -190,6 +190,16 @@ pub enum FaultAction {
         /// The kind of file to truncate.
         file: DataFile,
     },
+    /// Copies the data directory, for a later `RestoreData`. The node should be stopped.
+    CopyData {
+        /// The nodes whose data directory is copied.
+        node: NodeSelector,
+    },
+    /// Replaces the data directory with the copy that `CopyData` made. The node should be stopped.
+    RestoreData {
+        /// The nodes whose data directory is rolled back.
+        node: NodeSelector,
+    },
 }
 
 /// A kind of file in a node's data directory.
@@ -224,7 +234,10 @@ impl FaultAction {
     pub fn is_disk_failure(&self) -> bool {
         matches!(
             self,
-            Self::FailSync { .. } | Self::FlipBit { .. } | Self::Truncate { .. }
+            Self::FailSync { .. }
+                | Self::FlipBit { .. }
+                | Self::Truncate { .. }
+                | Self::RestoreData { .. }
         )
     }
 
@@ -248,6 +261,8 @@ impl FaultAction {
             | Self::FailSync { node, .. }
             | Self::FillDisk { node }
             | Self::FreeDisk { node }
+            | Self::CopyData { node }
+            | Self::RestoreData { node }
             | Self::FlipBit { node, .. }
             | Self::Truncate { node, .. } => vec![node],
             Self::Cut { from, to } | Self::Degrade { from, to, .. } => vec![from, to],

@@ -42,7 +42,9 @@ use node_admin::isolation::NetworkIsolation;
 use node_admin::{LocalNodeAdmin, NodeAdminDeps};
 use platform::{Env, Listener};
 use ports::Group;
-use raft::{Directory, GroupHandle, GroupSpec, Host, Member, Profile};
+use raft::{
+    Directory, GroupHandle, GroupSpec, Host, IdentityConflict, Member, Profile, RollbackGuard,
+};
 use requests::methods::MethodTable;
 use requests::metrics::RpcMetrics;
 use spool::{Spool, SpoolDeps};
@@ -101,7 +103,12 @@ async fn start_control(
         node_id: identity.node_id,
         profile,
     };
-    let host = Host::new(env.clone(), raft_identity, directory.clone());
+    let host = Host::new(
+        env.clone(),
+        raft_identity,
+        directory.clone(),
+        storage.guard.clone(),
+    );
     let bootstrap = BootstrapSpec::load(env, &storage.dir, identity.node_id).await?;
     let group = GroupId(CONTROL_GROUP);
     let start_context = GroupStartContext {
@@ -259,6 +266,7 @@ fn services(
         cells: cells.clone(),
         open_streams: Box::new(move || registry.count()),
         wal: storage.wal.clone(),
+        guard: storage.guard.clone(),
         observations: PeerObservations::default(),
         calendar,
         spool: spool.clone(),
@@ -571,6 +579,7 @@ pub(crate) async fn build_node(
     let watching = aggregator.watch_peers(observations.clone(), control.profile, token.clone());
     env.edge.spawn("peer monitor", watching).detach();
     spawn_config_watcher(env, &running);
+    spawn_conflict_watcher((config, env), &running, storage.guard);
     spawn_site_monitor(env, &running, &reconciler.proposer, &inner.node_status);
     env.raft.spawn("reconcile", reconciler.run(token)).detach();
     let watcher_deps = (inner.forwarder, (inner.control_sync, observations));
@@ -583,6 +592,28 @@ fn spawn_config_watcher(env: &Env, node: &Arc<RunningNode>) {
     let stop = node.stop.token().clone();
     let watcher = apply_config_changes(node.live.subscribe(), node.clone(), stop);
     env.edge.spawn("config watcher", watcher).detach();
+}
+
+/// Spawns the task that fails the node if a peer reveals that its data was rolled back, or that it is
+/// a second process with its node ID.
+fn spawn_conflict_watcher(
+    (config, env): (&Config, &Env),
+    running: &Arc<RunningNode>,
+    guard: RollbackGuard,
+) {
+    let (running, dir) = (running.clone(), config.node.data_dir.clone());
+    let watcher = async move {
+        let stop = running.stop.token();
+        let node = running.identity.node_name.clone();
+        let error = match stop.run_until_cancelled(guard.own_conflict()).await {
+            Some(IdentityConflict::RolledBack) => NodeError::RolledBack { dir },
+            Some(IdentityConflict::DuplicateProcess) => NodeError::DuplicateProcess { node, dir },
+            None => return,
+        };
+        tracing::error!(at_node = running.identity.node_name, %error, "the node must stop");
+        running.failure.send_replace(Some(Arc::new(error)));
+    };
+    env.raft.spawn("conflict watcher", watcher).detach();
 }
 
 /// Spawns the site health monitor, which is active while this node leads the control group.

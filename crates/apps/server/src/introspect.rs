@@ -95,6 +95,12 @@ impl NodeInspector {
         self.running.identity.node_id
     }
 
+    /// Returns the number of batches that the write-ahead log has synced.
+    #[must_use]
+    pub fn log_position(&self) -> u64 {
+        self.running.wal.position().get()
+    }
+
     /// Returns the cell's log index up to which all ended conversations have been written to the
     /// local archive, or 0 if none have.
     #[must_use]

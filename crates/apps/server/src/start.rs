@@ -25,7 +25,7 @@ use platform::real::{Production, Threads};
 use platform::{Env, Listener};
 use ports::Group;
 use proto_api::v1::NodeView;
-use raft::{GroupHandle, GroupOptions, Host};
+use raft::{GroupHandle, GroupOptions, Host, RollbackGuard};
 use spool::{Spool, SpoolStore};
 use status::cluster::ClusterView;
 use status::readiness::ReadinessState;
@@ -192,6 +192,7 @@ pub(crate) struct NodeStorage {
     pub(crate) seeds: Vec<NodeView>,
     pub(crate) wal: Wal,
     pub(crate) snapshots: SnapshotStore,
+    pub(crate) guard: RollbackGuard,
     pub(crate) archive: Archive,
     pub(crate) spool_store: Arc<SpoolStore>,
     pub(crate) archive_options: ArchiveOptions,
@@ -393,14 +394,15 @@ async fn open(
     };
     check_identity(config, &identity)?;
     replace::move_former_data_aside(env, &data).await?;
-    let (wal, snapshots) = match open_log_and_snapshots(config, env, &data).await {
+    let opened = open_raft_storage(config, env, &data, &identity).await;
+    let (wal, snapshots, guard) = match opened {
         Err(damage) if config.node.replace_damaged && replace::is_corruption(&damage) => {
             let context = (config, env);
             let joined =
                 replace::rejoin_with_new_id(context, &mut data, identity, advertised, damage)
                     .await?;
             (identity, seeds) = joined;
-            open_log_and_snapshots(config, env, &data).await?
+            open_raft_storage(config, env, &data, &identity).await?
         }
         opened => opened?,
     };
@@ -413,6 +415,7 @@ async fn open(
         seeds,
         wal,
         snapshots,
+        guard,
         archive,
         spool_store,
         archive_options,
@@ -420,13 +423,14 @@ async fn open(
     })
 }
 
-/// Opens the write-ahead log and the snapshot store. If `node.replace_damaged` is set, also
-/// verifies every snapshot before any replica starts.
-async fn open_log_and_snapshots(
+/// Opens the write-ahead log, the snapshot store and the rollback guard. If `node.replace_damaged` is
+/// set, also verifies every snapshot before any replica starts.
+async fn open_raft_storage(
     config: &Config,
     env: &Env,
     data: &DataDir,
-) -> Result<(Wal, SnapshotStore), NodeError> {
+    identity: &NodeIdentity,
+) -> Result<(Wal, SnapshotStore, RollbackGuard), NodeError> {
     let snapshots = SnapshotStore::open(env, &data.snapshot_dir()).await?;
     if config.node.replace_damaged {
         snapshots.verify_all().await?;
@@ -440,7 +444,12 @@ async fn open_log_and_snapshots(
             "repaired the write-ahead log at startup"
         );
     }
-    Ok((wal, snapshots))
+    let Some(guard) = RollbackGuard::open(env, data.path(), identity, wal.position()).await? else {
+        wal.close().await;
+        let dir = config.node.data_dir.clone();
+        return Err(NodeError::RolledBack { dir });
+    };
+    Ok((wal, snapshots, guard))
 }
 
 fn group_options(config: &RaftConfig) -> GroupOptions {

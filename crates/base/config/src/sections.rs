@@ -36,8 +36,9 @@ crate::keys::declare! {
         name: String = String::new();
         /// The directory that stores the log, Raft votes and snapshots.
         data_dir: String = "/var/lib/antiphon".to_owned();
-        /// If true, a node that finds a corrupt log or snapshot at startup automatically rejoins
-        /// the cluster as a new node. It gets a new ID, appends `-r` and the old ID to its name,
+        /// If true, a node that finds a corrupt log or snapshot at startup, or learns that its data
+        /// was rolled back, automatically rejoins the cluster as a new node.
+        /// It gets a new ID, appends `-r` and the old ID to its name,
         /// copies all data from the other nodes and regains its voter roles. The corrupt data is
         /// kept in `damaged-ID` under `data_dir`. With this option, each snapshot is read twice at
         /// startup. If false, the node refuses to start and prints recovery instructions.

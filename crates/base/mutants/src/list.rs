@@ -50,7 +50,8 @@ impl MutantInfo {
     #[must_use]
     pub fn required_faults(&self) -> &'static str {
         match self.mutant {
-            Mutant::VoteByCommitted => "half-heard",
+            Mutant::VoteByCommitted => "partial-append",
+            Mutant::RollbackUnnoticed => "disk-rollback",
             _ => "all",
         }
     }
@@ -98,6 +99,9 @@ mutants! {
     /// A node that lost its disk rejoins under its old name and receives its old ID.
     ReuseIdWithEmptyDisk = "reuse-id-with-empty-disk"
         breaks "a node that lost its disk never votes again under its old ID";
+    /// Nodes accept a peer whose disk was restored from an old copy.
+    RollbackUnnoticed = "rollback-unnoticed"
+        breaks "a node whose disk was rolled back never serves again under its old ID";
     /// A synced but corrupt batch of log entries is truncated as if it were a torn write.
     CutCoveredTail = "cut-covered-tail"
         breaks "synced data is never silently discarded";

@@ -114,6 +114,13 @@ impl Directory {
             })
     }
 
+    /// Returns the IDs of the nodes that are known to be members.
+    pub(crate) fn active_members(&self) -> BTreeSet<u64> {
+        let members = self.members.borrow();
+        let active = members.as_ref().map(|members| members.active.clone());
+        active.unwrap_or_default()
+    }
+
     /// Subscribes to membership changes.
     pub(crate) fn watch_members(&self) -> watch::Receiver<Option<Members>> {
         self.members.subscribe()

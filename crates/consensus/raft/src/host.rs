@@ -14,6 +14,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::directory::Directory;
 use crate::error::StartError;
 use crate::log::write_initial_vote;
+use crate::rollback_guard::RollbackGuard;
 use crate::ticks::TickSchedule;
 use crate::transport::{Identity, Inbox, RECEIVE_BYTES_MAX, Transport};
 
@@ -32,12 +33,18 @@ pub struct Host {
 
 impl Host {
     /// Creates a host with no groups. Peer addresses come from `directory`, which may change at any
-    /// time.
+    /// time. `guard` decides which peer processes are admitted.
     #[must_use]
-    pub fn new(env: Env, identity: Identity, directory: Directory) -> Self {
+    pub fn new(env: Env, identity: Identity, directory: Directory, guard: RollbackGuard) -> Self {
         let stop = Arc::new(CancellationToken::new().drop_guard());
         let tick_schedule = TickSchedule::with_random_phase(&env.random);
-        let transport = Transport::new(env, identity, directory, stop.token().clone());
+        let transport = Transport::new(env, identity, directory, guard, stop.token().clone());
+        let exchange = transport.clone().exchange_watermarks();
+        transport
+            .env
+            .raft
+            .spawn("raft-watermarks", exchange)
+            .detach();
         Self {
             transport,
             snapshot_permit: Arc::new(Semaphore::new(1)),

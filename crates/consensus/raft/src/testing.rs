@@ -247,7 +247,12 @@ impl Cluster {
         let snapshots = SnapshotStore::open(&env, Path::new("/snapshots"))
             .await
             .unwrap();
-        let host = Host::new(env, identity(id), self.directory.clone());
+        let host = Host::new(
+            env,
+            identity(id),
+            self.directory.clone(),
+            crate::RollbackGuard::disabled(),
+        );
         let server = listen(&host, port(id)).await;
         let machine = RecordingMachine::default();
         let commands = Arc::clone(&machine.commands);

@@ -34,8 +34,9 @@ pub(crate) use inbox::{InboundHandler, SnapshotPart, failure};
 pub(crate) use link::{Link, PeerResponse};
 pub(crate) use peer::PeerClientFactory;
 
-use crate::directory::Directory;
+use crate::directory::{Directory, MembershipStatus};
 use crate::profile::Profile;
+use crate::rollback_guard::{RollbackGuard, WATERMARK_INTERVAL};
 
 /// Maximum size of a received message: twice the append batch limit, so that a batch always fits.
 pub const RECEIVE_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -115,6 +116,7 @@ pub(crate) struct Transport {
     pub(crate) env: Env,
     pub(crate) identity: Arc<Identity>,
     pub(crate) directory: Directory,
+    pub(crate) guard: RollbackGuard,
     pub(crate) stop: CancellationToken,
     groups: Arc<RwLock<BTreeMap<u32, Arc<dyn InboundHandler>>>>,
     links: Arc<Mutex<Links>>,
@@ -125,12 +127,14 @@ impl Transport {
         env: Env,
         identity: Identity,
         directory: Directory,
+        guard: RollbackGuard,
         stop: CancellationToken,
     ) -> Self {
         Self {
             env,
             identity: Arc::new(identity),
             directory,
+            guard,
             stop,
             groups: Arc::default(),
             links: Arc::default(),
@@ -159,6 +163,24 @@ impl Transport {
             .entry((peer, channel))
             .or_insert_with(|| Link::start(self, peer, channel));
         Arc::clone(link)
+    }
+
+    /// Reports this node's log position to every member and saves theirs, until the host stops. Two
+    /// followers exchange no other traffic, but each may be the only witness of the other's rollback.
+    pub(crate) async fn exchange_watermarks(self) {
+        let is_removed = |node| self.directory.membership_status(node) == MembershipStatus::Removed;
+        let report = async {
+            loop {
+                tokio::time::sleep(WATERMARK_INTERVAL).await;
+                for peer in self.directory.active_members() {
+                    if peer != self.identity.node_id {
+                        self.link(peer, PeerChannel::Signal).report_position();
+                    }
+                }
+            }
+        };
+        let both = futures::future::join(report, self.guard.save_watermarks(is_removed));
+        let _: Option<((), ())> = self.stop.run_until_cancelled(both).await;
     }
 
     /// Closes every append connection, so that the next append reconnects.

@@ -32,8 +32,8 @@ pub use snapshot::{Snapshot, SnapshotError, SnapshotReader, SnapshotStore, Snaps
 pub use wal::{
     ChainHash, EntryId, EntryStorage, FoundAt, GroupLog, Journal, JournalContent, JournalFault,
     JournalGroup, JournalOptions, JournalProblem, JournalPruned, JournalRange, JournalStatus,
-    LaggingGroup, LogRecord, LogScan, PAYLOAD_BYTES_MAX, ScannedRecord, Wal, WalError, WalHealth,
-    WalNotice, WalOpenError, WalOptions, journal_dir, read_journal,
+    LaggingGroup, LogRecord, LogScan, PAYLOAD_BYTES_MAX, ScannedRecord, SyncPosition, Wal,
+    WalError, WalHealth, WalNotice, WalOpenError, WalOptions, journal_dir, read_journal,
 };
 
 /// The ID of a Raft group in the cluster. IDs are never reused.

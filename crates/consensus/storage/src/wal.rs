@@ -20,6 +20,7 @@ mod writer;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use platform::mailbox::{Sender, bounded};
 use platform::{Env, supervise};
@@ -47,6 +48,24 @@ pub use types::{
 /// Callers wait when it is full.
 const REQUEST_QUEUE_CAPACITY: usize = 4_096;
 
+/// The number of batches that a log has synced since it was created. Clones share the value.
+///
+/// The position advances before a batch is acknowledged. It decreases, across restarts, only if
+/// synced data was lost.
+#[derive(Debug, Clone, Default)]
+pub struct SyncPosition(Arc<AtomicU64>);
+
+impl SyncPosition {
+    /// Returns the current position.
+    pub fn get(&self) -> u64 {
+        self.0.load(Ordering::Acquire)
+    }
+
+    fn set(&self, position: u64) {
+        self.0.store(position, Ordering::Release);
+    }
+}
+
 /// A handle to a node's write-ahead log. Cheap to clone. The writer task ends when every clone and
 /// every `GroupLog` is dropped.
 #[derive(Clone)]
@@ -68,6 +87,7 @@ impl Wal {
             options,
             health: watch::Sender::new(WalHealth::Healthy),
             is_rolling: false.into(),
+            position: SyncPosition::default(),
             metrics: WalMetrics::default(),
             journal: options.journal.map(|limits| Journal::new(env, dir, limits)),
             segments: Default::default(),
@@ -81,6 +101,7 @@ impl Wal {
             next,
             notices,
         } = recover(&preallocator, dir).await?;
+        core.position.set(batch - 1);
         if let Some(journal) = &core.journal {
             let segments = core.segments.lock().clone();
             journal.initialize(&segments).await;
@@ -144,6 +165,11 @@ impl Wal {
     /// Returns a receiver for the log's current health and every later change.
     pub fn health(&self) -> watch::Receiver<WalHealth> {
         self.core.health.subscribe()
+    }
+
+    /// Returns a handle to the log's current position.
+    pub fn position(&self) -> SyncPosition {
+        self.core.position.clone()
     }
 
     /// Returns the log's metrics.

@@ -118,6 +118,28 @@ pub enum NodeError {
     /// A replica could not be started.
     #[error(transparent)]
     Replica(#[from] cells::group_markers::ReplicaStartError),
+    /// The node's data lacks writes that a peer has seen the node acknowledge.
+    #[error(
+        "the data in {dir} was rolled back: it lacks writes that this node has acknowledged, so the \
+         node must not vote with it. Was it restored from a snapshot or a copy? Rebuild the node \
+         from its peers with `antiphon serve --set node.replace_damaged=true`. If most nodes were \
+         rolled back, acknowledged writes may be lost; see \"Node rolled back\" in the runbook"
+    )]
+    RolledBack {
+        /// The path of the data directory.
+        dir: String,
+    },
+    /// The cluster is connected to another process with this node's ID.
+    #[error(
+        "another process is already running as node {node}, and {dir} is a copy of its data \
+         directory. To add a node, run `antiphon join` with an empty directory"
+    )]
+    DuplicateProcess {
+        /// The name of the node.
+        node: String,
+        /// The path of the data directory.
+        dir: String,
+    },
     /// The node's data is corrupt, and the node was already replaced once for corruption on this
     /// disk.
     #[error(

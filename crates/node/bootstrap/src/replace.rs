@@ -1,6 +1,6 @@
-//! Automatic replacement of a node whose data is corrupt, enabled by `node.replace_damaged`. The
-//! node rejoins under a new ID, takes over the votes of its former identity, and has that identity
-//! removed.
+//! Automatic replacement of a node whose data is corrupt or was rolled back, enabled by
+//! `node.replace_damaged`. The node rejoins under a new ID, takes over the votes of its former
+//! identity, and has that identity removed.
 //!
 //! The old ID never votes again, and the new ID starts with an empty log. Corrupt data is moved
 //! aside and never deleted. An interrupted replacement resumes at the next start. A second
@@ -74,7 +74,7 @@ impl FormerIdentity {
     }
 }
 
-/// Returns true if a startup error is caused by corrupt data.
+/// Returns true if a startup error is caused by corrupt or rolled-back data.
 ///
 /// A missing log does not count, because its disk may only be unmounted. A read error does not
 /// count either, because it may be transient.
@@ -83,6 +83,7 @@ pub fn is_corruption(error: &NodeError) -> bool {
         error,
         NodeError::Log(WalOpenError::Damaged { .. })
             | NodeError::Snapshots(SnapshotError::Damaged { .. })
+            | NodeError::RolledBack { .. }
     )
 }
 
@@ -118,7 +119,7 @@ pub async fn rejoin_with_new_id(
     tracing::error!(
         at_node = former.node_name,
         %damage,
-        "this node's data is corrupt; rejoining the cluster under a new node ID"
+        "this node's data is damaged; rejoining the cluster under a new node ID"
     );
     // Store the old identity with the corrupt data, so that it can be inspected as a data
     // directory. The join request ID is stored there too, so that a retry gets the same node ID.

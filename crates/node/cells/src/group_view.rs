@@ -82,6 +82,7 @@ pub fn group_view(
             lag,
             reachable: id == local_node || acked,
             halted: None,
+            unavailable: false,
         }
     };
     let voters = status.voters.iter().map(|id| (*id, true));
@@ -92,6 +93,7 @@ pub fn group_view(
         leader: status.leader.map(node_name).unwrap_or_default(),
         committed: status.committed,
         applied: status.applied,
+        last_log: status.last_log,
         snapshot: status.snapshot,
         members: voters.chain(learners).map(member).collect(),
         joint_voters: match status.is_joint {

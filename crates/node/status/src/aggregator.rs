@@ -111,6 +111,11 @@ impl ClusterAdmin for StatusAggregator {
             problems,
             ..GetStatusResponse::default()
         };
+        let peers = reports.values().map(|report| &report.node_status);
+        for report in peers.chain([&own]) {
+            super::identity_conflicts::merge(&mut status.nodes, report);
+            super::replica_reports::merge(&mut status.groups, report);
+        }
         diagnose(&mut status);
         status
     }

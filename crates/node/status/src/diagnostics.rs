@@ -12,6 +12,7 @@ use proto_api::v1::{
 };
 
 use super::fault_tolerance::{FaultTolerance, Voter, fault_tolerance};
+use super::identity_conflicts::{self, is_rolled_back};
 
 /// Maximum wall clock offset, in milliseconds, before clock skew is reported.
 pub(crate) const CLOCK_OFFSET_MS_MAX: i64 = 500;
@@ -36,7 +37,8 @@ pub(super) fn diagnose(status: &mut GetStatusResponse) {
         group.tolerated_node_failures = survived.nodes;
         group.tolerated_site_failures = survived.sites;
     }
-    let mut problems: Vec<String> = status.nodes.iter().flat_map(node_problems).collect();
+    let mut problems = identity_conflicts::problems(status);
+    problems.extend(status.nodes.iter().flat_map(node_problems));
     problems.append(&mut status.problems);
     problems.extend(site_count_problem(&status.nodes));
     let sites = status.stats.iter().flat_map(|floor| &floor.sites);
@@ -53,6 +55,7 @@ pub(super) fn diagnose(status: &mut GetStatusResponse) {
     let formed = status.groups.len() > 1;
     for (group, survived) in status.groups.iter().zip(&survived) {
         problems.extend(group_problem(group, *survived, formed));
+        problems.extend(super::replica_reports::problems(group));
         problems.extend(archive_backlog_problem(group));
     }
     if status.routing_config_version == 0 {
@@ -109,21 +112,23 @@ fn voters(
     nodes: &[NodeView],
     votes: impl Fn(&MemberView) -> bool,
 ) -> Vec<Voter> {
-    let voter = |name: &str, reachable: bool| {
-        let node = nodes.iter().find(|node| node.node == name);
+    let voter = |member: &MemberView| {
+        let node = nodes.iter().find(|node| node.node == member.node);
         let site = node.map(|node| node.site.clone()).unwrap_or_default();
+        let is_up = |node: &NodeView| node.reachable && !is_rolled_back(node);
         Voter {
             site,
-            alive: node.map_or(reachable, |node| node.reachable),
+            alive: node.map_or(member.reachable, is_up) && !member.unavailable,
         }
     };
     let members = group.members.iter().filter(|member| votes(member));
-    members
-        .map(|member| voter(&member.node, member.reachable))
-        .collect()
+    members.map(voter).collect()
 }
 
 fn node_problems(node: &NodeView) -> Vec<String> {
+    if is_rolled_back(node) {
+        return Vec::new();
+    }
     if !node.reachable {
         return vec![format!(
             "node {} at site {} is unreachable",
@@ -302,7 +307,7 @@ fn archive_backlog_problem(group: &GroupView) -> Option<String> {
 }
 
 fn next(status: &GetStatusResponse, formed: bool) -> Vec<String> {
-    let mut next = Vec::new();
+    let mut next = identity_conflicts::next_steps(status);
     if !formed {
         let seed = status
             .nodes
@@ -313,7 +318,11 @@ fn next(status: &GetStatusResponse, formed: bool) -> Vec<String> {
             "antiphon join {seed} --site NAME    run on a machine at a new site"
         ));
     }
-    if status.nodes.iter().any(|node| !node.reachable) {
+    if status
+        .nodes
+        .iter()
+        .any(|node| !node.reachable && !is_rolled_back(node))
+    {
         next.push(
             "antiphon status --watch    wait for the unreachable node to return, or start it \
              with: antiphon serve"

@@ -13,10 +13,12 @@ pub mod cluster;
 mod decommission;
 mod diagnostics;
 mod fault_tolerance;
+mod identity_conflicts;
 mod journal;
 mod liveness;
 pub mod metrics;
 pub mod readiness;
+mod replica_reports;
 mod residency;
 mod rtt;
 pub mod skip;
@@ -44,7 +46,7 @@ use proto_internal::raft::v1::{
     ForwardCall, NodeStatusResponse, ReplicaHashesResponse, SkipMarkerRequest, SkipMarkerResponse,
     SpoolRecord, SpoolResponse, VerifyReplicaRequest, WatchDrillResponse,
 };
-use raft::GroupHandle;
+use raft::{GroupHandle, RollbackGuard};
 use requests::{StatsDetail, errors};
 use spool::Spool;
 use storage::{Wal, WalHealth};
@@ -76,6 +78,8 @@ pub struct NodeStatus {
     pub open_streams: Box<dyn Fn() -> usize + Send + Sync>,
     /// The write-ahead log that all local replicas share.
     pub wal: Wal,
+    /// Reports the peers whose data was rolled back or that run twice.
+    pub guard: RollbackGuard,
     /// The latest clock and latency measurements, and the warnings derived from them.
     pub observations: PeerObservations,
     /// The calendar clock, which is updated with the measured clock offsets.
@@ -126,6 +130,8 @@ impl NodeStatusSource for NodeStatus {
             site_rtts: self.observations.site_rtts_to_wire(),
             stalled: self.stalled(),
             disk_full: matches!(*self.wal.health().borrow(), WalHealth::NoSpace { .. }),
+            identity_conflicts: identity_conflicts::to_wire(&self.guard),
+            log_failed: matches!(*self.wal.health().borrow(), WalHealth::Failed { .. }),
         }
     }
 

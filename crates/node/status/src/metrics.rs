@@ -27,7 +27,7 @@ use control_plane::sites;
 use control_state::CONTROL_NAME;
 use ports::{Group, GroupStatus, StateMachine};
 use proto_api::v1::SiteState;
-use raft::GroupHandle;
+use raft::{GroupHandle, IdentityConflict};
 use requests::metrics::RpcMetrics;
 use telemetry::log::NonBlockingOutput;
 use telemetry::metrics::{Histogram, MetricDesc, MetricKind, MetricsPage, Registry, register};
@@ -86,6 +86,13 @@ const LOG_FAILED: MetricDesc = MetricDesc {
     kind: MetricKind::Gauge,
     help: "1 if the write-ahead log has failed permanently and the node no longer acknowledges writes, otherwise 0.",
     labels: &[],
+};
+const IDENTITY_CONFLICT: MetricDesc = MetricDesc {
+    name: "antiphon_peer_identity_conflict",
+    kind: MetricKind::Gauge,
+    help: "1 while this node refuses a process that has the peer's node ID, otherwise absent. The kind \
+     is rolled_back or duplicate_process.",
+    labels: &["peer", "kind"],
 };
 const SPOOL_MESSAGES: MetricDesc = MetricDesc {
     name: "antiphon_spool_messages",
@@ -163,6 +170,7 @@ pub fn table() -> Vec<MetricDesc> {
         REGION_MIGRATION_PENDING,
         SITE_STATE,
         LOG_FAILED,
+        IDENTITY_CONFLICT,
         SPOOL_MESSAGES,
     ];
     let store = [
@@ -301,6 +309,7 @@ impl MetricsCollector {
         let isolated = (!self.quorum_probe.reaches_any_quorum()).then_some(&*self.labels.site);
         write_site_states(&mut page, declared, isolated);
         self.write_storage(&mut page);
+        self.write_identity_conflicts(&mut page);
         page.single(
             &requests::metrics::OPEN_STREAMS,
             (self.status.open_streams)(),
@@ -325,6 +334,20 @@ impl MetricsCollector {
             .unwrap_or_default();
         page.single(&storage::metrics::JOURNAL_SEGMENTS, journal.segments);
         page.single(&storage::metrics::JOURNAL_BYTES, journal.bytes);
+    }
+
+    fn write_identity_conflicts(&self, page: &mut MetricsPage) {
+        let control = self.status.control.latest();
+        let mut samples = page.metric(&IDENTITY_CONFLICT);
+        for (peer, conflict) in self.status.guard.peer_conflicts() {
+            let kind = match conflict {
+                IdentityConflict::RolledBack => "rolled_back",
+                IdentityConflict::DuplicateProcess => "duplicate_process",
+            };
+            if let Some(peer) = control.nodes.get(&NodeId(peer)) {
+                samples.sample(&[peer.name.as_str(), kind], 1);
+            }
+        }
     }
 
     fn write_raft_groups(&self, page: &mut MetricsPage) {

@@ -116,6 +116,7 @@ fn group(name: &str, leader: &str, members: &[&str]) -> GroupView {
         voter: true,
         lag: None,
         reachable: true,
+        unavailable: false,
     };
     GroupView {
         group: name.to_owned(),

@@ -126,7 +126,12 @@ async fn node(
         node_id: id,
         profile: Profile::Global,
     };
-    let host = Host::new(env.clone(), identity, directory);
+    let host = Host::new(
+        env.clone(),
+        identity,
+        directory,
+        raft::RollbackGuard::disabled(),
+    );
     let service = host.service();
     let serving = async move {
         let mut server = raft::configure_server(tonic::transport::Server::builder());

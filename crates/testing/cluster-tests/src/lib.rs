@@ -38,6 +38,7 @@ mod multi_cell;
 mod paging;
 mod recover;
 mod replace_node;
+mod rollback;
 mod sites;
 mod skip_entry;
 mod spool_order;

@@ -17,7 +17,7 @@ use crate::conversations::{
 };
 
 /// Sends a GET request to a node's admin port and returns the status and body.
-async fn http_get(env: &Env, address: &str, path: &str) -> (u16, String) {
+pub(crate) async fn http_get(env: &Env, address: &str, path: &str) -> (u16, String) {
     let connection = env.network.dial(address).await.unwrap();
     let (mut sender, driving) =
         hyper::client::conn::http1::handshake::<_, Empty<bytes::Bytes>>(TokioIo::new(connection))

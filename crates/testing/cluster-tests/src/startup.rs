@@ -148,7 +148,12 @@ async fn node_restarts_after_a_crash_between_marker_and_first_entry() {
         node_id: identity.node_id,
         profile: raft::Profile::Lan,
     };
-    let host = raft::Host::new(env.clone(), identity, raft::Directory::new());
+    let host = raft::Host::new(
+        env.clone(),
+        identity,
+        raft::Directory::new(),
+        raft::RollbackGuard::disabled(),
+    );
     for group in [0, 1] {
         let context = GroupStartContext {
             env: &env,

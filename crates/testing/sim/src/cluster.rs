@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,13 +15,15 @@ use config::Config;
 use parking_lot::Mutex;
 use platform::Env;
 use platform::memory::{Faults, MemoryDisk, Unsynced};
+use prost::Message as _;
+use proto_internal::raft::v1::RollbackGuardFile;
 use server::{InitOptions, NodeError, NodeInspector, init};
 use tokio::time::sleep;
 use topology::placement::{cells_of_node, control_voters};
 use types::ids::NodeId;
 
 use crate::checker::{Checker, ViolationReport};
-use crate::invariants::fatal_errors;
+use crate::invariants::{fatal_errors, rollback_detected};
 use crate::params::RunParams;
 use crate::world::{HostId, Termination, World, address};
 use crate::{duplicates, stale_proposals};
@@ -52,7 +55,19 @@ pub struct NodeHost {
     name_conflict: bool,
     /// Names that this host used before losing its disk. Those nodes never return.
     former_names: Vec<String>,
+    /// The snapshot that a `disk-rollback` fault will restore.
+    snapshot: Option<DiskSnapshot>,
+    /// True if the current disk is a restored snapshot.
+    is_rolled_back: bool,
     state: Arc<ProcessState>,
+}
+
+/// A snapshot of a running node's disk.
+struct DiskSnapshot {
+    disk: MemoryDisk,
+    node_id: u64,
+    /// An upper bound on the log position in the snapshot.
+    log_position: u64,
 }
 
 /// State of a running node process, shared with the simulation driver.
@@ -119,6 +134,8 @@ impl Cluster {
                     has_left: false,
                     name_conflict: false,
                     former_names: Vec::new(),
+                    snapshot: None,
+                    is_rolled_back: false,
                     state: Arc::default(),
                 });
             }
@@ -221,6 +238,7 @@ impl Cluster {
         let join = self.peers_of(index);
         let node = &mut self.nodes[index];
         node.disk = MemoryDisk::default();
+        (node.snapshot, node.is_rolled_back) = (None, false);
         node.bootstraps = false;
         node.config.cluster.join = join;
         node.name_conflict = same_name;
@@ -231,10 +249,46 @@ impl Cluster {
         }
     }
 
+    /// Takes a snapshot of a node's disk. Returns false if the node is not running.
+    pub fn snapshot_disk(&mut self, index: usize) -> bool {
+        let snapshot = self.inspector(index).map(|inspector| DiskSnapshot {
+            disk: self.nodes[index].disk.snapshot(),
+            node_id: inspector.node_id(),
+            // One more batch may be written but not yet synced.
+            log_position: inspector.log_position() + 1,
+        });
+        self.nodes[index].snapshot = snapshot;
+        self.nodes[index].snapshot.is_some()
+    }
+
+    /// Cuts a node's power and restarts it from the snapshot of its disk.
+    ///
+    /// Does nothing unless every other node has saved evidence of a later write. Without a witness,
+    /// a rollback cannot be detected and can lose acknowledged writes.
+    pub fn roll_back_disk(&mut self, world: &mut World, index: usize, params: &RunParams) {
+        let Some(snapshot) = self.nodes[index].snapshot.take() else {
+            return;
+        };
+        let is_witness = |other: usize| {
+            saved_watermark(&self.nodes[other].disk, snapshot.node_id) > Some(snapshot.log_position)
+        };
+        let mut others = self.initial_nodes().into_iter().filter(|it| *it != index);
+        if !others.all(is_witness) {
+            return;
+        }
+        self.checker
+            .record_event(|| format!("node {index} restarts from a snapshot of its disk"));
+        self.terminate(world, index, Termination::PowerCut, &Unsynced::Lost);
+        self.nodes[index].disk = snapshot.disk;
+        self.nodes[index].is_rolled_back = true;
+        self.start(world, index, params);
+    }
+
     /// Replaces every node that left permanently or that cannot rejoin under its old name.
     pub fn replace_lost(&mut self, world: &mut World, params: &RunParams) {
         for index in 0..self.nodes.len() {
-            if self.nodes[index].has_left || self.nodes[index].name_conflict {
+            let node = &self.nodes[index];
+            if node.has_left || node.name_conflict || node.is_rolled_back {
                 self.replace(world, index, params);
             }
         }
@@ -372,6 +426,7 @@ impl Cluster {
             state: node.state.clone(),
             checker: self.checker.clone(),
             disk: node.disk.clone(),
+            is_rolled_back: node.is_rolled_back,
             poll_interval: Duration::from_millis(params.poll_ms),
         };
         world.start(node.host, node.disk.clone(), |env| process.run(env));
@@ -443,6 +498,14 @@ pub fn check_fatal_error(
     found.map_err(|(rule, seen)| ViolationReport::new(rule, format!("node {index}"), seen))
 }
 
+/// Returns the log position of node `peer` that is saved in the watermarks file on `disk`.
+fn saved_watermark(disk: &MemoryDisk, peer: u64) -> Option<u64> {
+    let content = disk.content(Path::new("/node/watermarks"))?;
+    // A checksum of four bytes precedes the message.
+    let peers = RollbackGuardFile::decode(content.get(4..)?).ok()?.peers;
+    Some(peers.iter().find(|it| it.node == peer)?.watermark?.position)
+}
+
 fn config(site: usize, name: &str, host: HostId, first: Option<&NodeHost>) -> Config {
     let mut config = Config::default();
     config.cluster.name = "sim".to_owned();
@@ -474,6 +537,7 @@ struct Process {
     state: Arc<ProcessState>,
     checker: Checker,
     disk: MemoryDisk,
+    is_rolled_back: bool,
     poll_interval: Duration,
 }
 
@@ -481,6 +545,7 @@ impl Process {
     async fn run(self, env: Env) {
         loop {
             match self.start(&env).await {
+                Ok(node) if self.is_rolled_back => return self.expect_refusal(&node).await,
                 Ok(node) => {
                     let mut ready = node.ready();
                     let inspector = node.inspector();
@@ -514,6 +579,24 @@ impl Process {
                 }
             }
         }
+    }
+
+    /// Waits for a node on a rolled-back disk to stop. The other invariants treat it as a node that
+    /// is down, because its replicas have gone back in time.
+    async fn expect_refusal(&self, node: &server::Node) {
+        let mut ready = node.ready();
+        let reason = tokio::select! {
+            biased;
+            reason = node.failure() => ExitReason::Fatal(reason.to_string()),
+            () = self.state.stop.notified() => ExitReason::Shutdown,
+            _ = ready.wait_for(|ready| *ready) => ExitReason::Shutdown,
+        };
+        let found = rollback_detected::check(*ready.borrow());
+        let subject = || format!("node {}", self.index);
+        self.checker
+            .check(found.map_err(|(rule, seen)| ViolationReport::new(rule, subject(), seen)));
+        *self.state.failed.lock() = true;
+        *self.state.exit.lock() = Some(reason);
     }
 
     async fn start(&self, env: &Env) -> Result<server::Node, NodeError> {

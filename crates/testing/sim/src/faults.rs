@@ -255,6 +255,7 @@ impl FaultInjector {
             | FaultKind::WipeDisk => {
                 restart(world, cluster, params, fault.node);
             }
+            FaultKind::DiskRollback => cluster.roll_back_disk(world, fault.node, params),
             FaultKind::Blackout | FaultKind::SitePower => {
                 for index in without_power(cluster, fault) {
                     restart(world, cluster, params, index);
@@ -341,6 +342,7 @@ impl FaultInjector {
             FaultKind::Join => return cluster.join_late(world, params),
             FaultKind::Leave => cluster.leave(node),
             FaultKind::WipeDisk => cluster.wipe_disk(world, node, fault.draw.is_multiple_of(2)),
+            FaultKind::DiskRollback => return cluster.snapshot_disk(node),
             FaultKind::Clock => {
                 let off_ms = signed_offset(fault.draw, CLOCK_OFFSET_MS_MAX);
                 world.clock(host).set_offset_ms(off_ms);

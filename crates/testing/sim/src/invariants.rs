@@ -36,6 +36,7 @@
 //! | `remote_requests_kept` | Remote agent requests are kept until released. |
 //! | `remote_capacity_reserved` | Remote agent capacity is reserved in the agent's cell. |
 //! | `node_ids_unique` | Node IDs are not reused after disk loss. |
+//! | `rollback_detected` | A node on a rolled-back disk never serves. |
 //! | `proposal_term` | Proposals are appended only in their own term. |
 //! | `no_panics` | Nothing panics and no command fails in the state machine. |
 //! | `disconnects_detected` | Customer disconnects are detected. |
@@ -68,6 +69,7 @@ pub mod refusal_final;
 pub mod remote_capacity_reserved;
 pub mod remote_requests_kept;
 pub mod restart_durability;
+pub mod rollback_detected;
 pub mod same_transcripts;
 pub mod single_cell;
 pub mod spool_delivered;

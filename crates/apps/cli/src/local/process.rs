@@ -11,7 +11,7 @@ use std::time::Duration;
 use config::{Config, LayeredConfig, LogFormat};
 use platform::real::{Production, Threads};
 use platform::{Env, Executor};
-use server::{Node, ProcessHandles};
+use server::{Node, NodeError, ProcessHandles};
 use telemetry::log::{LogContext, LogHandles, LogOptions, subscriber};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -43,10 +43,23 @@ pub fn run(
         logs: Some(init_logging(config, context)?),
         settings: Some(Arc::new(layers)),
     };
-    let production = server::production(Threads::default())?;
-    let result = production.block_on(serve(layered, production.env(), process, on_started));
-    production.shutdown(SHUTDOWN_GRACE);
-    result
+    let mut on_started = Some(on_started);
+    let mut run_node = || {
+        let production = server::production(Threads::default())?;
+        let started = || on_started.take().into_iter().for_each(|call| call());
+        let serving = serve(layered.clone(), production.env(), process.clone(), started);
+        let result = production.block_on(serving);
+        production.shutdown(SHUTDOWN_GRACE);
+        result
+    };
+    let mut failure = run_node()?;
+    // A node learns of a rollback from its peers while it runs, but can rebuild itself only at
+    // startup.
+    let is_rolled_back = matches!(failure.as_deref(), Some(NodeError::RolledBack { .. }));
+    if is_rolled_back && config.node.replace_damaged {
+        failure = run_node()?;
+    }
+    failure.map_or(Ok(Exit::Ok), |error| Err(CliError::new(error.to_string())))
 }
 
 /// Installs the node's logger as the global tracing subscriber.
@@ -78,19 +91,20 @@ pub fn shutdown_executors(production: Production) {
     production.shutdown(SHUTDOWN_GRACE);
 }
 
+/// Starts a node and waits until it stops. Returns its fatal error, or `None` after a signal.
 async fn serve(
     layered: LayeredConfig,
     env: Env,
     process: ProcessHandles,
     on_started: impl FnOnce(),
-) -> Result<Exit, CliError> {
+) -> Result<Option<Arc<NodeError>>, CliError> {
     let data_dir = PathBuf::from(&layered.config.node.data_dir);
     let mut signals = ShutdownSignals::listen()?;
     let mut hangup = signal(SignalKind::hangup())?;
     let starting = server::run_in_process(layered, env.clone(), process);
     let node = tokio::select! {
         biased;
-        () = signals.next() => return Ok(Exit::Ok),
+        () = signals.next() => return Ok(None),
         started = starting => started.map_err(node_failure)?,
     };
     if let Some(warning) = restrict_data_dir(&data_dir) {
@@ -98,18 +112,18 @@ async fn serve(
     }
     on_started();
     print_ready(&node);
-    let result = loop {
+    let failure = loop {
         tokio::select! {
             biased;
-            () = signals.next() => break Ok(Exit::Ok),
-            error = node.failure() => break Err(CliError::new(error.to_string())),
+            () = signals.next() => break None,
+            error = node.failure() => break Some(error),
             // The reload logs its own result, and there is no caller to return it to.
             _ = hangup.recv() => drop(node.reload("SIGHUP")),
         }
     };
     signals.exit_on_next(&env.edge);
     node.shutdown().await;
-    result
+    Ok(failure)
 }
 
 /// Prints the `ready` line, which scripts wait for to know that the API is listening.

@@ -363,6 +363,7 @@ mod tests {
                         lag: Some(0),
                         reachable: true,
                         halted: None,
+                        unavailable: false,
                     },
                     api::MemberView {
                         node: "fra-n1".into(),
@@ -370,6 +371,7 @@ mod tests {
                         lag: None,
                         reachable: false,
                         halted: None,
+                        unavailable: false,
                     },
                 ],
                 ..Default::default()

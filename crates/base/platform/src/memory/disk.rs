@@ -77,6 +77,29 @@ impl MemoryDisk {
         }
     }
 
+    /// Returns an independent disk with this disk's current files, all of them synced, like a volume
+    /// snapshot. The copy counts as failed, because running a node on it loses the later writes.
+    #[must_use]
+    pub fn snapshot(&self) -> Self {
+        let state = self.state.lock();
+        let mut copy = State {
+            damaged: true,
+            ..State::default()
+        };
+        for (path, file) in &state.names {
+            copy.names.insert(path.clone(), copy.files.len());
+            copy.files.push(FileState {
+                bytes: state.files[*file].bytes.clone(),
+                writes: Vec::new(),
+            });
+        }
+        copy.durable_names = copy.names.clone();
+        Self {
+            state: Arc::new(Mutex::new(copy)),
+            incarnation: 0,
+        }
+    }
+
     /// Corrupts a file by XORing the bytes at `offset` with `mask`. The change is immediately
     /// durable.
     pub fn corrupt(&self, path: &Path, offset: u64, mask: &[u8]) {

@@ -15,6 +15,7 @@ use tonic::Streaming;
 use tonic::transport::{Channel, Endpoint, Uri};
 
 use super::{KEEPALIVE_INTERVAL, PeerChannel, RECEIVE_BYTES_MAX, STREAM_WINDOW_BYTES, Transport};
+use crate::rollback_guard::AdmittedPeer;
 
 /// Maximum number of queued outbound frames. Senders wait when the queue is full.
 const OUT_FRAMES_MAX: usize = 256;
@@ -44,12 +45,19 @@ pub(crate) enum ConnectError {
         answered: u64,
         cluster: String,
     },
+    #[error("cannot use the connection to node {node} at {address}: {reason}")]
+    NotAdmitted {
+        node: u64,
+        address: String,
+        reason: &'static str,
+    },
 }
 
 /// An open stream to a peer that has completed the handshake.
 pub(crate) struct PeerStream {
     pub(crate) out: mpsc::Sender<pb::ExchangeRequest>,
     pub(crate) incoming: Streaming<pb::ExchangeResponse>,
+    pub(crate) admitted: AdmittedPeer,
 }
 
 /// Dials `peer` and performs the `Hello` handshake.
@@ -111,8 +119,12 @@ async fn handshake(
         .message()
         .await
         .map_err(|status| unreachable(status.to_string()))?;
-    check_welcome(transport, peer, address, first)?;
-    Ok(PeerStream { out, incoming })
+    let admitted = check_welcome(transport, peer, address, first)?;
+    Ok(PeerStream {
+        out,
+        incoming,
+        admitted,
+    })
 }
 
 fn hello(transport: &Transport, peer: u64, kind: PeerChannel) -> pb::ExchangeRequest {
@@ -120,12 +132,14 @@ fn hello(transport: &Transport, peer: u64, kind: PeerChannel) -> pb::ExchangeReq
     pb::ExchangeRequest {
         call: 0,
         group: 0,
+        log_position: 0,
         body: Some(pb::exchange_request::Body::Hello(pb::Hello {
             cluster_id: identity.cluster_id.clone(),
             from_node: identity.node_id,
             to_node: peer,
             profile: identity.profile.name().to_owned(),
             channel: kind.to_wire().into(),
+            attestation: Some(transport.guard.attest(peer)),
         })),
     }
 }
@@ -135,13 +149,19 @@ fn check_welcome(
     peer: u64,
     address: &str,
     first: Option<pb::ExchangeResponse>,
-) -> Result<(), ConnectError> {
+) -> Result<AdmittedPeer, ConnectError> {
     use pb::exchange_response::Body;
     match first.and_then(|response| response.body) {
         Some(Body::Welcome(welcome))
             if welcome.node_id == peer && welcome.cluster_id == transport.identity.cluster_id =>
         {
-            Ok(())
+            let theirs = welcome.attestation.unwrap_or_default();
+            let admitted = transport.guard.admit(peer, &theirs);
+            admitted.map_err(|reason| ConnectError::NotAdmitted {
+                node: peer,
+                address: address.to_owned(),
+                reason,
+            })
         }
         Some(Body::Welcome(welcome)) => Err(ConnectError::OtherNode {
             node: peer,

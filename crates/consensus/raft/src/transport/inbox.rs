@@ -23,6 +23,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::link::PeerResponse;
 use super::{APPENDS_IN_FLIGHT_MAX, Transport};
 use crate::directory::MembershipStatus;
+use crate::rollback_guard::{AdmittedPeer, RollbackGuard};
 
 /// Maximum number of queued responses. The stream is not read while the queue is full.
 const OUT_FRAMES_MAX: usize = 256;
@@ -100,7 +101,11 @@ impl RaftService for Inbox {
             transport: self.transport.clone(),
             from: 0,
             membership: MembershipStatus::Removed,
-            out,
+            admitted: None,
+            out: Responder {
+                out,
+                guard: self.transport.guard.clone(),
+            },
             answers: SelectAll::new(),
             appends: BTreeMap::new(),
             snapshots: BTreeMap::new(),
@@ -117,7 +122,9 @@ struct InboundStream {
     /// The sender's node ID.
     from: u64,
     membership: MembershipStatus,
-    out: mpsc::Sender<pb::ExchangeResponse>,
+    /// The sender's process, once it has passed the handshake.
+    admitted: Option<AdmittedPeer>,
+    out: Responder,
     answers: SelectAll<BoxStream<'static, (u64, PeerResponse)>>,
     appends: BTreeMap<u64, InboundSession>,
     snapshots: BTreeMap<u64, InboundSnapshot>,
@@ -151,10 +158,10 @@ impl InboundStream {
         let hello = tokio::time::timeout(HELLO_TIMEOUT, incoming.message()).await;
         let Ok(Ok(Some(first))) = hello else { return };
         let hello_response = self.handshake(first);
-        let refused = matches!(hello_response, PeerResponse::Refused(_));
-        if send(&self.out, 0, hello_response).await.is_err() || refused {
+        let sent = self.out.send(0, hello_response).await;
+        let (Ok(()), Some(peer)) = (sent, self.admitted.take()) else {
             return;
-        }
+        };
         let stop = self.transport.stop.clone();
         // Create this future only once, because it registers itself on the first poll.
         let mut stopped = pin!(stop.cancelled());
@@ -170,14 +177,16 @@ impl InboundStream {
             };
             match event {
                 Event::Answer((call, answer)) => {
-                    if send(&self.out, call, answer).await.is_err() {
+                    if self.out.send(call, answer).await.is_err() {
                         return;
                     }
                 }
-                Event::Frame(Some(frame)) => {
+                Event::Frame(Some(frame)) if peer.observe(frame.log_position) => {
                     let call = frame.call;
                     if let Err(reason) = self.dispatch(frame)
-                        && send(&self.out, call, failure(reason, String::new()))
+                        && self
+                            .out
+                            .send(call, failure(reason, String::new()))
                             .await
                             .is_err()
                     {
@@ -191,7 +200,7 @@ impl InboundStream {
                         return;
                     }
                 }
-                Event::Frame(None) | Event::Stop => return,
+                Event::Frame(_) | Event::Stop => return,
             }
         }
     }
@@ -233,7 +242,12 @@ impl InboundStream {
             );
             return refusal(pb::RefusedReason::NotAMember, detail);
         }
+        // A sender that is not admitted learns the reason from the attestation in the response.
+        let guard = &self.transport.guard;
+        let theirs = hello.attestation.unwrap_or_default();
+        self.admitted = guard.admit(self.from, &theirs).ok();
         PeerResponse::Welcome(pb::Welcome {
+            attestation: Some(guard.attest(self.from)),
             cluster_id: identity.cluster_id.clone(),
             node_id: identity.node_id,
         })
@@ -394,16 +408,21 @@ impl InboundStream {
 /// The peer has stopped reading responses.
 struct PeerDisconnected;
 
-async fn send(
-    out: &mpsc::Sender<pb::ExchangeResponse>,
-    call: u64,
-    answer: PeerResponse,
-) -> Result<(), PeerDisconnected> {
-    let frame = pb::ExchangeResponse {
-        call,
-        body: Some(answer),
-    };
-    out.send(frame).await.map_err(|_| PeerDisconnected)
+/// The sending half of an inbound stream.
+struct Responder {
+    out: mpsc::Sender<pb::ExchangeResponse>,
+    guard: RollbackGuard,
+}
+
+impl Responder {
+    async fn send(&self, call: u64, answer: PeerResponse) -> Result<(), PeerDisconnected> {
+        let frame = pb::ExchangeResponse {
+            call,
+            body: Some(answer),
+            log_position: self.guard.position(),
+        };
+        self.out.send(frame).await.map_err(|_| PeerDisconnected)
+    }
 }
 
 fn refusal(reason: pb::RefusedReason, detail: String) -> PeerResponse {

@@ -19,6 +19,7 @@ use tonic::Streaming;
 
 use super::connect::{self, ConnectError};
 use super::{PeerChannel, Transport};
+use crate::rollback_guard::{AdmittedPeer, RollbackGuard};
 
 /// Initial interval between connection attempts. It is short so that a restarted peer is reached
 /// quickly, and a refused connection costs little.
@@ -52,6 +53,7 @@ pub(crate) struct Link {
 /// An open connection and its pending calls.
 pub(crate) struct Conn {
     out: mpsc::Sender<pb::ExchangeRequest>,
+    guard: RollbackGuard,
     calls: Mutex<BTreeMap<u64, mpsc::Sender<PeerResponse>>>,
     last_call: AtomicU64,
     last_received: Mutex<Instant>,
@@ -121,6 +123,15 @@ impl Link {
         }
     }
 
+    /// Sends this node's log position, or starts connecting if there is no connection.
+    pub(crate) fn report_position(&self) {
+        if let State::Up(conn) = &*self.state.borrow() {
+            // If the queue is full, the frames in it carry the position.
+            drop(conn.out.try_send(conn.frame(0, 0, None)));
+        }
+        self.preconnect();
+    }
+
     fn unreachable_error(&self, reason: &str) -> Arc<ConnectError> {
         Arc::new(ConnectError::Unreachable {
             node: self.peer,
@@ -139,6 +150,15 @@ impl Link {
 }
 
 impl Conn {
+    fn frame(&self, call: u64, group: u32, body: Option<Body>) -> pb::ExchangeRequest {
+        pb::ExchangeRequest {
+            call,
+            group,
+            body,
+            log_position: self.guard.position(),
+        }
+    }
+
     /// Starts a call that buffers at most `responses_max` responses.
     pub(crate) fn call(self: &Arc<Self>, group: u32, responses_max: usize) -> Call {
         let id = self.last_call.fetch_add(1, Ordering::Relaxed) + 1;
@@ -162,7 +182,7 @@ impl Conn {
             let due = std::mem::take(&mut *self.farewells.lock());
             for (call, group) in due {
                 let body = Some(Body::Cancel(pb::CancelCall {}));
-                let frame = pb::ExchangeRequest { call, group, body };
+                let frame = self.frame(call, group, body);
                 if self.out.send(frame).await.is_err() {
                     return;
                 }
@@ -205,11 +225,7 @@ impl Call {
             body,
             Body::Append(_) | Body::SnapshotBegin(_) | Body::SnapshotChunk(_)
         );
-        let frame = pb::ExchangeRequest {
-            call: self.id,
-            group: self.group,
-            body: Some(body),
-        };
+        let frame = self.conn.frame(self.id, self.group, Some(body));
         self.conn
             .out
             .send(frame)
@@ -304,6 +320,7 @@ impl LinkTask {
     async fn serve(&self, opened: connect::PeerStream) {
         let conn = Arc::new(Conn {
             out: opened.out,
+            guard: self.transport.guard.clone(),
             calls: Mutex::default(),
             last_call: AtomicU64::new(0),
             last_received: Mutex::new(Instant::now()),
@@ -315,7 +332,7 @@ impl LinkTask {
         tokio::select! {
             biased;
             () = conn.disconnect.notified() => {}
-            () = receive(&conn, opened.incoming) => {}
+            () = receive(&conn, opened.incoming, opened.admitted) => {}
             () = conn.send_farewells() => {}
         }
         self.state_tx.send_replace(State::Connecting);
@@ -323,8 +340,10 @@ impl LinkTask {
     }
 }
 
-async fn receive(conn: &Conn, mut incoming: Streaming<pb::ExchangeResponse>) {
-    while let Ok(Some(response)) = incoming.message().await {
+async fn receive(conn: &Conn, mut incoming: Streaming<pb::ExchangeResponse>, peer: AdmittedPeer) {
+    while let Ok(Some(response)) = incoming.message().await
+        && peer.observe(response.log_position)
+    {
         conn.deliver(response);
     }
 }

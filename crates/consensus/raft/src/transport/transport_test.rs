@@ -140,8 +140,18 @@ pub(super) async fn pair(local: Identity, remote: Identity) -> Pair {
     };
     let directory = Directory::new();
     directory.set(2, format!("127.0.0.1:{}", port(2)));
-    let local = Host::new(env(1), local, directory.clone());
-    let remote = Host::new(env(2), remote, Directory::new());
+    let local = Host::new(
+        env(1),
+        local,
+        directory.clone(),
+        crate::RollbackGuard::disabled(),
+    );
+    let remote = Host::new(
+        env(2),
+        remote,
+        Directory::new(),
+        crate::RollbackGuard::disabled(),
+    );
     let server = listen(&remote, port(2)).await;
     Pair {
         local,
@@ -373,6 +383,7 @@ async fn first_response(
             let frame = pb::ExchangeRequest {
                 call,
                 group: 7,
+                log_position: 0,
                 body: Some(body.clone()),
             };
             if out.send(frame).await.is_err() {

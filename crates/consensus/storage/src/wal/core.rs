@@ -16,6 +16,7 @@ use super::state::GroupLogState;
 use super::types::{LaggingGroup, WalError, WalHealth, WalOptions};
 use crate::GroupId;
 use crate::metrics::WalMetrics;
+use crate::wal::SyncPosition;
 
 /// The shared state of one group. Lock order: a group's `state` first, then `WalCore::segments`.
 pub struct SharedGroup {
@@ -28,6 +29,7 @@ pub struct WalCore {
     pub health: watch::Sender<WalHealth>,
     /// True while a batch is waiting for a segment with enough space.
     pub is_rolling: AtomicBool,
+    pub position: SyncPosition,
     pub metrics: WalMetrics,
     /// The audit journal that receives segments no group needs, or `None` if they are deleted.
     pub journal: Option<Journal>,

@@ -257,6 +257,7 @@ impl WalWriter {
             .fsync
             .observe(started.elapsed().as_secs_f64());
         self.offset += bytes + MARKER_BYTES as u64;
+        self.core.position.set(self.batch);
         self.batch += 1;
         for (group, first, locations) in std::mem::take(&mut self.relocated) {
             group

@@ -91,12 +91,15 @@ pub enum FaultKind {
     /// A host loses power and restarts with an empty disk. Half of the time it keeps its old node
     /// name.
     WipeDisk,
+    /// A snapshot of a running node's disk is taken. When the fault ends, the host loses power and
+    /// restarts from that snapshot.
+    DiskRollback,
     /// An operator drains a site and later resumes it.
     Drain,
 }
 
 /// Every fault kind with its command-line name.
-pub const KINDS: [(FaultKind, &str); 27] = [
+pub const KINDS: [(FaultKind, &str); 28] = [
     (FaultKind::Crash, "crash"),
     (FaultKind::Power, "power"),
     (FaultKind::Blackout, "blackout"),
@@ -108,7 +111,7 @@ pub const KINDS: [(FaultKind, &str); 27] = [
     (FaultKind::Cut, "cut"),
     (FaultKind::OneWay, "one-way"),
     (FaultKind::Stall, "stall"),
-    (FaultKind::PartialAppend, "half-heard"),
+    (FaultKind::PartialAppend, "partial-append"),
     (FaultKind::Slow, "slow"),
     (FaultKind::Loss, "loss"),
     (FaultKind::Clock, "clock"),
@@ -122,7 +125,8 @@ pub const KINDS: [(FaultKind, &str); 27] = [
     (FaultKind::ArchivesFull, "archives-full"),
     (FaultKind::Join, "join"),
     (FaultKind::Leave, "leave"),
-    (FaultKind::WipeDisk, "empty"),
+    (FaultKind::WipeDisk, "wipe-disk"),
+    (FaultKind::DiskRollback, "disk-rollback"),
     (FaultKind::Drain, "drain"),
 ];
 
@@ -142,6 +146,7 @@ impl FaultKind {
                 | Self::ReadsFail
                 | Self::Leave
                 | Self::WipeDisk
+                | Self::DiskRollback
         )
     }
 
@@ -156,6 +161,7 @@ impl FaultKind {
                 | Self::ArchiveTail
                 | Self::Leave
                 | Self::WipeDisk
+                | Self::DiskRollback
         )
     }
 }

@@ -65,7 +65,7 @@ fn different_seeds_give_different_runs() {
 #[test]
 fn leader_is_isolated_between_commit_and_its_propagation() {
     let is_isolated = |seed| {
-        let (passed, printed) = run(seed, &["--hours", "0.003", "--faults", "half-heard"]);
+        let (passed, printed) = run(seed, &["--hours", "0.003", "--faults", "partial-append"]);
         assert!(passed, "{printed}");
         printed.contains(" isolate")
     };
@@ -81,4 +81,15 @@ fn invariants_hold_under_faults() {
         assert!(passed, "{printed}");
         assert!(printed.contains("faults: "), "{printed}");
     }
+}
+
+#[test]
+fn node_on_a_rolled_back_disk_stops() {
+    let has_stopped = |seed| {
+        let (passed, printed) = run(seed, &["--hours", "0.003", "--faults", "disk-rollback"]);
+        assert!(passed, "{printed}");
+        printed.contains("was rolled back")
+    };
+    // Try several seeds, because the disk is restored only if the node wrote during the fault.
+    assert!((1..=5).any(has_stopped));
 }

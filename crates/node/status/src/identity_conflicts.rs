@@ -1,0 +1,96 @@
+//! Reports the nodes whose data was rolled back or that run twice.
+//!
+//! Such a node cannot be trusted to describe itself, so the reports come from its peers. The `raft`
+//! crate detects the conflicts.
+
+use proto_api::v1::{GetStatusResponse, GroupView, IdentityConflict, NodeView};
+use proto_internal::raft::v1::{NodeStatusResponse, PeerIdentityConflict};
+use raft::RollbackGuard;
+
+/// Returns the conflicts that this node has detected, for its status report.
+pub(crate) fn to_wire(guard: &RollbackGuard) -> Vec<PeerIdentityConflict> {
+    let convert = |(node, conflict)| {
+        let conflict = match conflict {
+            raft::IdentityConflict::RolledBack => IdentityConflict::RolledBack,
+            raft::IdentityConflict::DuplicateProcess => IdentityConflict::DuplicateProcess,
+        };
+        PeerIdentityConflict {
+            node,
+            conflict: conflict.into(),
+        }
+    };
+    guard.peer_conflicts().into_iter().map(convert).collect()
+}
+
+/// Marks the nodes that one node's `report` names. A rollback takes precedence.
+pub(crate) fn merge(nodes: &mut [NodeView], report: &NodeStatusResponse) {
+    for reported in &report.identity_conflicts {
+        let node = nodes.iter_mut().find(|node| node.node_id == reported.node);
+        if let Some(node) = node.filter(|node| !is_rolled_back(node)) {
+            node.identity_conflict = reported.conflict;
+        }
+    }
+}
+
+/// Returns true if a peer reports that the node's data was rolled back.
+pub(crate) fn is_rolled_back(node: &NodeView) -> bool {
+    node.identity_conflict() == IdentityConflict::RolledBack
+}
+
+/// Returns one message for each conflict, preceded by one for the groups that may have lost data.
+pub(crate) fn problems(status: &GetStatusResponse) -> Vec<String> {
+    let lost = groups_with_rolled_back_majority(status);
+    let data_loss = (!lost.is_empty()).then(|| {
+        format!(
+            "DATA LOSS: a majority of the voters of {} were rolled back; acknowledged writes that \
+             only those voters held are lost",
+            lost.join(", ")
+        )
+    });
+    let each = status.nodes.iter().filter_map(|node| {
+        let name = &node.node;
+        match node.identity_conflict() {
+            IdentityConflict::Unspecified => None,
+            IdentityConflict::RolledBack => Some(format!(
+                "node {name} was rolled back: its data lacks writes that it had acknowledged, so \
+                 it does not vote"
+            )),
+            IdentityConflict::DuplicateProcess => Some(format!(
+                "node {name} was started a second time, from a copy of its data directory; the \
+                 cluster refuses the copy"
+            )),
+        }
+    });
+    data_loss.into_iter().chain(each).collect()
+}
+
+/// Returns the commands that repair a rollback. Rebuilding a node needs a quorum.
+pub(crate) fn next_steps(status: &GetStatusResponse) -> Vec<String> {
+    if !groups_with_rolled_back_majority(status).is_empty() {
+        let recover = "antiphon recover    if the current data cannot be put back: stop all nodes \
+                       and run this on one that was not rolled back";
+        return vec![recover.to_owned()];
+    }
+    let rebuild = |node: &NodeView| {
+        format!(
+            "antiphon serve --set node.replace_damaged=true    run on {} to rebuild it from its peers",
+            node.node
+        )
+    };
+    let rolled_back = status.nodes.iter().filter(|node| is_rolled_back(node));
+    rolled_back.map(rebuild).collect()
+}
+
+fn groups_with_rolled_back_majority(status: &GetStatusResponse) -> Vec<&str> {
+    let is_affected = |name: &str| {
+        let mut nodes = status.nodes.iter();
+        nodes.any(|node| node.node == name && is_rolled_back(node))
+    };
+    let has_majority = |group: &&GroupView| {
+        let voters = group.members.iter().filter(|member| member.voter);
+        let affected = voters.clone().filter(|voter| is_affected(&voter.node));
+        2 * affected.count() > voters.count()
+    };
+    let groups = status.groups.iter().filter(has_majority);
+    groups.map(|group| group.group.as_str()).collect()
+}
