@@ -34,6 +34,7 @@ mod normalize;
 mod pattern;
 mod rules;
 mod training_csv;
+mod word_boundary;
 
 #[cfg(test)]
 mod intents_test;

@@ -1,11 +1,13 @@
 //! Text normalization for matching.
 //!
-//! Normalization removes differences in case, character width, whitespace, and traditional versus
-//! simplified Chinese characters. `rules` and `intents` operate on the result.
+//! Normalization applies [`unicode_text::fold`], and also removes differences in whitespace and
+//! between traditional and simplified Chinese characters. `rules` and `intents` operate on the
+//! result.
 
 use std::sync::LazyLock;
 
-use unicode_normalization::UnicodeNormalization as _;
+use unicode_normalization::char::is_combining_mark;
+use unicode_text::{fold, is_ignorable};
 
 /// Maximum number of characters considered. The topic of a longer first message is clear by this
 /// point.
@@ -35,8 +37,14 @@ impl NormalizedText {
     /// Normalizes a customer's message. Accepts any string.
     pub fn new(message: &str) -> Self {
         // Truncate both before and after normalizing, because NFKC can expand one character into
-        // 18.
-        let start: String = message.chars().take(CHARS_MAX).collect();
+        // 18. Padding does not count toward the limit.
+        let words = message.split_whitespace();
+        let spaced = words.flat_map(|word| {
+            let mut letters = word.chars().filter(|one| !is_dropped(*one)).peekable();
+            let space = letters.peek().map(|_| ' ');
+            letters.chain(space)
+        });
+        let start: String = spaced.take(CHARS_MAX).collect();
         let mut normalized = String::with_capacity(start.len());
         for letter in normalize_chars(&start).take(CHARS_MAX) {
             if letter != ' ' || !(normalized.is_empty() || normalized.ends_with(' ')) {
@@ -54,15 +62,12 @@ impl NormalizedText {
 
 /// Returns the normalized characters of `text`. Every whitespace character becomes an ASCII space.
 pub(crate) fn normalize_chars(text: &str) -> impl Iterator<Item = char> {
-    let visible = text.chars().filter(|letter| !is_invisible(*letter));
-    visible
-        .nfkc()
-        .flat_map(char::to_lowercase)
-        .map(|letter| match letter {
-            '\u{2018}' | '\u{2019}' => '\'',
-            letter if letter.is_whitespace() => ' ',
-            letter => simplified(letter),
-        })
+    let kept = text.chars().filter(|letter| !is_dropped(*letter));
+    fold(kept).map(|letter| match letter {
+        '\u{2018}' | '\u{2019}' => '\'',
+        letter if letter.is_whitespace() => ' ',
+        letter => simplified(letter),
+    })
 }
 
 fn simplified(letter: char) -> char {
@@ -73,24 +78,35 @@ fn simplified(letter: char) -> char {
     found.map_or(letter, |at| SIMPLIFIED[at].1)
 }
 
-/// Returns true for zero-width and formatting characters, which would otherwise prevent a word from
-/// matching.
-fn is_invisible(letter: char) -> bool {
-    matches!(letter, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{fe00}'..='\u{fe0f}' | '\u{feff}')
+/// Returns true for zero-width, formatting and control characters, which would otherwise prevent a
+/// word from matching.
+fn is_dropped(letter: char) -> bool {
+    is_ignorable(letter) || (letter.is_control() && !letter.is_whitespace())
 }
 
 /// Returns true for word characters of scripts that separate words with spaces.
 pub(crate) fn is_spaced(letter: char) -> bool {
-    letter.is_alphanumeric() && !is_unspaced(letter)
+    (letter.is_alphanumeric() || is_combining_mark(letter)) && !is_unspaced(letter)
 }
 
-/// Returns true for Han, kana, Hangul, Thai, Lao, Khmer and Burmese. These scripts either do not
-/// mark word boundaries or attach particles directly to words.
+/// The inclusive ranges of Thai, Lao, Burmese, Khmer, kana, Han and Hangul. These scripts either do
+/// not mark word boundaries or attach particles directly to words.
+pub(crate) const UNSPACED: [(char, char); 9] = [
+    ('\u{0e00}', '\u{0eff}'),
+    ('\u{1000}', '\u{109f}'),
+    ('\u{1780}', '\u{17ff}'),
+    ('\u{3005}', '\u{3007}'),
+    ('\u{3040}', '\u{30ff}'),
+    ('\u{3400}', '\u{9fff}'),
+    ('\u{ac00}', '\u{d7af}'),
+    ('\u{f900}', '\u{faff}'),
+    ('\u{20000}', '\u{3ffff}'),
+];
+
+/// Returns true for the characters in [`UNSPACED`].
 pub(crate) fn is_unspaced(letter: char) -> bool {
-    matches!(letter,
-        '\u{0e00}'..='\u{0eff}' | '\u{1000}'..='\u{109f}' | '\u{1780}'..='\u{17ff}'
-        | '\u{3005}'..='\u{3007}' | '\u{3040}'..='\u{30ff}' | '\u{3400}'..='\u{9fff}'
-        | '\u{ac00}'..='\u{d7af}' | '\u{f900}'..='\u{faff}' | '\u{20000}'..='\u{3ffff}')
+    let mut reached = UNSPACED.iter().take_while(|(start, _)| *start <= letter);
+    reached.any(|(_, end)| letter <= *end)
 }
 
 #[cfg(test)]

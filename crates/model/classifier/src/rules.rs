@@ -11,6 +11,7 @@ use regex::Regex;
 use crate::intents::IntentPrediction;
 use crate::normalize::{NormalizedText, is_spaced};
 use crate::pattern::{PatternError, compile};
+use crate::word_boundary::encode_text;
 
 /// Maximum number of rules, chosen so that a rule set stays reviewable.
 const RULES_MAX: usize = 1_000;
@@ -35,7 +36,7 @@ pub struct Rule {
     /// case, character width and the difference between traditional and simplified characters.
     pub keywords: Vec<String>,
     /// The first message must match this regular expression, after the same normalization as for
-    /// keywords. `\b` matches the boundary of an English word, even next to a Chinese character.
+    /// keywords. `\b` matches wherever a keyword may start or end.
     pub pattern: Option<String>,
     /// The predicted intent of the first message must be one of these.
     pub intents: Vec<String>,
@@ -210,11 +211,12 @@ impl RuleSet {
     pub fn all_matches<'a>(&'a self, contact: &'a Contact<'a>) -> impl Iterator<Item = usize> + 'a {
         let text = contact.text.as_str();
         let keyword_hits = self.keyword_hits(text);
+        let encoded = encode_text(text);
         let rules = self.rules.iter().enumerate();
         rules.filter_map(move |(index, (rule, pattern))| {
             let is_match = (rule.keywords.is_empty() || keyword_hits[index])
                 && rule.matches_context(contact)
-                && pattern.as_ref().is_none_or(|one| one.is_match(text));
+                && pattern.as_ref().is_none_or(|one| one.is_match(&encoded));
             is_match.then_some(index)
         })
     }
@@ -269,8 +271,8 @@ impl HistoryCondition {
 
 /// Parses a keyword into its normalized search string and its word boundary requirements.
 fn parse_keyword(written: &str, rule: usize) -> Result<(String, Keyword), RuleError> {
-    let whole = written.trim();
-    let stem = whole.strip_suffix('*').unwrap_or(whole);
+    let whole = unicode_text::trim(written);
+    let stem = whole.strip_suffix(['*', '＊']).unwrap_or(whole);
     let text = NormalizedText::new(stem);
     let word = text.as_str();
     let chars = word.chars().count();

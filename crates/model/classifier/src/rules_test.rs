@@ -88,6 +88,86 @@ fn pattern_matches_normalized_text() {
 }
 
 #[test]
+fn keywords_and_patterns_use_full_case_folding() {
+    for (word, message) in [
+        ("schließen", "KONTO SCHLIESSEN"),
+        ("SCHLIESSEN", "Konto schließen"),
+        ("iptal", "İptal"),
+        ("İPTAL", "iptal"),
+        ("sıkıntı", "SIKINTI"),
+        ("λογαριασμός", "Ο ΛΟΓΑΡΙΑΣΜΟΣ ΜΟΥ"),
+        ("ku\u{308}ndigen", "KÜNDIGEN"),
+        ("kündigen", "ku\u{308}ndigen"),
+        ("ﾊﾟｽﾜｰﾄﾞ", "パスワード"),
+        ("refund", "re\u{2066}f\u{34f}u\0nd"),
+    ] {
+        assert!(is_match(keyword(word), message), "{word} in {message}");
+        for text in [format!(r"\b{word}\b"), format!("(?i){word}")] {
+            assert!(is_match(pattern(&text), message), "{text} in {message}");
+        }
+    }
+}
+
+#[test]
+fn word_boundary_is_the_same_for_keywords_and_patterns() {
+    for (word, message, expected) in [
+        ("best", "bestätigen", false),
+        ("best", "besta\u{308}tigen", false),
+        ("ber", "über", false),
+        ("caf", "café", false),
+        ("карт", "карта", false),
+        ("क", "क्या", false),
+        ("best", "我要bestätigen了", false),
+        ("best", "the best, für mich", true),
+        ("über", "我要über了", true),
+        ("退款", "退款", true),
+        ("退款", "我要退款了", true),
+    ] {
+        let bounded = pattern(&format!(r"\b{word}\b"));
+        assert_eq!(is_match(bounded, message), expected, "{word} in {message}");
+        assert_eq!(is_match(keyword(word), message), expected, "{message}");
+    }
+}
+
+#[test]
+fn pattern_classes_cover_every_script() {
+    for (text, message, expected) in [
+        (r"^\w+\s\d+$", "Größe\u{a0}٤٢", true),
+        (r"^\w+$", "退款ok", true),
+        (r"\W", "退款", false),
+        (r"^\p{Han}{2}.$", "退款吗", true),
+        (r"^[^退，]+$", "付款", true),
+        (r"^[^退，]+$", "退款", false),
+        (r"^[^退，]+$", "付，款", false),
+        (r"^[^A-Z]+$", "abc", false),
+        (r"^[a-zäöü][äöüß][ßẞ]e$", "aßße", true),
+        (r"^gr[öo][ß]e$", "GRÖSSE", true),
+        (r"(?x) a \t b", "a\tb", true),
+        (r"^(?:a+)?c$", "c", true),
+        (r"^(a+)?c$", "c", true),
+        (r"^(a{2}){2}$", "aaaa", true),
+    ] {
+        assert_eq!(is_match(pattern(text), message), expected, "{text}");
+    }
+}
+
+#[test]
+fn padding_does_not_hide_a_keyword() {
+    for padding in [" ", "\u{200b}", "\u{200b} "] {
+        let message = padding.repeat(5_000) + "refund";
+        assert!(is_match(keyword("refund"), &message), "{padding:?}");
+    }
+}
+
+#[test]
+fn case_sensitive_pattern_is_refused() {
+    for text in ["(?-i)VIP", "(?-i:[A-Z])"] {
+        let error = RuleSet::compile([pattern(text)]).unwrap_err().to_string();
+        assert!(error.contains("always ignore case"), "{error}");
+    }
+}
+
+#[test]
 fn pattern_error_reports_column() {
     let error_message = |text: &str| {
         RuleSet::compile([keyword("退款"), pattern(text)])

@@ -49,7 +49,7 @@ pub const ALLOWED_IMPORTS: &[AllowedImports] = &[
     },
     AllowedImports {
         name: "types",
-        imports: &["mutants", "suggest"],
+        imports: &["mutants", "suggest", "unicode-text"],
         reason: "domain logic must not depend on encoding or I/O",
     },
     AllowedImports {
@@ -59,7 +59,7 @@ pub const ALLOWED_IMPORTS: &[AllowedImports] = &[
     },
     AllowedImports {
         name: "topology",
-        imports: &["mutants", "suggest", "types"],
+        imports: &["mutants", "suggest", "types", "unicode-text"],
         reason: "a state machine must not depend on encoding, I/O or the other state machine",
     },
     AllowedImports {
@@ -74,7 +74,7 @@ pub const ALLOWED_IMPORTS: &[AllowedImports] = &[
     },
     AllowedImports {
         name: "classifier",
-        imports: &[],
+        imports: &["unicode-text"],
         reason: "text classification must not depend on its callers",
     },
     AllowedImports {
