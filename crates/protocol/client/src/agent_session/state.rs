@@ -35,7 +35,10 @@ struct PendingAction {
     request_id: String,
     answer: ActionResponder,
     deadline: Instant,
+    /// Whether some attempt may have taken effect.
     written: bool,
+    /// The value of `written` before the latest attempt, restored if that attempt is refused.
+    was_written: bool,
     in_flight_since: Option<Instant>,
     not_before: Option<Instant>,
     backoff: Backoff,
@@ -298,6 +301,7 @@ impl AgentSessionState {
             answer,
             deadline,
             written: false,
+            was_written: false,
             in_flight_since: None,
             not_before: None,
             backoff: self.backoff.clone(),
@@ -331,7 +335,7 @@ impl AgentSessionState {
             }
         }
         let action = self.pending_actions.get_mut(found?)?;
-        action.written = true;
+        action.was_written = std::mem::replace(&mut action.written, true);
         action.in_flight_since = Some(now);
         Some(wrap_request(action.request.clone()))
     }
@@ -505,6 +509,9 @@ impl AgentSessionState {
                 .iter_mut()
                 .find(|action| action.request_id == refused.request_id);
             if let Some(action) = again {
+                if error.kind != CallErrorKind::OutcomeUnknown {
+                    action.written = action.was_written;
+                }
                 let pause = action.backoff.next(&self.deps, error.retry_after);
                 action.not_before = Some(now + pause);
                 action.in_flight_since = None;

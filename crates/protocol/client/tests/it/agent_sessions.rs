@@ -199,3 +199,17 @@ async fn actions_with_different_ordering_keys_run_concurrently() {
     assert!(quick < Duration::from_secs(1), "{quick:?}");
     assert!(started.elapsed() >= Duration::from_secs(5));
 }
+
+#[tokio::test(start_paused = true)]
+async fn action_is_unknown_only_if_an_attempt_may_have_been_applied() {
+    for first in [ErrorReason::ResourceExhausted, ErrorReason::OutcomeUnknown] {
+        let fake = FakeCluster::new(ALL);
+        let later = std::iter::repeat_n(ErrorReason::ResourceExhausted, 100);
+        let refusals = [first].into_iter().chain(later);
+        let refusals = refusals.map(|reason| refusal(reason, 1_000));
+        fake.shared.lock().unwrap().refusals.extend(refusals);
+        let desk = agent_session(&fake);
+        let failed = desk.reply("c1-1", 1, "r1").await.unwrap_err();
+        assert_eq!(failed.error.reason, first);
+    }
+}
