@@ -68,11 +68,12 @@ pub fn routes(
     Ok(Routes::from(router).prepare())
 }
 
-/// Returns the descriptors of the public package only. The internal node-to-node and storage
-/// schemas are not exposed.
+/// Returns the descriptors of the public package, and of the `google.rpc` error details that its
+/// refusals carry. The internal node-to-node and storage schemas are not exposed.
 pub(crate) fn public_schema() -> Result<FileDescriptorSet, prost::DecodeError> {
     let mut schema = FileDescriptorSet::decode(proto_api::DESCRIPTORS)?;
     schema.file.retain(|file| file.package() == PUBLIC_PACKAGE);
+    schema.merge(tonic_types::pb::FILE_DESCRIPTOR_SET)?;
     Ok(schema)
 }
 

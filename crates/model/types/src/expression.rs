@@ -47,6 +47,12 @@ pub trait Attribute: Sized + Clone + PartialEq + fmt::Debug {
     /// Resolves `name` or `name.member` to an attribute and its type. Returns `None` if there is no
     /// such attribute.
     fn lookup(name: &str, member: Option<&str>) -> Option<(Self, ValueType)>;
+
+    /// Returns the normal form of a string that this attribute is compared with. It must equal the
+    /// form in which the attribute's values are stored.
+    fn normalize(&self, literal: &str) -> Box<str> {
+        literal.into()
+    }
 }
 
 /// A value that conditions are evaluated against, such as an agent or a conversation. Each method

@@ -9,8 +9,10 @@ use std::sync::Arc;
 
 use serde::{Serialize, Serializer};
 
-/// Maximum length of a name in bytes, such as a queue name, an agent name or a customer key.
+/// Maximum length of a name in bytes, such as a queue name or an agent name.
 pub const NAME_BYTES_MAX: usize = 128;
+/// Maximum length of a customer key, in bytes: that of an email address (RFC 5321).
+pub const CUSTOMER_BYTES_MAX: usize = 254;
 /// Maximum length of a request ID, in bytes. AIP-155 recommends a UUID, which has 36 characters.
 pub const REQUEST_ID_BYTES_MAX: usize = 36;
 
@@ -39,19 +41,22 @@ pub enum IdError {
 
 macro_rules! name_id {
     ($(#[$doc:meta])* $name:ident) => {
+        name_id!($(#[$doc])* $name, NAME_BYTES_MAX, Arc::from);
+    };
+    ($(#[$doc:meta])* $name:ident, $bytes_max:expr, $normalize:expr) => {
         $(#[$doc])*
         #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
         pub struct $name(Arc<str>);
 
         impl $name {
-            /// Validates and wraps a name, which must be 1 to 128 bytes long and have no control
-            /// characters.
+            /// Validates and wraps a name, which must have no control characters. It has 1 to 128
+            /// bytes, unless the type documents another limit.
             ///
             /// # Errors
             /// Returns an error if the name is empty, too long or contains a control character.
             pub fn new(text: &str) -> Result<Self, IdError> {
-                check_name(text)?;
-                Ok(Self(Arc::from(text)))
+                check_name(text, $bytes_max)?;
+                Ok(Self($normalize(text)))
             }
 
             /// Returns the name as a string slice.
@@ -131,19 +136,46 @@ impl fmt::Debug for CustomerKey {
     }
 }
 
-fn check_name(text: &str) -> Result<(), IdError> {
+fn check_name(text: &str, limit: usize) -> Result<(), IdError> {
     if text.is_empty() {
         return Err(IdError::Empty);
     }
-    if text.len() > NAME_BYTES_MAX {
-        return Err(IdError::TooLong {
-            limit: NAME_BYTES_MAX,
-        });
+    if text.len() > limit {
+        return Err(IdError::TooLong { limit });
     }
     if text.chars().any(char::is_control) {
         return Err(IdError::BadCharacter);
     }
     Ok(())
+}
+
+/// Returns a language tag with hyphens and in the conventional case, such as `zh-Hans-CN` (RFC 5646,
+/// section 2.1.1).
+fn normalize_language(tag: &str) -> Arc<str> {
+    let mut normal = String::with_capacity(tag.len());
+    let mut in_extension = false;
+    for (index, subtag) in tag.split(['-', '_']).enumerate() {
+        let capitals = match subtag.len() {
+            _ if index == 0 || in_extension => 0,
+            2 => 2,
+            4 => 1,
+            _ => 0,
+        };
+        in_extension |= subtag.len() == 1;
+        if index > 0 {
+            normal.push('-');
+        }
+        normal.extend(
+            subtag
+                .chars()
+                .enumerate()
+                .map(|(at, letter)| match at < capitals {
+                    true => letter.to_ascii_uppercase(),
+                    false => letter.to_ascii_lowercase(),
+                }),
+        );
+    }
+    normal.into()
 }
 
 name_id!(
@@ -167,8 +199,10 @@ name_id!(
     SkillId
 );
 name_id!(
-    /// A language, identified by its BCP 47 tag.
-    LanguageId
+    /// A language, identified by its BCP 47 tag. Tags are normalized, so `pt_br` becomes `pt-BR`.
+    LanguageId,
+    NAME_BYTES_MAX,
+    normalize_language
 );
 name_id!(
     /// The name of a channel type, such as `web`, `app`, `email` or `voice`.
@@ -193,8 +227,11 @@ name_id!(
     AttributeId
 );
 name_id!(
-    /// A customer's identity within a channel account.
-    CustomerKey
+    /// A customer's identity within a channel account, of at most [`CUSTOMER_BYTES_MAX`] bytes. The
+    /// edge normalizes it.
+    CustomerKey,
+    CUSTOMER_BYTES_MAX,
+    Arc::from
 );
 name_id!(
     /// The ID of a supervisor or operator, taken from their credential.
@@ -583,6 +620,18 @@ mod tests {
                 text.parse::<ConversationId>().is_err(),
                 "{text} was accepted"
             );
+        }
+    }
+
+    #[test]
+    fn language_tags_are_normalized() {
+        for (written, normal) in [
+            ("DE", "de"),
+            ("pt_br", "pt-BR"),
+            ("ZH-HANS-cn", "zh-Hans-CN"),
+            ("en-US-X-Test", "en-US-x-test"),
+        ] {
+            assert_eq!(LanguageId::new(written).unwrap().as_str(), normal);
         }
     }
 

@@ -816,4 +816,12 @@ impl Attribute for ContactAttribute {
         };
         Some(found)
     }
+
+    fn normalize(&self, literal: &str) -> Box<str> {
+        match (self, LanguageId::new(literal)) {
+            (Self::Topics, _) => unicode_text::normalize_tag(literal).into(),
+            (Self::Language, Ok(language)) => language.as_str().into(),
+            _ => literal.into(),
+        }
+    }
 }

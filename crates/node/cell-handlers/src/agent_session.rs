@@ -325,10 +325,7 @@ impl AgentSessionStream {
 
     fn send_indicator(&self, mark: &AgentServiceSendIndicatorRequest) -> Result<(), Refusal> {
         let id = validate::conversation(&mark.conversation_id)?;
-        if !self.session_view.is_assigned(id) {
-            let agent = self.identity.agent.clone();
-            return Err(refused_by_domain(&Domain::NotOwner { agent, owner: None }));
-        }
+        check_indicator_sender(&self.leader.handle, id, &self.identity.agent)?;
         let from = IndicatorSender::Agent(self.identity.agent.clone());
         let handle = &self.leader.handle;
         let marked = handle.send_indicator(id, from, mark.typing, Sequence(mark.read_sequence));
@@ -441,6 +438,27 @@ fn remote_work_hint(cell: CellId) -> StreamResponse {
     )))
 }
 
+/// Refuses a typing or read indicator unless `agent` owns the conversation.
+fn check_indicator_sender(
+    handle: &CellHandle,
+    conversation: ConversationId,
+    agent: &AgentId,
+) -> Result<(), Refusal> {
+    let checked = handle.view().with(|cell, _| {
+        let found = cell.conversation(conversation);
+        let found = found.ok_or(Domain::ConversationNotFound { conversation })?;
+        match found.phase.owner() {
+            Some(owner) if owner == agent => Ok(()),
+            _ if found.phase.is_over() => Err(Domain::ConversationClosed { conversation }),
+            owner => Err(Domain::NotOwner {
+                agent: agent.clone(),
+                owner: owner.cloned(),
+            }),
+        }
+    });
+    checked.map_err(|refused| refused_by_domain(&refused))
+}
+
 /// Returns the agent's current status, or `Ready` if the agent is unknown.
 pub(super) fn current_status(handle: &CellHandle, agent: &AgentId) -> AgentStatus {
     let intent = handle
@@ -499,13 +517,7 @@ pub(super) async fn unary(
                 .heartbeat(&agent, Session(mark.session), edge)
                 .map_err(failed)?;
             let id = validate::conversation(&mark.conversation_id)?;
-            let owns = handle.view().with(|cell, _| {
-                cell.conversation(id)
-                    .is_some_and(|found| found.phase.owner() == Some(&agent))
-            });
-            if !owns {
-                return Err(refused_by_domain(&Domain::NotOwner { agent, owner: None }));
-            }
+            check_indicator_sender(handle, id, &agent)?;
             let marked = handle.send_indicator(
                 id,
                 IndicatorSender::Agent(agent),

@@ -464,3 +464,54 @@ async fn half_closed_agent_stream_gets_responses_then_ends_cleanly() {
     until!(ana.next(), AgentResponse::Ended(ended) if ended.reason() == ErrorReason::Unspecified);
     assert!(ana.stream.down.recv().await.is_none());
 }
+
+#[tokio::test(start_paused = true)]
+async fn refused_indicator_names_the_owner() {
+    let node = TestCell::start().await;
+    let (_ana, id, _) = agent_with_conversation(&node, "ana").await;
+    let bo = TestAgent::log_in(&node, "bo", "device-bo").await;
+    let refusal = async |conversation_id: &str| {
+        let request = Some(Action::Indicator(AgentServiceSendIndicatorRequest {
+            agent: "bo".into(),
+            session: bo.session,
+            conversation_id: conversation_id.into(),
+            ..Default::default()
+        }));
+        let action = Some(AgentSessionRequest { request });
+        node.call(AgentActionRequest { action }).await.unwrap_err()
+    };
+    assert_eq!(refusal(&id).await.metadata["owner"], "ana");
+    let unknown = refusal(&format!("{id}999")).await;
+    assert_eq!(unknown.reason(), ErrorReason::ConversationNotFound);
+}
+
+#[tokio::test(start_paused = true)]
+async fn abandoned_conversation_ends_with_an_abandoned_change() {
+    let kind = |item: &TranscriptItem| match &item.content {
+        Some(transcript_item::Content::Change(change)) => Some(change.kind()),
+        _ => None,
+    };
+    let node = TestCell::start().await;
+    let id = open_conversation(&node, "o1", "li", "hello")
+        .await
+        .conversation_id;
+    let read = GetTranscriptRequest {
+        conversation_id: id.clone(),
+        ..Default::default()
+    };
+    let cursor = node.call(read.clone()).await.unwrap().items.len() as u64;
+    let mut stream = attach(&node, &id, cursor).await.unwrap();
+    let close = CloseRequest {
+        conversation_id: id,
+        request_id: "c1".into(),
+        ..Default::default()
+    };
+    node.call(close).await.unwrap();
+    let live = loop {
+        if let CustomerResponse::Item(item) = next_response(&mut stream).await {
+            break item;
+        }
+    };
+    assert_eq!(kind(&live), Some(conversation_change::Kind::Abandoned));
+    assert_eq!(node.call(read).await.unwrap().items.last(), Some(&live));
+}

@@ -13,9 +13,10 @@ use proto_api::v1::{
     Refusal, ReportDimension, SearchArchiveRequest, SearchArchiveResponse,
 };
 use requests::errors::{archive_unreachable, field_invalid};
-use requests::limits;
 use requests::methods::Handlers;
+use requests::{limits, normalize};
 use types::ids::{AccountId, CustomerKey};
+use types::routing_config::CustomerAttribute;
 
 use super::LeaderHandler;
 use super::page_token::{PageCursor, limit_page_bytes};
@@ -66,7 +67,8 @@ impl LeaderHandler {
         &self,
         request: &GetReportRequest,
     ) -> Result<GetReportResponse, Refusal> {
-        let query = report_query(request)?;
+        let mut query = report_query(request)?;
+        query.name = query.name.map(|name| self.normalize_label(query.by, name));
         let found = self.handle.report(query.clone()).await;
         let mut found = found.map_err(|error| archive_unreachable(&error))?;
         if found.rows.is_empty() && !request.name.is_empty() {
@@ -76,6 +78,27 @@ impl LeaderHandler {
         let busy = busy.with(|cell, _| convert::occupancy_rows(cell.state(), &query));
         found.rows.extend(busy);
         Ok(found)
+    }
+
+    /// Returns a topic or a `name=value` attribute in the spelling in which it is stored.
+    fn normalize_label(&self, dimension: ReportDimension, label: String) -> String {
+        let attribute = || {
+            let (name, value) = label.split_once('=')?;
+            let mut attribute = CustomerAttribute {
+                name: name.trim().parse().ok()?,
+                value: value.trim().into(),
+            };
+            self.handle.view().with(|cell, _| {
+                let plan = cell.state().routing_config()?;
+                plan.normalize_attribute(&mut attribute);
+                Some(format!("{}={}", attribute.name, attribute.value))
+            })
+        };
+        match dimension {
+            ReportDimension::Topic => normalize::tag(&label),
+            ReportDimension::Attribute => attribute().unwrap_or(label),
+            _ => label,
+        }
     }
 
     /// Returns a not-found refusal if the request names an unknown queue or agent.

@@ -160,6 +160,11 @@ impl LeaderHandler {
             cleared_by_cell,
             ..convert::open(request, site)?
         };
+        self.handle.view().with(|cell, _| {
+            if let Some(plan) = cell.state().routing_config() {
+                convert::normalize_attributes(&mut open, plan);
+            }
+        });
         let is_admitted = self.handle.allows_open(&open) && self.serves_customer(&open);
         if is_admitted {
             open.intake_matches = self.classify(&open).await;

@@ -17,7 +17,9 @@ mod summaries;
 mod supervisor;
 
 pub(crate) use agents::agent_stats_rows;
-pub use commands::{AgentIdentity, action, agent_name, close, end, log_in, open, rate, send};
+pub use commands::{
+    AgentIdentity, action, agent_name, close, end, log_in, normalize_attributes, open, rate, send,
+};
 pub(crate) use explain::{explain_agent, explain_conversation};
 pub(crate) use items::{AuthorCache, item, items_within, note, notes_within};
 pub(crate) use occupancy_report::occupancy_rows;

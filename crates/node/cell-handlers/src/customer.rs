@@ -227,6 +227,13 @@ impl StreamHandler for CustomerStream {
 impl CustomerStream {
     fn item(&mut self, item: &Item) -> StreamResponse {
         let handle = &self.leader.handle;
+        if matches!(item.kind, acd::transcript::ItemKind::Closed { .. }) {
+            handle.view().with(|cell, _| {
+                if let Some(ended) = cell.conversation(self.id) {
+                    self.speakers.record_ending(ended);
+                }
+            });
+        }
         customer_message(Response::Item(convert::item(
             item,
             &mut self.speakers,

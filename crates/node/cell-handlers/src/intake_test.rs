@@ -353,3 +353,47 @@ async fn attributes_are_visible_to_hook_and_supervisors_but_not_customer() {
     let received = echo.received.lock().expect("lock is not poisoned");
     assert_eq!(received[0].attributes[0].value, "gold");
 }
+
+#[tokio::test(start_paused = true)]
+async fn attributes_are_stored_in_their_declared_spelling() {
+    use types::routing_config::AttributeType::{Flag, Number, Text};
+    let node = TestCell::start_with(|plan: &mut RoutingConfig| {
+        let declared = [
+            ("level", AttributeConfig::Listed(vec!["Gold".into()])),
+            ("orders", AttributeConfig::Any(Number)),
+            ("vip", AttributeConfig::Any(Flag)),
+            ("contract", AttributeConfig::Any(Text)),
+        ];
+        plan.attributes = declared.map(|(id, one)| (id.parse().unwrap(), one)).into();
+    })
+    .await;
+    let attributes = |pairs: [(&str, &str); 4]| {
+        pairs.map(|(name, value)| CustomerAttribute {
+            name: name.into(),
+            value: value.into(),
+        })
+    };
+    let sent = [
+        ("LEVEL", "gold"),
+        ("orders", "０７"),
+        ("Vip", "TRUE"),
+        ("Contract", "aB7"),
+    ];
+    let open = OpenRequest {
+        request_id: "o1".into(),
+        account: "web-cn".into(),
+        customer: "li".into(),
+        attributes: attributes(sent).into(),
+        ..OpenRequest::default()
+    };
+    let conversation_id = node.call(open).await.unwrap().conversation_id;
+    let shown = node.call(GetConversationRequest { conversation_id }).await;
+    let stored = [
+        ("level", "Gold"),
+        ("orders", "7"),
+        ("vip", "true"),
+        ("contract", "aB7"),
+    ];
+    let summary = shown.unwrap().conversation.unwrap();
+    assert_eq!(summary.attributes, attributes(stored));
+}

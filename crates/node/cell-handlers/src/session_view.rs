@@ -133,7 +133,7 @@ impl AgentSessionView {
     }
 
     /// Returns true if the stream has sent this conversation as assigned to the agent.
-    pub(crate) fn is_assigned(&self, id: ConversationId) -> bool {
+    fn is_assigned(&self, id: ConversationId) -> bool {
         self.assigned.contains_key(&id)
     }
 

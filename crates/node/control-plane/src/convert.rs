@@ -158,7 +158,7 @@ fn propose_error(error: &ProposeError) -> Refusal {
 fn too_large(bytes: u64, limit: u64) -> Refusal {
     let message = format!("the command is {bytes} bytes, which exceeds the limit of {limit} bytes");
     let mut refused = refusal(R::MessageTooLarge, message);
-    for (key, value) in [("bytes", bytes), ("limit", limit)] {
+    for (key, value) in [("bytes", bytes), ("limitBytes", limit)] {
         refused.metadata.insert(key.to_owned(), value.to_string());
     }
     refused

@@ -143,7 +143,7 @@ fn declare(handlers: &mut Handlers<LocalNodeAdmin>) {
         |request| {
             validate::name("message_id", &request.message_id)?;
             validate::name("account", &request.account)?;
-            validate::name("customer", &request.customer)?;
+            validate::customer_id(&requests::normalize::customer(&request.customer))?;
             validate::name_or_empty("requested_by", &request.requested_by)?;
             Target::node(&request.node)
         },

@@ -81,11 +81,11 @@ pub fn field_invalid(field: &str, problem: impl std::fmt::Display) -> Refusal {
         .with("problem", problem)
 }
 
-/// Returns `MESSAGE_EMPTY` for a message without text.
+/// Returns `MESSAGE_EMPTY` for a message without visible text.
 pub fn message_empty() -> Refusal {
     refusal(
         ErrorReason::MessageEmpty,
-        "the message text must not be empty",
+        "the message text must not be empty or blank",
     )
 }
 
@@ -97,6 +97,26 @@ pub fn message_too_large(bytes: usize, limit: usize) -> Refusal {
     )
     .with("bytes", bytes)
     .with("limitBytes", limit)
+}
+
+/// Returns `MESSAGE_TOO_LARGE` for a request that tonic did not decode because it exceeds `limit`
+/// bytes. `cause` is tonic's error, whose message is the only source of the request's size.
+pub fn request_too_large(cause: &Status, limit: usize) -> Refusal {
+    let after = cause.message().split_once("found ").unwrap_or_default().1;
+    let bytes = after.split(' ').next().and_then(|n| n.parse::<u64>().ok());
+    let size = bytes.map_or_else(String::new, |bytes| format!(" ({bytes} bytes)"));
+    let text_limit = limits::TEXT_BYTES_MAX;
+    let message = format!(
+        "the request is too large{size}: a request can have at most {limit} bytes, and a message \
+         text at most {text_limit} bytes"
+    );
+    let refused = refusal(ErrorReason::MessageTooLarge, message)
+        .with("limitBytes", limit)
+        .with("textLimitBytes", text_limit);
+    match bytes {
+        Some(bytes) => refused.with("bytes", bytes),
+        None => refused,
+    }
 }
 
 /// Returns `MESSAGE_MALFORMED` for a request that cannot be decoded.

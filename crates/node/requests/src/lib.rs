@@ -1,6 +1,7 @@
 //! What every part of a node needs in order to handle a request.
 //!
 //! - [`methods`] is the method table: the target and the handler of each unary RPC.
+//! - [`normalize`] gives each customer ID and tag a single spelling.
 //! - [`validate`] checks the fields of a request without reading any state.
 //! - [`errors`] maps every refusal and failure to a stable reason and a gRPC status.
 //! - [`limits`] defines the size limits, timeouts and retry hints.
@@ -8,10 +9,13 @@
 //! - [`metrics`] counts, times and traces each RPC.
 
 pub mod config_diff;
+#[cfg(test)]
+mod enum_values_test;
 pub mod errors;
 pub mod limits;
 pub mod methods;
 pub mod metrics;
+pub mod normalize;
 #[cfg(test)]
 mod reference_test;
 pub mod validate;

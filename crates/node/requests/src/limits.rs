@@ -21,9 +21,9 @@ pub const ATTRIBUTES_MAX: usize = types::routing_config::ATTRIBUTES_MAX;
 /// Maximum size of a routing configuration file, in bytes.
 pub const ROUTING_CONFIG_BYTES_MAX: usize = 1024 * 1024;
 
-/// Maximum size of a request, in bytes: four times the 64 KiB text limit, to leave room for the
-/// other fields.
-pub const RECEIVE_BYTES_MAX: usize = 256 * 1024;
+/// Maximum size of a request, in bytes. It is far above the 64 KiB text limit so that an oversized
+/// text, such as a pasted log, is still decoded and refused with its own size and limit.
+pub const RECEIVE_BYTES_MAX: usize = 1024 * 1024;
 /// Maximum size of a `ClusterService` request, in bytes: four times the 1 MiB routing configuration
 /// limit.
 pub const RECEIVE_CLUSTER_BYTES_MAX: usize = 4 * 1024 * 1024;

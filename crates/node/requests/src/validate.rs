@@ -9,14 +9,15 @@ pub mod supervisor;
 
 use acd::refusal::Refusal as Domain;
 use proto_api::v1::{GetReportRequest, Refusal, ReportDimension};
-use types::ids::{ConversationId, IdError, OfferId, RequestId};
+use types::ids::{CUSTOMER_BYTES_MAX, ConversationId, IdError, OfferId, RequestId};
+use unicode_text::is_blank;
 
 use crate::CONTROL_GROUP;
 use crate::errors::acd_refusal as refused_by_domain;
 use crate::errors::{RefusalExt, field_invalid, message_empty, message_too_large};
 use crate::limits;
 
-pub use actions::{action, action_fields, target_cell};
+pub use actions::{action, action_fields, target_cell, unary_action};
 pub use customer::{close, open, rate, send};
 
 /// Maximum length in bytes of a topic, or of an attribute with its value, as stored in the archive.
@@ -25,12 +26,9 @@ const TOPIC_BYTES_MAX: usize = 256;
 /// Validates that a request ID is present, within the length limit, and printable ASCII without
 /// spaces.
 pub fn request_id(text: &str) -> Result<(), Refusal> {
+    max_bytes("request_id", text, types::ids::REQUEST_ID_BYTES_MAX)?;
     let error = if text.is_empty() {
         Some(IdError::Empty)
-    } else if text.len() > types::ids::REQUEST_ID_BYTES_MAX {
-        Some(IdError::TooLong {
-            limit: types::ids::REQUEST_ID_BYTES_MAX,
-        })
     } else if !text.bytes().all(|byte| byte.is_ascii_graphic()) {
         Some(IdError::BadCharacter)
     } else {
@@ -71,23 +69,52 @@ pub fn offer(text: &str) -> Result<OfferId, Refusal> {
     Ok(id)
 }
 
-/// Validates a name: 1 to 128 bytes without control characters.
+/// Validates a name: at most 128 bytes, not blank, and without control characters.
 pub fn name(field: &'static str, text: &str) -> Result<(), Refusal> {
-    if text.is_empty() {
-        Err(field_invalid(field, IdError::Empty))
-    } else {
-        name_or_empty(field, text)
+    identifier(field, text, limits::SHORT_BYTES_MAX)
+}
+
+/// Validates a name that may be omitted.
+pub fn name_or_empty(field: &'static str, text: &str) -> Result<(), Refusal> {
+    match text {
+        "" => Ok(()),
+        text => name(field, text),
     }
 }
 
-/// Validates an optional name: at most 128 bytes without control characters.
-pub fn name_or_empty(field: &'static str, text: &str) -> Result<(), Refusal> {
-    max_bytes(field, text, limits::SHORT_BYTES_MAX)?;
+/// Validates a customer ID: at most 254 bytes, not blank, and without control characters.
+pub fn customer_id(text: &str) -> Result<(), Refusal> {
+    identifier("customer", text, CUSTOMER_BYTES_MAX)
+}
+
+fn identifier(field: &'static str, text: &str, limit: usize) -> Result<(), Refusal> {
+    max_bytes(field, text, limit)?;
     if text.chars().any(char::is_control) {
         Err(field_invalid(field, IdError::BadCharacter))
+    } else if is_blank(text) {
+        Err(field_invalid(field, IdError::Empty))
     } else {
         Ok(())
     }
+}
+
+/// Validates that a required number is set. Protobuf decodes a missing number as 0.
+fn required(field: &'static str, value: u64) -> Result<(), Refusal> {
+    match value {
+        0 => Err(field_invalid(field, "is required")),
+        _ => Ok(()),
+    }
+}
+
+/// Validates that a list with `entries` entries has at most `limit`.
+fn max_entries(field: &'static str, entries: usize, limit: usize) -> Result<(), Refusal> {
+    if entries <= limit {
+        return Ok(());
+    }
+    let problem = format!("must have at most {limit} entries");
+    Err(field_invalid(field, problem)
+        .with("limit", limit)
+        .with("entries", entries))
 }
 
 /// Validates the grouping and name filter of a report request. A topic, or an attribute with its
@@ -118,21 +145,23 @@ pub fn max_bytes(field: &'static str, text: &str, limit: usize) -> Result<(), Re
         .with("bytes", text.len()))
 }
 
-/// Validates message text: not empty and at most 64 KiB.
+/// Validates message text: at most 64 KiB, with at least one visible character.
 pub fn text(text: &str) -> Result<(), Refusal> {
-    if text.is_empty() {
+    if text.len() > limits::TEXT_BYTES_MAX {
+        Err(message_too_large(text.len(), limits::TEXT_BYTES_MAX))
+    } else if is_blank(text) {
         Err(message_empty())
     } else {
-        text_or_empty(text)
+        Ok(())
     }
 }
 
-/// Validates optional message text: at most 64 KiB.
-pub fn text_or_empty(text: &str) -> Result<(), Refusal> {
-    if text.len() <= limits::TEXT_BYTES_MAX {
-        return Ok(());
+/// Validates message text that may be omitted. Text that is present must not be blank.
+pub fn text_or_empty(optional: &str) -> Result<(), Refusal> {
+    match optional {
+        "" => Ok(()),
+        present => text(present),
     }
-    Err(message_too_large(text.len(), limits::TEXT_BYTES_MAX))
 }
 
 #[cfg(test)]

@@ -44,7 +44,8 @@ impl Spool {
         node: &str,
         request: &DropSpooledMessageRequest,
     ) -> Result<DropSpooledMessageResponse, Refusal> {
-        let customer = (request.account.as_str(), request.customer.as_str());
+        let customer = requests::normalize::customer(&request.customer);
+        let customer = (request.account.as_str(), customer.as_str());
         let found = self.0.store.find_by_id(customer, &request.message_id);
         for number in &found {
             let removed = self.0.store.remove(*number).await;

@@ -201,7 +201,7 @@ impl Spool {
     /// Returns `None` for a customer who has an open conversation or spooled messages.
     fn closed_queue_refusal(&self, call: &ForwardCall) -> Option<Refusal> {
         let opening = &call.request::<OpenRequest>()?;
-        let open = cell_handlers::convert::open(opening.clone(), &self.0.site).ok()?;
+        let mut open = cell_handlers::convert::open(opening.clone(), &self.0.site).ok()?;
         let is_existing_customer = self
             .open_conversation_queue(CellId(call.group), &open)
             .is_some()
@@ -214,6 +214,7 @@ impl Spool {
         }
         let control = self.0.control.latest();
         let stored = control.routing_configs.last()?;
+        cell_handlers::convert::normalize_attributes(&mut open, &stored.plan);
         let queue = acd::queue_for(&stored.plan, stored.version, &open)?;
         let account_and_zone = (&open.account, opening.time_zone.as_str());
         cell_handlers::refusal_if_closed(
@@ -238,9 +239,10 @@ impl Spool {
     fn may_spool_open(&self, home: CellId, opening: &OpenRequest) -> bool {
         let control = self.0.control.latest();
         let opens = cell_handlers::convert::open(opening.clone(), &self.0.site);
-        let (Ok(open), Some(stored)) = (opens, control.routing_configs.last()) else {
+        let (Ok(mut open), Some(stored)) = (opens, control.routing_configs.last()) else {
             return false;
         };
+        cell_handlers::convert::normalize_attributes(&mut open, &stored.plan);
         let joined = self.open_conversation_queue(home, &open);
         let queue = joined.or_else(|| acd::queue_for(&stored.plan, stored.version, &open));
         let rules = queue.and_then(|queue| stored.plan.queues.get(&queue));

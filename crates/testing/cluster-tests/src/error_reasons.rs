@@ -156,7 +156,7 @@ rows! {
     ProfileMismatch, FailedPrecondition, Final, Forming;
     Internal, Internal, Final, (Unreachable(DEFECT));
     NotOwner, PermissionDenied, Final, Agents;
-    NotAllowed, PermissionDenied, Final, CustomerRateLimit;
+    NotAllowed, FailedPrecondition, Final, CustomerRateLimit;
     ArchiveBacklogFull, ResourceExhausted, Retryable, Archives;
     ArchiveUnreachable, Unavailable, Retryable, Archives;
     QueueNotPaused, FailedPrecondition, Final, Staff;

@@ -6,7 +6,7 @@
 use proto_api::v1::agent_session_request::Request as Action;
 use proto_api::v1::*;
 use proto_internal::raft::v1::{AgentActionRequest, AgentActionResponse, ForwardCall};
-use requests::errors::{field_invalid, internal};
+use requests::errors::internal;
 use requests::methods::Handlers;
 use requests::metrics::trace_parent;
 use requests::validate;
@@ -81,11 +81,8 @@ impl Edge {
         action: Action,
         call: &ForwardCall,
     ) -> Result<AgentActionResponse, Refusal> {
-        validate::action(&action)?;
+        validate::unary_action(&action)?;
         let agent = validate::action_fields(&action).agent;
-        if agent.is_empty() {
-            return Err(field_invalid("agent", "is required"));
-        }
         let cell =
             validate::target_cell(&action).unwrap_or_else(|| self.locator().cell_for_agent(agent));
         let action = Some(AgentSessionRequest {

@@ -8,7 +8,7 @@ use proto_api::v1::{
 use proto_internal::raft::v1::ForwardCall;
 use requests::methods::Handlers;
 use requests::metrics::trace_parent;
-use requests::validate;
+use requests::{normalize, validate};
 use tonic::{Request, Status, Streaming};
 
 use super::Edge;
@@ -27,6 +27,7 @@ impl Edge {
         request: &OpenRequest,
         call: &ForwardCall,
     ) -> Result<OpenResponse, Refusal> {
+        let request = &normalize::open(request.clone());
         validate::open(request)?;
         let cell = self
             .locator()

@@ -57,6 +57,39 @@ async fn open_is_routed_to_customers_cell_and_returns_endpoints() {
 }
 
 #[tokio::test]
+async fn open_and_search_forward_the_same_normalized_customer() {
+    let (edge, fake) = edge();
+    let empty = Ok(encode(&OpenResponse::default()));
+    fake.answers.lock().unwrap().extend([empty.clone(), empty]);
+    let open = OpenRequest {
+        customer: "buyer@EXAMPLE.COM ".into(),
+        ..an_open()
+    };
+    edge.unary(Request::new(open)).await.expect("open");
+    let search = SearchArchiveRequest {
+        account: "web-cn".into(),
+        customer: " Buyer@example.com".into(),
+        ..SearchArchiveRequest::default()
+    };
+    edge.unary(Request::new(search)).await.expect("search");
+    let calls = fake.calls.lock().unwrap();
+    let opened = calls[0].request::<OpenRequest>().unwrap().customer;
+    let searched = calls[1].request::<SearchArchiveRequest>().unwrap().customer;
+    assert_eq!([opened, searched], ["buyer@example.com"; 2]);
+}
+
+#[tokio::test]
+async fn unknown_state_filter_is_refused() {
+    let (edge, _fake) = edge();
+    let list = ListConversationsRequest {
+        state: 99,
+        ..ListConversationsRequest::default()
+    };
+    let refused = edge.unary(Request::new(list)).await.expect_err("unknown");
+    assert_eq!(reason_of(&refused), "FIELD_INVALID");
+}
+
+#[tokio::test]
 async fn invalid_request_is_not_forwarded() {
     let (edge, fake) = edge();
     let empty = SendRequest {

@@ -18,7 +18,7 @@ use platform::trace::{SpanKind, TraceParent};
 use ports::{ClientStream, StreamRequest, TracedRequest};
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::forward_stream_request;
-use requests::errors::{message_too_large, stream_protocol};
+use requests::errors::{request_too_large, stream_protocol};
 use requests::limits;
 use tonic::{Code, Status};
 
@@ -200,10 +200,7 @@ impl<K: StreamKind, I: Inbound<K::Up>> ClientStream for ClientRequests<K, I> {
 /// message, or `None` if it disconnected.
 pub(crate) fn read_error_refusal(status: &Status) -> Option<Refusal> {
     match status.code() {
-        Code::OutOfRange => Some(message_too_large(
-            limits::RECEIVE_BYTES_MAX + 1,
-            limits::RECEIVE_BYTES_MAX,
-        )),
+        Code::OutOfRange => Some(request_too_large(status, limits::RECEIVE_BYTES_MAX)),
         Code::Internal | Code::InvalidArgument | Code::Unimplemented => Some(stream_protocol(
             "a message on the stream could not be decoded as this method's request type",
         )),

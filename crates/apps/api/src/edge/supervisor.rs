@@ -11,9 +11,9 @@ use futures::future::join_all;
 use proto_api::rpc::Rpc;
 use proto_api::v1::*;
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{no_routing_config, partially_applied};
+use requests::errors::{field_invalid, no_routing_config, partially_applied};
 use requests::methods::{Handler, Handlers};
-use requests::{limits, validate};
+use requests::{limits, normalize, validate};
 use types::ids::CellId;
 
 use super::Edge;
@@ -322,6 +322,8 @@ impl Edge {
         call: &ForwardCall,
     ) -> Result<ListConversationsResponse, Refusal> {
         validate::name_or_empty("queue", &request.queue)?;
+        ConversationState::try_from(request.state)
+            .map_err(|_| field_invalid("state", "is not a conversation state"))?;
         validate::name_or_empty("agent", &request.agent)?;
         let cursors = merge_pages::cell_cursors(&self.cells().await, &request.page_token)?;
         let requests = cursors.iter().map(|(cell, cursor)| {
@@ -362,13 +364,13 @@ impl Edge {
         request: &SearchArchiveRequest,
         call: &ForwardCall,
     ) -> Result<SearchArchiveResponse, Refusal> {
-        for (field, name) in [
-            ("customer", &request.customer),
-            ("account", &request.account),
-            ("agent", &request.agent),
-        ] {
-            validate::name_or_empty(field, name)?;
+        let mut request = request.clone();
+        if !request.customer.is_empty() {
+            request.customer = normalize::customer(&request.customer);
+            validate::customer_id(&request.customer)?;
         }
+        validate::name_or_empty("account", &request.account)?;
+        validate::name_or_empty("agent", &request.agent)?;
         let cursors = merge_pages::cell_cursors(&self.cells().await, &request.page_token)?;
         let requests = cursors.iter().map(|(cell, cursor)| {
             let page_token = cursor.clone();

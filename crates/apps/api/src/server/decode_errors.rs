@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 
 use futures::TryFutureExt;
 use futures::future::MapOk;
-use requests::errors::{message_malformed, message_too_large, status};
+use requests::errors::{message_malformed, request_too_large, status};
 use requests::limits;
 use tonic::codegen::http::{HeaderMap, Request, Response};
 use tonic::{Code, Status};
@@ -76,10 +76,13 @@ fn add_reason(headers: &mut HeaderMap, limit: usize) {
     if headers.contains_key(DETAILS) {
         return;
     }
-    let typed = match Status::from_header_map(headers).map(|status| status.code()) {
-        Some(Code::OutOfRange) => message_too_large(limit + 1, limit),
+    let Some(cause) = Status::from_header_map(headers) else {
+        return;
+    };
+    let typed = match cause.code() {
+        Code::OutOfRange => request_too_large(&cause, limit),
         // If left as `INTERNAL`, a client error would be counted and traced as a server error.
-        Some(Code::Internal) => message_malformed(),
+        Code::Internal => message_malformed(),
         _ => return,
     };
     if let Err(error) = status(typed).add_header(headers) {

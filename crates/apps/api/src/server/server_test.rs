@@ -14,7 +14,7 @@ use super::*;
 use crate::edge::fake;
 
 #[test]
-fn reflection_exposes_only_the_public_package() {
+fn reflection_exposes_only_the_public_package_and_error_details() {
     let schema = public_schema().expect("compiled in");
     let services: Vec<_> = schema
         .file
@@ -27,8 +27,10 @@ fn reflection_exposes_only_the_public_package() {
         schema
             .file
             .iter()
-            .all(|file| file.package() == PUBLIC_PACKAGE)
+            .all(|file| file.package() == PUBLIC_PACKAGE || file.package().starts_with("google."))
     );
+    let mut messages = schema.file.iter().flat_map(|file| &file.message_type);
+    assert!(messages.any(|message| message.name() == "ErrorInfo"));
     let names: Vec<_> = schema
         .file
         .iter()
@@ -85,6 +87,28 @@ async fn oversized_request_is_refused_with_reason_and_limit() {
         ..OpenRequest::default()
     };
     assert_eq!(refused(client.open(open).await), expected);
+}
+
+#[tokio::test]
+async fn size_refusal_reports_the_real_size() {
+    let mut client = ConversationServiceClient::new(node().await);
+    let send = |bytes| SendRequest {
+        conversation_id: "c1-7".into(),
+        request_id: "r1".into(),
+        text: "x".repeat(bytes),
+        ..SendRequest::default()
+    };
+    let undecoded = send(2_000_000).encoded_len();
+    for (text_bytes, bytes, limit) in [
+        (300_000, 300_000, limits::TEXT_BYTES_MAX),
+        (2_000_000, undecoded, limits::RECEIVE_BYTES_MAX),
+    ] {
+        let status = client.send(send(text_bytes)).await.expect_err("too large");
+        let info = status.get_details_error_info().expect("an ErrorInfo");
+        assert_eq!(info.metadata["bytes"], bytes.to_string());
+        assert_eq!(info.metadata["limitBytes"], limit.to_string());
+        assert!(status.message().contains("65536"), "{status:?}");
+    }
 }
 
 #[tokio::test]

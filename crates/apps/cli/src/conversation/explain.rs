@@ -319,7 +319,6 @@ pub fn describe_change(change: &api::ConversationChange) -> String {
         reason => format!("{what}: {reason}"),
     };
     match change.kind() {
-        Kind::Opened => "opened".to_owned(),
         Kind::Joined => format!("{by} joined"),
         Kind::Requeued => with_reason("requeued"),
         Kind::Held => with_reason("on hold"),
@@ -328,8 +327,6 @@ pub fn describe_change(change: &api::ConversationChange) -> String {
         Kind::Closed => format!("closed by {by}"),
         Kind::Abandoned => "abandoned by the customer".to_owned(),
         Kind::Notice => with_reason("notice"),
-        Kind::HandedOff => "handed off by the bot".to_owned(),
-        Kind::Left => format!("{by} left"),
         Kind::Unspecified => with_reason("a change that this CLI version does not recognize"),
     }
 }

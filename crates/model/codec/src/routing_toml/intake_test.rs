@@ -67,3 +67,34 @@ fn unsatisfiable_condition_is_reported_at_its_position() {
         assert_eq!(messages(condition), [(column, message.to_owned())]);
     }
 }
+
+#[test]
+fn topics_and_languages_are_normalized() {
+    let condition = r#"topics has " Hotels" and language in ["DE"]"#;
+    let row = format!(
+        "[[intake]]\ntopic = \"ＶＩＰ\"\nlanguage = \"EN\"\nwhen = '{condition}'\n\
+         recent = {{ within = \"1d\", topic = \"Refund\" }}\nqueue = \"account-en\"\n\n[[intake]]"
+    );
+    let plan = parse(&SAMPLE.replacen("\n[[intake]]", &format!("\n{row}"), 1)).unwrap();
+    let rule = &plan.intake[0];
+    let criteria = rule.criteria.as_ref().unwrap();
+    assert_eq!(rule.topic.as_deref(), Some("vip"));
+    assert_eq!(rule.language.as_ref().unwrap().as_str(), "en");
+    let recent = criteria.recent.as_ref().unwrap();
+    assert_eq!(recent.topic.as_deref(), Some("refund"));
+    let references = criteria.condition.as_ref().unwrap().references();
+    let literals: Vec<_> = references.into_iter().filter_map(|one| one.text).collect();
+    assert_eq!(literals, ["hotels".into(), "de".into()]);
+}
+
+#[test]
+fn two_spellings_of_one_declaration_are_refused() {
+    let flag = "type = \"flag\"";
+    for text in [
+        SAMPLE.replacen("[language]\n", "[language]\nDE = \"Deutsch\"\n", 1),
+        format!("{SAMPLE}\n[attribute.level]\nvalues = [\"gold\", \"Gold\"]"),
+        format!("{SAMPLE}\n[attribute.vip]\n{flag}\n[attribute.VIP]\n{flag}"),
+    ] {
+        assert_eq!(parse(&text).unwrap_err().len(), 1);
+    }
+}

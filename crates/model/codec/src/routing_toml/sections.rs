@@ -17,6 +17,7 @@ use super::eligibility::compile_condition;
 use super::keywords::{ATTRIBUTE_TYPE, PRIORITY};
 use super::queues;
 use super::reader::{TomlReader, TomlSection};
+use unicode_text::normalize_tag;
 
 /// The default capacity of an agent, in capacity units.
 pub(super) const DEFAULT_CAPACITY: u32 = 100;
@@ -145,8 +146,11 @@ fn values<'d, K: FromStr<Err = IdError> + Ord, V>(
     for name in reader.keys(&table) {
         let value = read(reader, &table, &name);
         let id = reader.key_name(&table, &name);
-        if let (Some(id), Some(value)) = (id, value) {
-            found.insert(id, value);
+        if let (Some(id), Some(value)) = (id, value)
+            && found.insert(id, value).is_some()
+        {
+            let message = "repeats an earlier key in another spelling".to_owned();
+            reader.add_error_in_string((&table, &name), 0, message, None);
         }
     }
     found
@@ -318,7 +322,7 @@ fn rule<'d>(reader: &mut TomlReader<'d>, table: &TomlSection<'d>) -> Option<Inta
     let queue = reader.required_name(table, "queue");
     let language = reader.name(table, "language");
     let channel = reader.name(table, "channel");
-    let topic = reader.text(table, "topic");
+    let topic = reader.text(table, "topic").as_deref().map(normalize_tag);
     let words = criteria(reader, table);
     let boost_ms = reader.duration(table, "boost").unwrap_or(0);
     Some(IntakeRule {
@@ -401,7 +405,7 @@ fn recent<'d>(reader: &mut TomlReader<'d>, row: &TomlSection<'d>) -> Option<Rece
     Some(RecentContacts {
         count_min,
         within_ms: reader.required_duration(&table, "within")?,
-        topic: reader.text(&table, "topic"),
+        topic: reader.text(&table, "topic").as_deref().map(normalize_tag),
     })
 }
 
@@ -445,7 +449,7 @@ fn agent<'d>(reader: &mut TomlReader<'d>, table: &TomlSection<'d>) -> Option<Age
         team,
         tier,
         pool,
-        tags: tags.into_iter().collect(),
+        tags: tags.iter().map(|tag| normalize_tag(tag)).collect(),
         shift: reader.name(table, "shift"),
     })
 }

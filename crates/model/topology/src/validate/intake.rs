@@ -3,6 +3,8 @@
 //! In a valid configuration, every conversation is routed to an existing queue and every rule can
 //! match. The `acd` crate selects the queue for an individual conversation.
 
+use std::collections::BTreeSet;
+
 use super::reachability::{ReachableQueues, shadows};
 use super::{BOOST_MS_MAX, ErrorCollector, LABEL_BYTES_MAX, RoutingKeyPath, ValidationProblem};
 use types::expression::{AttributeRef, Expression};
@@ -11,6 +13,7 @@ use types::routing_config::{
     AttributeConfig, AttributeType, BUILT_IN_ATTRIBUTES, ChannelAccountConfig, ContactAttribute,
     FLAGS, IntakeRule, RoutingConfig, parse_range,
 };
+use unicode_text::normalize_tag;
 
 /// Maximum number of values that an attribute can list. Declare the attribute as free text if it
 /// needs more.
@@ -25,8 +28,13 @@ pub(super) fn check(
     errors: &mut ErrorCollector,
 ) {
     check_accounts(plan, reach, errors);
+    let mut names = BTreeSet::new();
     for (id, attribute) in &plan.attributes {
         let path = RoutingKeyPath::keys(["attribute", id.as_str()]);
+        if !names.insert(normalize_tag(id.as_str())) {
+            let message = "this attribute is already declared in another spelling".to_owned();
+            errors.add(path.clone(), ValidationProblem::InvalidValue { message });
+        }
         check_attribute(&path, (id, attribute), errors);
     }
     check_rules(plan, errors);
@@ -39,7 +47,7 @@ fn check_attribute(
     (id, attribute): (&AttributeId, &AttributeConfig),
     errors: &mut ErrorCollector,
 ) {
-    if BUILT_IN_ATTRIBUTES.contains(&id.as_str()) {
+    if BUILT_IN_ATTRIBUTES.contains(&normalize_tag(id.as_str()).as_str()) {
         let message =
             "this attribute is built in; intake rules can use it without a declaration".to_owned();
         errors.add(path.clone(), ValidationProblem::InvalidValue { message });
@@ -49,9 +57,10 @@ fn check_attribute(
     };
     let path = path.key("values");
     errors.require_range(path.clone(), values.len() as u64, (1, VALUES_MAX));
-    for (at, value) in values.iter().enumerate() {
+    let mut distinct = BTreeSet::new();
+    for value in values {
         errors.require_text(path.clone(), value, (1, NAME_BYTES_MAX));
-        if values[..at].contains(value) {
+        if !distinct.insert(normalize_tag(value)) {
             let message = format!("\"{value}\" is listed twice");
             errors.add(path.clone(), ValidationProblem::InvalidValue { message });
         }

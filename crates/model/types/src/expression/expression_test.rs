@@ -139,6 +139,13 @@ fn length_and_depth_are_bounded() {
     assert!(Expression::<TestAttribute>::compile(&long).is_err());
 }
 
+#[test]
+fn too_long_error_starts_at_a_character_boundary() {
+    let long = "酒".repeat(SOURCE_BYTES_MAX);
+    let error = Expression::<TestAttribute>::compile(&long).expect_err("too long");
+    assert!(long.get(error.at).is_some());
+}
+
 proptest! {
     #[test]
     fn arbitrary_input_never_panics(source in "(tier|skill\\.|site|tags|and|or|not|in|has|[\\[\\]()<>=!.,'\" 0-9]|\\PC){0,40}") {

@@ -17,7 +17,8 @@ type Parsed<T> = Result<T, ExpressionError>;
 pub(super) fn parse<A: Attribute>(source: &str) -> Parsed<(ExprNode<A>, Vec<AttributeRef<A>>)> {
     if source.len() > SOURCE_BYTES_MAX {
         let problem = format!("a condition can be at most {SOURCE_BYTES_MAX} bytes long");
-        return Err(error_at(SOURCE_BYTES_MAX..source.len(), problem));
+        let excess = source.floor_char_boundary(SOURCE_BYTES_MAX)..source.len();
+        return Err(error_at(excess, problem));
     }
     let mut parser = Parser {
         tokens: tokens(source)?,
@@ -164,7 +165,7 @@ impl<A: Attribute> Parser<A> {
                         "this attribute is not a set; compare it with ==",
                     ));
                 }
-                self.add_reference(&set, &text, span);
+                let text = self.literal(&set, &text, span);
                 ExprNode::Has(set, text)
             }
             (_, ComparisonOp::Has, _) => {
@@ -209,7 +210,7 @@ impl<A: Attribute> Parser<A> {
                 Ok(ExprNode::Number(attribute, relation, number))
             }
             (ValueType::Text, Operand::Text(text, at)) => {
-                self.add_reference(&attribute, &text, at.clone());
+                let text = self.literal(&attribute, &text, at.clone());
                 match relation {
                     Relation::Equal => Ok(ExprNode::Text(attribute, text)),
                     Relation::Unequal => {
@@ -248,11 +249,11 @@ impl<A: Attribute> Parser<A> {
                 Ok(ExprNode::NumberIn(attribute, numbers))
             }
             (ValueType::Text, List::Texts(texts)) => {
-                for (text, span) in &texts {
-                    self.add_reference(&attribute, text, span.clone());
-                }
-                let texts = texts.into_iter().map(|(text, _)| text);
-                Ok(ExprNode::TextIn(attribute, texts.collect()))
+                let texts = texts.into_iter();
+                let texts: Box<[_]> = texts
+                    .map(|(text, span)| self.literal(&attribute, &text, span))
+                    .collect();
+                Ok(ExprNode::TextIn(attribute, texts))
             }
             (ValueType::TextSet, _) => Err(error_at(
                 at,
@@ -265,12 +266,15 @@ impl<A: Attribute> Parser<A> {
         }
     }
 
-    fn add_reference(&mut self, attribute: &A, text: &str, at: Range<usize>) {
+    /// Normalizes a string that `attribute` is compared with, and records the reference.
+    fn literal(&mut self, attribute: &A, text: &str, at: Range<usize>) -> Box<str> {
+        let text = attribute.normalize(text);
         self.references.push(AttributeRef {
             attribute: attribute.clone(),
-            text: Some(text.into()),
+            text: Some(text.clone()),
             at,
         });
+        text
     }
 
     fn operand(&mut self) -> Parsed<Operand<A>> {

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use serde::Serialize;
+use unicode_text::normalize_tag;
 
 use super::{ContactAttribute, RoutingConfig};
 use crate::expression::Expression;
@@ -69,6 +70,37 @@ pub enum AttributeError {
 }
 
 impl RoutingConfig {
+    /// Rewrites an attribute from a client in the spelling that this configuration declares, so
+    /// that `Level = GOLD` becomes `level = gold` and the number `07` becomes `7`.
+    ///
+    /// Free text keeps its case, because it may be an opaque ID. An unknown name or value is left
+    /// for [`Self::check_attribute`] to report.
+    pub fn normalize_attribute(&self, attribute: &mut CustomerAttribute) {
+        let name = normalize_tag(attribute.name.as_str());
+        let mut declared = self.attributes.iter();
+        let Some((id, config)) = declared.find(|(id, _)| normalize_tag(id.as_str()) == name) else {
+            return;
+        };
+        attribute.name = id.clone();
+        let value = normalize_tag(&attribute.value);
+        let normal = match config {
+            AttributeConfig::Listed(values) => {
+                let mut values = values.iter();
+                values.find(|known| normalize_tag(known) == value).cloned()
+            }
+            AttributeConfig::Any(AttributeType::Number) => {
+                parse_number(&value).map(|number| number.to_string())
+            }
+            AttributeConfig::Any(AttributeType::Flag) => {
+                FLAGS.contains(&value.as_str()).then_some(value)
+            }
+            AttributeConfig::Any(AttributeType::Text) => None,
+        };
+        if let Some(normal) = normal {
+            attribute.value = normal.into();
+        }
+    }
+
     /// Validates a customer attribute that a client supplied.
     ///
     /// # Errors

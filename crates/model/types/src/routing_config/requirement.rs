@@ -260,6 +260,13 @@ impl Attribute for AgentAttribute {
         };
         Some(found)
     }
+
+    fn normalize(&self, literal: &str) -> Box<str> {
+        match self {
+            Self::Tags => unicode_text::normalize_tag(literal).into(),
+            _ => literal.into(),
+        }
+    }
 }
 
 impl Subject<AgentAttribute> for AgentProfile {

@@ -20,7 +20,7 @@ use types::ids::{
     AgentId, Body, ConversationId, DeviceId, IdError, LogIndex, OwnerEpoch, Session, SiteId,
     StaffId,
 };
-use types::routing_config::CustomerAttribute;
+use types::routing_config::{CustomerAttribute, RoutingConfig};
 
 /// Parses a required name, reporting errors against `field`.
 pub(super) fn parse_field<T: FromStr<Err = IdError>>(
@@ -86,6 +86,13 @@ pub fn open(request: OpenRequest, site: &str) -> Result<Open, Refusal> {
         intake_matches: None,
         hook_result: None,
     })
+}
+
+/// Rewrites the attributes of `open` in the spelling that the routing configuration declares.
+pub fn normalize_attributes(open: &mut Open, plan: &RoutingConfig) {
+    for attribute in &mut open.attributes {
+        plan.normalize_attribute(attribute);
+    }
 }
 
 fn attribute(given: &proto_api::v1::CustomerAttribute) -> Result<CustomerAttribute, Refusal> {

@@ -60,6 +60,8 @@ fn take_bytes<T>(
 pub(crate) struct AuthorCache {
     customer: Author,
     agents: BTreeMap<AgentId, String>,
+    /// Whether the conversation ended because the customer left while waiting.
+    abandoned: bool,
 }
 
 impl AuthorCache {
@@ -73,7 +75,13 @@ impl AuthorCache {
         Self {
             customer,
             agents: BTreeMap::new(),
+            abandoned: is_abandoned(conversation),
         }
+    }
+
+    /// Records how the conversation ended, if it did so after the cache was created.
+    pub(crate) fn record_ending(&mut self, conversation: &Conversation) {
+        self.abandoned = is_abandoned(conversation);
     }
 
     /// Converts an author. `look_up` is called once per agent to get the display name.
@@ -110,6 +118,10 @@ impl AuthorCache {
             },
         }
     }
+}
+
+fn is_abandoned(conversation: &Conversation) -> bool {
+    super::summaries::conversation_state(&conversation.phase) == api::ConversationState::Abandoned
 }
 
 /// Converts a transcript item into its API form.
@@ -187,7 +199,10 @@ fn change(
         ItemKind::Notice { text, .. } => change(ChangeKind::Notice, text.to_string()),
         ItemKind::Closed { by, .. } => ConversationChange {
             by: Some(speakers.author(by, look_up)),
-            ..change(ChangeKind::Closed, String::new())
+            ..match speakers.abandoned {
+                true => change(ChangeKind::Abandoned, String::new()),
+                false => change(ChangeKind::Closed, String::new()),
+            }
         },
     }
 }

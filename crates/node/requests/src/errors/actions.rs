@@ -139,8 +139,7 @@ fn content_refusal(refused: &Domain) -> Refusal {
     }
 }
 
-/// Maps the refusal of an action that its sender (a customer, agent or supervisor) is never allowed
-/// to perform.
+/// Maps the refusal of an action that a business rule forbids.
 fn not_allowed(refused: &Domain) -> Refusal {
     let hint = "the request had no effect and should not be retried";
     refusal(R::NotAllowed, format!("{refused}; {hint}"))

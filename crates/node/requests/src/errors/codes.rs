@@ -10,6 +10,8 @@ use tonic::Code;
 /// proxies can safely retry it. `OUTCOME_UNKNOWN` maps to `UNKNOWN`: the request may have been
 /// applied, and is safe to retry only with the same request ID. `SPOOLED` also maps to `UNKNOWN`,
 /// because the request will be applied later.
+///
+/// `PERMISSION_DENIED` is used only if an agent acts on an offer or conversation that is not theirs.
 pub fn code(reason: R) -> Code {
     match reason {
         R::Unspecified | R::OutcomeUnknown | R::Spooled => Code::Unknown,
@@ -22,6 +24,7 @@ pub fn code(reason: R) -> Code {
         R::ConversationClosed
         | R::ConversationFull
         | R::WrongState
+        | R::NotAllowed
         | R::QueuePaused
         | R::QueueClosed
         | R::QueueNotPaused
@@ -47,7 +50,7 @@ pub fn code(reason: R) -> Code {
         | R::StaleOwnerEpoch
         | R::RoutingConfigVersionStale
         | R::LayoutVersionStale => Code::Aborted,
-        R::OfferAgentMismatch | R::NotOwner | R::NotAllowed => Code::PermissionDenied,
+        R::OfferAgentMismatch | R::NotOwner => Code::PermissionDenied,
         R::RequestIdReused | R::NodeNameTaken => Code::AlreadyExists,
         R::QueueFull
         | R::RateLimited

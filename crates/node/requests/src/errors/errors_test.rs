@@ -115,3 +115,12 @@ fn action_errors_map_to_expected_reasons() {
         "2"
     );
 }
+
+#[test]
+fn business_rule_refusal_is_not_a_permission_error() {
+    let refused = acd_refusal(&Domain::NotAllowed {
+        actor: "customer",
+        action: "rate twice",
+    });
+    assert_eq!(status(refused).code(), tonic::Code::FailedPrecondition);
+}

@@ -7,7 +7,7 @@ use proto_api::v1::agent_session_request::Request;
 use proto_api::v1::{AgentStatus, LogInRequest, Refusal};
 use types::ids::CellId;
 
-use super::{conversation, max_bytes, name, name_or_empty, offer, request_id, text};
+use super::{conversation, max_bytes, name, name_or_empty, offer, request_id, required, text};
 use crate::errors::field_invalid;
 use crate::limits;
 
@@ -18,6 +18,8 @@ pub struct ActionFields<'a> {
     pub request_id: &'a str,
     /// The agent named in the action.
     pub agent: &'a str,
+    /// The session named in the action, or 0 if there is none.
+    pub session: u64,
     /// The conversation ID, or empty if this kind of action has none.
     pub conversation_id: &'a str,
     /// The offer ID, or empty if this kind of action has none.
@@ -30,7 +32,7 @@ pub struct ActionFields<'a> {
 pub fn action_fields(request: &Request) -> ActionFields<'_> {
     macro_rules! of {
         ($action:expr, agent $(, $field:ident)*) => {
-            ActionFields { agent: &$action.agent, $($field: &$action.$field,)* ..ActionFields::default() }
+            ActionFields { agent: &$action.agent, session: $action.session, $($field: &$action.$field,)* ..ActionFields::default() }
         };
     }
     match request {
@@ -72,8 +74,36 @@ pub fn target_cell(request: &Request) -> Option<CellId> {
         .ok()
 }
 
-/// Validates an agent action. The `agent` field may be empty, except in a login.
+/// Validates an agent action on a stream. The `agent` and `session` fields may be omitted, but a
+/// login needs `agent`.
 pub fn action(request: &Request) -> Result<(), Refusal> {
+    action_content(request)?;
+    let owner_epoch = match request {
+        Request::Accept(action) => action.owner_epoch,
+        Request::Reply(action) => action.owner_epoch,
+        Request::Hold(action) => action.owner_epoch,
+        Request::Resume(action) => action.owner_epoch,
+        Request::Transfer(action) => action.owner_epoch,
+        Request::Close(action) => action.owner_epoch,
+        _ => return Ok(()),
+    };
+    required("owner_epoch", owner_epoch)
+}
+
+/// Validates an agent action in a unary call, which must name its agent and session.
+pub fn unary_action(request: &Request) -> Result<(), Refusal> {
+    action(request)?;
+    let fields = action_fields(request);
+    if fields.agent.is_empty() {
+        return Err(field_invalid("agent", "is required"));
+    }
+    match request {
+        Request::Hello(_) => Ok(()),
+        _ => required("session", fields.session),
+    }
+}
+
+fn action_content(request: &Request) -> Result<(), Refusal> {
     let fields = action_fields(request);
     if !matches!(
         request,

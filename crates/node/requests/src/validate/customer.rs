@@ -2,8 +2,11 @@
 
 use proto_api::v1::{CloseRequest, ErrorReason, OpenRequest, RateRequest, Refusal, SendRequest};
 use types::routing_config::BUILT_IN_ATTRIBUTES;
+use unicode_text::normalize_tag;
 
-use super::{max_bytes, name, name_or_empty, request_id, text, text_or_empty};
+use super::{
+    customer_id, max_bytes, max_entries, name, name_or_empty, request_id, text, text_or_empty,
+};
 use crate::errors::{RefusalExt, field_invalid, refusal};
 use crate::limits;
 
@@ -11,7 +14,7 @@ use crate::limits;
 pub fn open(request: &OpenRequest) -> Result<(), Refusal> {
     request_id(&request.request_id)?;
     name("account", &request.account)?;
-    name("customer", &request.customer)?;
+    customer_id(&request.customer)?;
     max_bytes(
         "display_name",
         &request.display_name,
@@ -21,21 +24,19 @@ pub fn open(request: &OpenRequest) -> Result<(), Refusal> {
     name_or_empty("language", &request.language)?;
     name_or_empty("device_id", &request.device_id)?;
     name_or_empty("time_zone", &request.time_zone)?;
-    if request.topics.len() > limits::TOPICS_MAX {
-        let problem = format!("must have at most {} entries", limits::TOPICS_MAX);
-        return Err(field_invalid("topics", problem).with("limit", limits::TOPICS_MAX));
-    }
+    max_entries("topics", request.topics.len(), limits::TOPICS_MAX)?;
     for topic in &request.topics {
         name("topics", topic)?;
     }
-    if request.attributes.len() > limits::ATTRIBUTES_MAX {
-        let problem = format!("must have at most {} entries", limits::ATTRIBUTES_MAX);
-        return Err(field_invalid("attributes", problem).with("limit", limits::ATTRIBUTES_MAX));
-    }
+    max_entries(
+        "attributes",
+        request.attributes.len(),
+        limits::ATTRIBUTES_MAX,
+    )?;
     for attribute in &request.attributes {
         name("attributes", &attribute.name)?;
         name("attributes", &attribute.value)?;
-        if BUILT_IN_ATTRIBUTES.contains(&attribute.name.as_str()) {
+        if BUILT_IN_ATTRIBUTES.contains(&normalize_tag(&attribute.name).as_str()) {
             let problem = format!(
                 "must not include {:?}: the name is reserved and the server sets its value",
                 attribute.name

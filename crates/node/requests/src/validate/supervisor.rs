@@ -13,7 +13,7 @@ use proto_api::v1::{
 use types::ids::{ConversationId, IdError};
 use types::routing_config::{LEVEL_MAX, Pool};
 
-use super::{conversation, max_bytes, name, name_or_empty, request_id};
+use super::{conversation, max_bytes, max_entries, name, name_or_empty, request_id};
 use crate::errors::field_invalid;
 use crate::limits;
 
@@ -27,7 +27,7 @@ fn common_fields(id: &str, staff: &str, reason: &str) -> Result<(), Refusal> {
 /// Validates the reason that is recorded with an action for auditing. It must not be blank.
 pub fn audit_reason(reason: &str) -> Result<(), Refusal> {
     max_bytes("reason", reason, limits::CLOSE_REASON_BYTES_MAX)?;
-    if reason.trim().is_empty() {
+    if unicode_text::is_blank(reason) {
         return Err(field_invalid("reason", IdError::Empty));
     }
     Ok(())
@@ -94,10 +94,7 @@ pub fn reassign_agent(request: &ReassignAgentRequest) -> Result<(), Refusal> {
     name("agent", &request.agent)?;
     name_or_empty("team", &request.team)?;
     pool(&request.pool)?;
-    if request.skills.len() > ASSIGNMENT_SKILLS_MAX {
-        let problem = format!("must have at most {ASSIGNMENT_SKILLS_MAX} entries");
-        return Err(field_invalid("skills", problem));
-    }
+    max_entries("skills", request.skills.len(), ASSIGNMENT_SKILLS_MAX)?;
     for (skill, level) in &request.skills {
         name("skills", skill)?;
         if *level > u32::from(LEVEL_MAX.0) {

@@ -368,3 +368,85 @@ fn set_status_requires_status_and_transfer_requires_target() {
         (FieldInvalid, "target".into())
     );
 }
+
+const BLANK: [&str; 7] = [
+    " ",
+    "\n\t\u{a0}",
+    "\u{200b}\u{200d}",
+    "\u{3164}",
+    "\u{2800}",
+    "\u{fe0f}\u{e0020}",
+    "\0",
+];
+
+#[test]
+fn blank_text_is_refused_in_every_kind_of_message() {
+    use proto_api::v1::{AddNoteRequest, TransferConversationRequest};
+    macro_rules! with_text {
+        ($kind:ident($request:ident), $field:ident: $text:expr) => {
+            action(&Request::$kind($request {
+                request_id: "r1".into(),
+                conversation_id: "c1-7".into(),
+                owner_epoch: 2,
+                $field: $text.into(),
+                ..$request::default()
+            }))
+        };
+    }
+    for text in BLANK {
+        let first = OpenRequest {
+            text: text.into(),
+            ..an_open()
+        };
+        for outcome in [
+            customer::open(&first),
+            customer::send(&a_send(text)),
+            with_text!(Reply(ReplyRequest), text: text),
+            with_text!(Note(AddNoteRequest), text: text),
+            with_text!(Transfer(TransferConversationRequest), note: text),
+        ] {
+            assert_eq!(refused(outcome).0, ErrorReason::MessageEmpty, "{text:?}");
+        }
+    }
+}
+
+#[test]
+fn blank_names_and_audit_reasons_are_refused() {
+    for text in BLANK {
+        assert_eq!(refused(name("supervisor", text)).1, "supervisor");
+        assert_eq!(refused(customer_id(text)).1, "customer");
+        assert_eq!(refused(supervisor::audit_reason(text)).1, "reason");
+    }
+}
+
+#[test]
+fn customer_id_fits_the_longest_email_address() {
+    let with_length = |bytes: usize| OpenRequest {
+        customer: format!("{}@example.com", "a".repeat(bytes - 12)),
+        ..an_open()
+    };
+    assert_eq!(customer::open(&with_length(254)), Ok(()));
+    assert!(types::ids::CustomerKey::new(&with_length(254).customer).is_ok());
+    let metadata = customer::open(&with_length(255)).unwrap_err().metadata;
+    assert_eq!((&*metadata["bytes"], &*metadata["limit"]), ("255", "254"));
+}
+
+#[test]
+fn missing_owner_epoch_or_session_names_the_field() {
+    let reply = |session, owner_epoch| {
+        Request::Reply(ReplyRequest {
+            agent: "ana".into(),
+            request_id: "r1".into(),
+            conversation_id: "c1-7".into(),
+            text: "hello".into(),
+            session,
+            owner_epoch,
+            sent_ms: 0,
+        })
+    };
+    assert_eq!(unary_action(&reply(5, 2)), Ok(()));
+    assert_eq!(action(&reply(0, 2)), Ok(()), "a stream knows its session");
+    let invalid = |field: &str| (ErrorReason::FieldInvalid, field.to_owned());
+    assert_eq!(refused(action(&reply(5, 0))), invalid("owner_epoch"));
+    assert_eq!(refused(unary_action(&reply(0, 2))), invalid("session"));
+}

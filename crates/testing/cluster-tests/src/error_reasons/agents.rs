@@ -175,7 +175,7 @@ async fn offer_refusals(
         observed.expect_refusal(R::OfferNotFound, accepted(node, unknown).await);
     }
     let mut old = accept(node, ana, &offer);
-    old.owner_epoch -= 1;
+    old.owner_epoch += 1;
     observed.expect_refusal(R::StaleOwnerEpoch, accepted(node, old).await);
     let mut other = accept(node, ana, &offer);
     other.session += 7;

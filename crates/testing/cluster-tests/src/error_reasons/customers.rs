@@ -66,7 +66,7 @@ async fn message_refusals(node: &mut Stubs, observed: &mut ObservedReasons) {
     let frame = "x".repeat(requests::limits::RECEIVE_BYTES_MAX);
     let metadata = observed.expect_refusal(R::MessageTooLarge, send(node, &id, &frame).await);
     assert_eq!(
-        metadata["limitBytes"], "262144",
+        metadata["limitBytes"], "1048576",
         "the message is rejected before decoding"
     );
     let raw = RawClient(node.channel.clone());

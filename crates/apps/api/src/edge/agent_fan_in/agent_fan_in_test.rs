@@ -131,6 +131,7 @@ impl TestAgent {
         self.client.send(work_request(Action::Reply(ReplyRequest {
             request_id: request_id.into(),
             conversation_id: conversation.into(),
+            owner_epoch: 2,
             text: "good day".into(),
             ..ReplyRequest::default()
         })));
